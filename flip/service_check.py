@@ -93,22 +93,30 @@ async def failed_checks(config: Config, prober: Prober, clock: IReactorTime) -> 
     """
     from twisted.internet import defer
 
+    from flip.checks.prober import by_probe
     from flip.units.rehearsal import CHECK_LIMIT, FailedCheck
 
-    probes = {
-        (name, check.name): prober.probe(name, check.name).addTimeout(CHECK_LIMIT, clock)
+    groups = by_probe(
+        (name, check)
         for name in config.me.systems
         for check in config.systems[name].checks
         if not check.role
-    }
+    )
+    probes = [
+        prober.probe(name, check.name).addTimeout(CHECK_LIMIT, clock)
+        for (name, check), *_ in groups
+    ]
     failures = []
-    for (system, check_name), probe in probes.items():
+    for group, probe in zip(groups, probes, strict=True):
         try:
             await probe
         except CheckFailed as error:
-            failures.append(FailedCheck(system, check_name, error.details))
+            reason = error.details
         except defer.TimeoutError:
-            failures.append(FailedCheck(system, check_name, f"no result within {CHECK_LIMIT:g} s"))
+            reason = f"no result within {CHECK_LIMIT:g} s"
+        else:
+            continue
+        failures += [FailedCheck(name, check.name, reason) for name, check in group]
     return failures
 
 

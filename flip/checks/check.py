@@ -1,9 +1,9 @@
 """A periodic health check, and the health state that is derived from its results.
 
-`flip.checks.health` has one `HealthCheck` for each check of each system. It runs *probes*, counts
-their results, and applies its state to this node's eligibility: a failing check either excludes the
-node from the system, or *demotes* it by a penalty. The thresholds below, such as `fall` and `rise`,
-are settings of the check.
+`flip.checks.health` has one `HealthCheck` for each check of each system. It counts the results of
+*probes*, which `flip.checks.schedule` runs, and applies its state to this node's eligibility: a
+failing check either excludes the node from the system, or *demotes* it by a penalty. The thresholds
+below, such as `fall` and `rise`, are settings of the check.
 
 Rules for checks that probe:
 
@@ -32,13 +32,14 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import NamedTuple
 
-from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
-from twisted.python.failure import Failure
 
 from flip.checks.prober import Prober, is_unanswered
+from flip.checks.schedule import STUCK_AFTER as STUCK_AFTER
+from flip.checks.schedule import ProbeSchedule, ProbeSchedules
 from flip.config import Check
-from flip.errors import CheckFailed, CheckTimedOut, NoAnswer, StandbyAnswer
+from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
 from flip.journal.journal import EventDetails
 from flip.log import Logger
 from flip.process.memories import Memory
@@ -46,7 +47,6 @@ from flip.reconciler.eligibility import Eligibility, Exclusion
 from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause
 
-STUCK_AFTER = 3.0  # seconds past its timeout after which a running check is considered stuck
 UNPROVEN = "it has not passed for long enough since this node started (rise_on_start)"
 
 _NO_PENALTY = 0  # withdraws an earlier one
@@ -124,6 +124,7 @@ class HealthCheck:
     :param others_pass: returns whether the system's other checks leave this node healthy.
     :param paused: returns whether the system has been paused at any time since the given one.
     :param role_checked: receives the system and the state of a role check; see `Roles.checked`.
+    :param schedules: those of the node; without them, the check shares no probes.
     :ivar condition: the current state.
     :ivar last_pass: when the service was last seen to work while the check counted as passing; None
         if this run has not seen that.
@@ -142,6 +143,7 @@ class HealthCheck:
         others_pass: Callable[[HealthCheck], bool] = lambda check: True,
         paused: Callable[[float], bool] = lambda since: False,
         role_checked: Callable[[str, bool | None], None] = lambda system, passes: None,
+        schedules: ProbeSchedules | None = None,
     ) -> None:
         self.condition = CheckResults(
             fit=None, since=clock.seconds(), successes=0, failures=0, reason=""
@@ -159,11 +161,11 @@ class HealthCheck:
         self._stalled = stalled
         self._paused = paused
         self._note = note
-        self._probe_began = 0.0  # on the reactor's clock
-        self._last_seen_running = 0.0  # when that probe began, or was last found to be stuck
+        self._probe_began = 0.0  # of the probe that is being counted, on the reactor's clock
         self._excused = 0  # consecutive failures ignored because of stalls
-        self._timers = Timers(clock)
-        self._probe: Deferred[None] | None = None  # the running probe
+        self._timers = Timers(clock)  # for the delays of a link check
+        self._schedules = schedules or ProbeSchedules(clock)
+        self._schedule: ProbeSchedule | None = None  # to which this check subscribes
 
     @property
     def demotion(self) -> int | None:
@@ -173,7 +175,7 @@ class HealthCheck:
     def start(self) -> None:
         """Start checking; this node is ineligible until the first result."""
         self._update_eligibility()
-        self._start_probe()
+        self._subscribe()
 
     def start_failed(self) -> None:
         """Start checking; the check counts as failed until it has risen."""
@@ -190,7 +192,7 @@ class HealthCheck:
 
     def memory(self) -> CheckMemory:
         """Return the current state."""
-        due = self._timers.deadline(self._start_probe)
+        due = None if self._schedule is None else self._schedule.due
         state = self.condition._asdict()
         return CheckMemory(
             self._system,
@@ -211,12 +213,12 @@ class HealthCheck:
         if self.check.kind != "link":  # it may have been one in the previous run
             self.condition = self.condition._replace(differs_since=None)
         self._update_eligibility()
-        # If no probe was scheduled, `left` is not positive, and one starts at once.
-        left = (memory.due or 0.0) - self._clock.seconds()
-        self._set_timer(min(left, self.check.interval), self._start_probe)
+        # If no probe was scheduled, one starts at once.
+        latest = self._clock.seconds() + self.check.interval
+        self._subscribe(due=min(memory.due or 0.0, latest))
 
     def switch(self, check: Check, prober: Prober) -> None:
-        """Apply new check settings, and probe with them now; the health state is kept."""
+        """Apply new check settings, and get a result for them now; the health state is kept."""
         before = self.check
         self.check = check
         self._prober = prober
@@ -229,10 +231,10 @@ class HealthCheck:
             self._eligibility.penalize(self._system, before.name, _NO_PENALTY)
         self._update_eligibility()
         schedule_changed = (check.kind == "link") != (before.kind == "link")
-        if schedule_changed or role_unknown:
-            self._discard_probe()
-        if self._probe is None:
-            self._start_probe()
+        if schedule_changed or role_unknown or check.sharing_key != before.sharing_key:
+            self._timers.clear()
+            self._unsubscribe()
+        self._subscribe()
 
     def _forget_results(self, before: Check, *, role_unknown: bool) -> None:
         """Reset the parts of the state that had a meaning only under the settings `before`."""
@@ -244,11 +246,6 @@ class HealthCheck:
         elif not self.check.role:  # only a role check can be silent
             condition = condition._replace(silent=False)
         self.condition = condition
-
-    def _discard_probe(self) -> None:
-        """Cancel the running probe and the timer without counting a result, but allow new ones."""
-        self.stop()  # `_probe_ended` ignores the cancellation while the timers are stopped
-        self._timers.stopped = False
 
     def retire(self) -> None:
         """Stop checking, and withdraw the effect on this node's eligibility."""
@@ -314,34 +311,32 @@ class HealthCheck:
         )
 
     def stop(self) -> None:
-        """Cancel the running probe, and stop checking."""
+        """Stop checking, and cancel the running probe unless other checks share it."""
         self._timers.stop()
-        if self._probe is not None:
-            self._probe.cancel()
+        self._unsubscribe()
 
-    def _start_probe(self) -> None:
-        if self.check.kind == "link":
+    def _subscribe(self, due: float | None = None) -> None:
+        """Ask for results; see `ProbeSchedule.subscribe`."""
+        if self.check.kind == "link" or self._timers.stopped:
             return
-        self._probe_began = self._last_seen_running = self._clock.seconds()
-        self._set_timer(self.check.timeout + STUCK_AFTER, self._probe_overdue)
+        if self._schedule is None:
+            self._schedule = self._schedules.for_check(self.check)
+        self._schedule.subscribe(self, due)
+
+    def _unsubscribe(self) -> None:
+        if self._schedule is not None:
+            self._schedule.unsubscribe(self)
+            self._schedule = None
+
+    def probe(self) -> Deferred[None]:
+        """Run the probe once, for the schedule."""
         # The `Prober` of an earlier release takes no name.
         name_argument = (self.check.name,) if self.check.name else ()
-        # The probe may complete synchronously.
-        probe = self._probe = maybeDeferred(self._prober.probe, self._system, *name_argument)
-        probe.addCallbacks(lambda _: None, _as_check_failure).addCallback(
-            self._probe_ended
-        ).addErrback(
-            lambda failure: _log.failure("unexpected error handling a health check result", failure)
-        )
+        return self._prober.probe(self._system, *name_argument)
 
-    def _probe_ended(self, error: CheckFailed | None) -> None:
+    def probe_ended(self, began: float, error: CheckFailed | None) -> None:
         """Handle a probe's result: its failure, or None on success."""
-        self._probe = None
-        if self._timers.stopped:
-            return
-        # Schedule the next probe first, so that an exception below cannot stop the checks.
-        elapsed = self._clock.seconds() - self._probe_began
-        self._set_timer(self.check.interval - elapsed, self._start_probe)
+        self._probe_began = began
         was_proven = self._is_proven
         is_void = self._void_if_paused(self._probe_began)
         self._passes_in_pause = error is None and (is_void or self._passes_in_pause)
@@ -358,11 +353,9 @@ class HealthCheck:
         link_is_rising = self.condition.differs_since is not None
         return not (self.condition.presumed or link_is_rising or self._passes_in_pause)
 
-    def _probe_overdue(self) -> None:
-        """Count a stuck probe as a failure, without starting another that would also hang."""
-        self._set_timer(self.check.interval, self._probe_overdue)
-        watched = self._last_seen_running
-        self._last_seen_running = self._clock.seconds()
+    def probe_overdue(self, began: float, watched: float) -> None:
+        """Count a stuck probe as a failure; it was last seen running at the time `watched`."""
+        self._probe_began = began
         if self._stalled(watched):
             return  # the probe may have finished; its result is read after the overdue timers
         elapsed = self._clock.seconds() - self._probe_began
@@ -380,11 +373,6 @@ class HealthCheck:
             return False
         self.condition = self.condition.uncounted()
         return True
-
-    def _set_timer(self, seconds: float, call: Callable[[], None]) -> None:
-        """Schedule the only pending call: the next probe, or the deadline of the running one."""
-        self._timers.clear()
-        self._timers.start(seconds, call)
 
     def _judge(self, error: CheckFailed | None) -> None:
         """Count the result of a probe: its failure, or None on success."""
@@ -570,13 +558,3 @@ class HealthCheck:
     def _withdraw(self, exclusion: Exclusion | None) -> None:
         if exclusion is not None:
             self._eligibility.remove(exclusion.cause, exclusion.system, exclusion.subject)
-
-
-def _as_check_failure(failure: Failure) -> CheckFailed:
-    """Return why a probe failed; log unexpected exceptions as bugs."""
-    if isinstance(failure.value, CheckFailed):
-        return failure.value
-    if isinstance(failure.value, CancelledError):
-        return NoAnswer("the check was cancelled")
-    _log.failure("unexpected error running a health check", failure)
-    return NoAnswer(failure.getErrorMessage())

@@ -16,6 +16,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.checks.check import CheckMemory, CheckResults, HealthCheck
 from flip.checks.link import LinkStates
 from flip.checks.prober import Prober
+from flip.checks.schedule import ProbeSchedules
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
 from flip.journal.journal import EventDetails
@@ -58,6 +59,7 @@ class HealthChecks:
         self._eligibility = eligibility
         self._note = note
         self._paused = paused
+        self._schedules = ProbeSchedules(clock)
         self._last_stall = float("-inf")
         # From `resume` until `start`, by system and check name.
         self._resumed: dict[tuple[str, str], CheckMemory] = {}
@@ -91,6 +93,7 @@ class HealthChecks:
             others_pass=others_pass,
             paused=partial(self._paused, system),
             role_checked=self._role_checked,
+            schedules=self._schedules,
         )
 
     def switch(self, config: Config, prober: Prober, before: Collection[str]) -> None:

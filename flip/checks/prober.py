@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Protocol
 
 from twisted.internet.defer import Deferred
@@ -20,6 +20,15 @@ def is_unanswered(check: Check, error: CheckFailed) -> bool:
     if check.standby is None:
         return isinstance(error, NoAnswer)
     return not isinstance(error, StandbyAnswer)
+
+
+def by_probe(checks: Iterable[tuple[str, Check]]) -> list[list[tuple[str, Check]]]:
+    """Group pairs of a system's name and a check, so that each group needs only one probe."""
+    groups: dict[object, list[tuple[str, Check]]] = {}
+    for system, check in checks:
+        key = check.sharing_key or (system, check.name)
+        groups.setdefault(key, []).append((system, check))
+    return list(groups.values())
 
 
 class LinkSource(Protocol):

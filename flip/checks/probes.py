@@ -29,7 +29,8 @@ class RunProbe:
     """Runs a hook, for which exit status 0 means healthy.
 
     Unless the hook has its own arguments, it receives an empty data point and the system's config.
-    The hook runner kills it after the check's timeout, starting with SIGTERM.
+    For a shared check, the system's name and config are empty. The hook runner kills the hook after
+    the check's timeout, starting with SIGTERM.
 
     :param seconds: returns the time on the runner's clock, which tells a timeout from a crash.
     """
@@ -43,11 +44,11 @@ class RunProbe:
         runner: Runner,
         seconds: Callable[[], float] = lambda: 0.0,
     ) -> None:
-        config = json.dumps(dict(system.config), sort_keys=True)
+        config = json.dumps({} if check.shared else dict(system.config), sort_keys=True)
         self._call = HookCall(
             hook,
             event="check",
-            system=system.name,
+            system="" if check.shared else system.name,
             datum="",
             config=config,
             node=node,

@@ -147,6 +147,7 @@ class Check:
     :ivar timeout_penalty: the amount by which timeouts demote the node; None if they count like
         any other failure.
     :ivar arguments: those of a run check's program; None unless it is written as a list.
+    :ivar shared: whether one probe serves all checks with the same `sharing_key`.
     """
 
     kind: str
@@ -172,6 +173,7 @@ class Check:
     user: str | None = None
     standby: int | bytes | None = None
     timeout_penalty: int | None = None
+    shared: bool = False
 
     def demotion(self, *, timed_out: bool) -> int | None:
         """Return the penalty while the check fails, or None if the node is then ineligible.
@@ -199,6 +201,13 @@ class Check:
         It is `unscheduled`, with `name`, `timeout` and `role` reset too.
         """
         return replace(self.unscheduled, name="", timeout=0, role=False)
+
+    @property
+    def sharing_key(self) -> Check | None:
+        """A copy that is equal for checks that share their probes; None without `shared`."""
+        if not self.shared:
+            return None
+        return replace(self.probe, interval=self.interval, timeout=self.timeout)
 
     @property
     def unscheduled(self) -> Check:

@@ -281,7 +281,8 @@ class _Run:
 
     def _names(self) -> dict[str, str]:
         call = self._call
-        return {"system": call.system, "event": call.event, "datum": call.subject}
+        system = call.system or "(shared)"  # a shared check has none
+        return {"system": system, "event": call.event, "datum": call.subject}
 
 
 def run_group(

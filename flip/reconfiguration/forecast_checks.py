@@ -14,10 +14,11 @@ from typing import NamedTuple, cast
 
 from twisted.internet import defer
 from twisted.internet.defer import gatherResults, maybeDeferred
+from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.checks.check import CheckResults
-from flip.checks.prober import Prober, is_unanswered
+from flip.checks.prober import Prober, by_probe, is_unanswered
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
 from flip.errors import CheckFailed, CheckTimedOut
@@ -56,11 +57,7 @@ async def failing_checks(
     :param probe_limit: the seconds after which a probe counts as timed out.
     """
     failed: dict[tuple[str, Check], FailingCheck] = {}
-    probes = []
-
-    def note_failed_probe(failure: Failure, name: str, check: Check) -> None:
-        failed[name, check] = _failed_probe(failure, check, probe_limit)
-
+    unknown = []
     origins = system_origins(parts.config.systems, after.systems)
     for name in after.me.systems:
         for check, result in _present_results(parts, after.systems[name], origins[name]):
@@ -73,10 +70,29 @@ async def failing_checks(
                 problem = links.get(check.target, MISSING)
                 if problem in (MISSING, DOWN):
                     failed[name, check] = FailingCheck(f"interface {check.target} {problem}")
-            elif prober is not None:
-                probe = maybeDeferred(prober.probe, name, check.name)
-                probe.addTimeout(probe_limit, parts.clock)
-                probes.append(probe.addErrback(note_failed_probe, name, check))
+            else:
+                unknown.append((name, check))
+    if prober is not None:
+        failed |= await _probe_once(unknown, prober, parts.clock, probe_limit)
+    return failed
+
+
+async def _probe_once(
+    checks: list[tuple[str, Check]], prober: Prober, clock: IReactorTime, limit: float
+) -> dict[tuple[str, Check], FailingCheck]:
+    """Probe the checks of the named systems concurrently, and return those that fail."""
+    failed: dict[tuple[str, Check], FailingCheck] = {}
+
+    def note_failed_probe(failure: Failure, group: list[tuple[str, Check]]) -> None:
+        for name, check in group:
+            failed[name, check] = _failed_probe(failure, check, limit)
+
+    probes = []
+    for group in by_probe(checks):
+        name, check = group[0]
+        probe = maybeDeferred(prober.probe, name, check.name)
+        probe.addTimeout(limit, clock)
+        probes.append(probe.addErrback(note_failed_probe, group))
     await gatherResults(probes, consumeErrors=True)
     return failed
 

@@ -39,7 +39,7 @@ MANUAL_FAILBACK = 8  # the `failbacks` of a revision
 GRANT_POLLS = 16  # `GrantPoll`
 CONFIG_SUMMARIES = 32  # `SummaryRequest` and `Record.comparisons`
 FORMER_LISTS = 64  # claims as bitmaps over a former list
-EXCLUSIVE_HOLD = 128  # `"on_isolation": "hold"` in an exclusive system
+EXCLUSIVE_HOLD = 128  # `"on_isolation": "hold"` in an exclusive system, and `shared` checks
 
 RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
 

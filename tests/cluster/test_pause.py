@@ -71,7 +71,7 @@ class CheckTests(PauseCase):
         self.pause()
         self.fault("hang-check n0", 3)
         check = self.owner.node.parts.health._checks["ip"][0]
-        self.world.run_until(lambda: check._probe is not None, 2)
+        self.world.run_until(lambda: check.memory().due is None, 2)
         self.world.run(0.001)
         self.owner.check_faults.hangs.clear()
         self.resume()

@@ -187,6 +187,8 @@ class SeveralChecksTests(ConfigurationCase):
             ({"link": "eth1", "timeout_penalty": 0}, "timeout_penalty", "not allowed in a link"),
             ({"run": "true", "role": True, "timeout_penalty": 0}, "timeout_penalty", "not allowed"),
             ({"run": "true", "penalty": 1, "timeout_penalty": 0}, "timeout_penalty", "not allowed"),
+            ({"link": "eth1", "shared": True}, "shared", "not allowed in a link check"),
+            ({"run": "true", "role": True, "shared": True}, "shared", "not allowed"),
             ({"link": "a b"}, "link", "expected an interface name"),
             ({"link": "eth1", "penalty": -20}, "penalty", "expected an integer from 1 to 255"),
             ({"tcp": "a:1", "host": "b"}, "host", "allowed only in an http check"),
@@ -203,6 +205,11 @@ class SeveralChecksTests(ConfigurationCase):
             self.systems["ip"]["verify"] = {"tcp": "a:1", name: value}
             expected = starts_with(f"cluster.system.ip.verify.{name}: allowed only in a")
             assert_that(self.problems(), contains_exactly(expected))
+
+    def test_verify_cannot_be_shared(self) -> None:
+        self.systems["ip"]["verify"] = {"tcp": "a:1", "shared": True}
+        expected = starts_with("cluster.system.ip.verify.shared: allowed only in a health check")
+        assert_that(self.problems(), contains_exactly(expected))
 
     def test_empty_verify_offers_no_link(self) -> None:
         self.systems["ip"]["verify"] = {}

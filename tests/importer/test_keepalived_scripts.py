@@ -304,6 +304,15 @@ class DelayTests(ConversionCase):
         for line in ("delay", "delay soon", "fork_delay -1", "terminate_delay 3601"):
             assert_that(self.refusal(*self.process(line)), contains_string("a.conf:3: "))
 
+    def test_only_a_script_of_several_systems_is_shared(self):
+        link = "track_interface { eth1 }"
+        second = instance(f"track_script {{;chk;own;}};{link}", **SECOND)
+        own = 'vrrp_script own {;script "/own";};'
+        result = self.convert(*(own + text + second for text in tracking("/c", more=link)))
+        for system in result.systems.values():
+            shared = [check["name"] for check in system.settings["check"] if "shared" in check]
+            assert_that(shared, equal_to(["chk"]))
+
     def test_init_fail_becomes_rise_on_start(self):
         (check,) = self.system(*tracking("/c", "init_fail;rise 3"))["check"]
         assert_that(check, has_entries(rise=3, rise_on_start=True))

@@ -355,6 +355,7 @@ GENERATORS = {
         "rise_after": probe("link", "eth0", 400, 3000),
         "fall_after": probe("link", "eth0", 400, 3000),
         "rise_on_start": lambda draft, check: not check.get("rise_on_start"),
+        "shared": lambda draft, check: not check.get("shared"),
     },
     "data": {
         "id": lambda draft, point: point.setdefault("members", [point["id"]]) and draft.unused(),

@@ -103,6 +103,13 @@ class UnchangedSystemTests(ReconfigurationCase):
         self.assert_undisturbed()
         assert_that(self.served(), has_item("192.0.2.21"))
 
+    def test_a_new_shared_check_runs_once_in_the_review_and_once_afterwards(self):
+        shared = HOOKS | {"check": CHECKED["check"] | {"shared": True}}
+        added = {name: shared | {"data": [name]} for name in "abcd"}
+        self.apply(with_systems(self.file, edited=EDITED, **added))
+        self.world.run_until(lambda: added.keys() <= set(self.served()), 10)
+        assert_that(len(self.probes), equal_to(2 * len(self.file["servers"])))
+
     def test_a_handover_disturbs_no_other_system(self):
         self.apply(with_systems(self.file, edited=EDITED | {"order": ["n1"]}))
         self.assert_undisturbed()

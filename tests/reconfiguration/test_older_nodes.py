@@ -95,6 +95,15 @@ class OlderNodeTests(ReconfigurationCase):
             self.world.run(10)
             assert_that(self.refused(self.apply, both, force=True), refusal)
 
+    def test_a_shared_check_is_refused(self):
+        self.running()
+        self.patch(service, "EXCLUSIVE_HOLD", 0)
+        self.restart("n2")
+        self.world.run(5)
+        changed = with_system(self.file, check={"tcp": "127.0.0.1:80", "shared": True})
+        refusal = string_contains_in_order("check.shared", "n2", phrases.UNSUPPORTED)
+        assert_that(self.refused(self.apply, changed, force=True), refusal)
+
     def assert_unordered(self):
         assert_that(self.node().config.systems["ip"].order, equal_to(()))
 

@@ -93,7 +93,9 @@ _SERVICES = AcceptedSettings(
 )
 _ROLE_ANSWERS = _SERVICES._replace(check=_SERVICES.check | {"standby", "timeout_penalty"})
 # What the latest generation accepts. The functions below need only the earlier ones.
-CURRENT = _ROLE_ANSWERS._replace(forms=_ROLE_ANSWERS.forms | Form.EXCLUSIVE_HOLD)
+CURRENT = _ROLE_ANSWERS._replace(
+    check=_ROLE_ANSWERS.check | {"shared"}, forms=_ROLE_ANSWERS.forms | Form.EXCLUSIVE_HOLD
+)
 
 # Newest first, so that an addition is attributed to the last generation that lacks it.
 RELEASES = {

@@ -45,7 +45,7 @@ DELAYS = ("rise_after", "fall_after")  # the timing of a link check
 PENALTIES = ("penalty", "timeout_penalty")
 TLS = ("server_name", "ca_file", "verify")
 # The settings of a health check that a `verify` check cannot have.
-HEALTH_ONLY = ("user", "link", "name", *PENALTIES, "rise", "rise_on_start", "role")
+HEALTH_ONLY = ("user", "link", "name", *PENALTIES, "rise", "rise_on_start", "role", "shared")
 MAX_CHECKS = 32  # per system
 MAX_PENALTY = 255
 PENALTY_ROOM = 2048  # bytes of a node's gossiped record that its penalties may take
@@ -248,6 +248,14 @@ CHECK = (
         "If true, the check counts as failed when the node starts, until `rise` or `rise_after`"
         " is met. If false, the first result decides.",
     ),
+    Setting(
+        "shared",
+        FLAG,
+        False,
+        "If true, a node runs the check once for all systems that have it with this setting and"
+        " the same `user`, `interval` and `timeout`. A program then gets no system name or config."
+        " Not for role or link checks.",
+    ),
 )
 _SINGLE_CHECK = structure("an object with one of run, tcp, http and link", CHECK)
 CHECKS = {
@@ -337,6 +345,7 @@ def _parse_check(given: Section) -> Check:
         user=given.get("user"),
         standby=standby.parse(given),
         timeout_penalty=int(given["timeout_penalty"]) if "timeout_penalty" in given else None,
+        shared=value("shared"),
     )
 
 
@@ -510,7 +519,7 @@ def _inapplicable_faults(path: JsonPath, given: Section, kind: str) -> Iterator[
 def _inapplicable_with_link(given: Section) -> dict[str, str]:
     """Return why settings would have no effect in this link check, by setting."""
     reason = "not allowed in a link check, which follows kernel events"
-    reasons = dict.fromkeys((*TIMING, "expect", "timeout_penalty"), reason)
+    reasons = dict.fromkeys((*TIMING, "expect", "timeout_penalty", "shared"), reason)
     reasons |= {name: f'{reason} and has "{name}_after" instead' for name in ("rise", "fall")}
     if given.get("role"):
         reasons["role"] = "not allowed in a link check, which cannot tell the primary"
@@ -527,6 +536,8 @@ def _inapplicable_with_probe(given: Section) -> dict[str, str]:
         reasons["timeout_penalty"] = 'not allowed with "role", where a timeout moves nothing'
         if given.get("rise_on_start"):
             reasons["rise_on_start"] = 'not allowed with "role", because a role is never assumed'
+        if given.get("shared"):
+            reasons["shared"] = 'not allowed with "role", because each system has its own primary'
     elif "penalty" in given:
         reasons["timeout_penalty"] = 'not allowed with "penalty", which also covers timeouts'
     return reasons

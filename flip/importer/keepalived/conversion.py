@@ -8,7 +8,7 @@ Mistakes are collected in the ledger, so that the operator sees as many as possi
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from flip.importer import syntax
@@ -79,6 +79,7 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
         conversion.systems[plan.name] = system
         conversion.programs += scripts.add(plan, system, tracked, service)
     ledger.stop_if_refused()
+    _share_checks(conversion.systems.values())
     _describe_cluster(ledger, len(nodes.addresses) + len(options.arbiters))
     conversion.entries = ledger.entries
     conversion.actions = ledger.actions
@@ -299,6 +300,19 @@ def _add_checks(
         system.comments[("all_unfit",)] = (
             'As in keepalived, no node serves while all are unhealthy; "stay" keeps serving.'
         )
+
+
+def _share_checks(systems: Iterable[ImportedSystem]) -> None:
+    """Let a tracker that several systems use run only once, as it does in keepalived."""
+    by_tracker: dict[str, list[dict[str, Any]]] = {}
+    for system in systems:
+        for check in system.settings.get("check", ()):
+            if "link" not in check:
+                by_tracker.setdefault(check["name"], []).append(check)
+    for checks in by_tracker.values():
+        if len(checks) > 1:
+            for check in checks:
+                check["shared"] = True
 
 
 def _has_partial_faults(plan: SystemPlan) -> bool:
