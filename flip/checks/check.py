@@ -37,7 +37,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.checks.prober import Prober, is_unanswered
 from flip.checks.schedule import STUCK_AFTER as STUCK_AFTER
-from flip.checks.schedule import ProbeSchedule, ProbeSchedules
+from flip.checks.schedule import ProbeResult, ProbeSchedule, ProbeSchedules
 from flip.config import Check
 from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
 from flip.journal.journal import EventDetails
@@ -158,13 +158,11 @@ class HealthCheck:
         self._clock = clock
         self._prober = prober
         self._eligibility = eligibility
-        self._stalled = stalled
         self._paused = paused
         self._note = note
-        self._probe_began = 0.0  # of the probe that is being counted, on the reactor's clock
         self._excused = 0  # consecutive failures ignored because of stalls
         self._timers = Timers(clock)  # for the delays of a link check
-        self._schedules = schedules or ProbeSchedules(clock)
+        self._schedules = schedules or ProbeSchedules(clock, stalled)
         self._schedule: ProbeSchedule | None = None  # to which this check subscribes
 
     @property
@@ -334,18 +332,18 @@ class HealthCheck:
         name_argument = (self.check.name,) if self.check.name else ()
         return self._prober.probe(self._system, *name_argument)
 
-    def probe_ended(self, began: float, error: CheckFailed | None) -> None:
-        """Handle a probe's result: its failure, or None on success."""
-        self._probe_began = began
+    def probe_ended(self, result: ProbeResult) -> None:
+        """Handle a probe's result."""
+        error = result.error
         was_proven = self._is_proven
-        is_void = self._void_if_paused(self._probe_began)
+        is_void = self._void_if_paused(result.began)
         self._passes_in_pause = error is None and (is_void or self._passes_in_pause)
         if self.condition.fit is False and self._is_proven != was_proven:
             self._update_eligibility()
         if not is_void:
-            self._judge(error)
+            self._judge(error, stalled=result.stalled)
         if error is None and self.condition.fit:
-            self.last_pass = self._probe_began
+            self.last_pass = result.began
 
     @property
     def _is_proven(self) -> bool:
@@ -353,14 +351,10 @@ class HealthCheck:
         link_is_rising = self.condition.differs_since is not None
         return not (self.condition.presumed or link_is_rising or self._passes_in_pause)
 
-    def probe_overdue(self, began: float, watched: float) -> None:
+    def probe_overdue(self, result: ProbeResult, watched: float) -> None:
         """Count a stuck probe as a failure; it was last seen running at the time `watched`."""
-        self._probe_began = began
-        if self._stalled(watched):
-            return  # the probe may have finished; its result is read after the overdue timers
-        elapsed = self._clock.seconds() - self._probe_began
         if not self._void_if_paused(watched):
-            self._judge(CheckTimedOut(f"still running after {elapsed:.0f} s and cannot be killed"))
+            self._judge(result.error, stalled=result.stalled)
 
     @property
     def _is_undecided(self) -> bool:
@@ -374,12 +368,12 @@ class HealthCheck:
         self.condition = self.condition.uncounted()
         return True
 
-    def _judge(self, error: CheckFailed | None) -> None:
+    def _judge(self, error: CheckFailed | None, *, stalled: bool = False) -> None:
         """Count the result of a probe: its failure, or None on success."""
         if error is None:
             self._count_success()
         else:
-            self._count_failure(error)
+            self._count_failure(error, stalled=stalled)
 
     def _count_success(self) -> None:
         before = self.condition
@@ -392,11 +386,11 @@ class HealthCheck:
         elif before.presumed:
             self.condition = self.condition._replace(reason=UNPROVEN)
 
-    def _count_failure(self, error: CheckFailed) -> None:
+    def _count_failure(self, error: CheckFailed, *, stalled: bool) -> None:
         before = self.condition
         reason = error.details
         excusable = self._excused < self.check.fall and not isinstance(error, StandbyAnswer)
-        if self._stalled(self._probe_began) and excusable:
+        if stalled and excusable:
             self._excused += 1
             _log.info(
                 "{system}: {check} failure ignored because this node stalled: {reason}",

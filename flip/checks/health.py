@@ -59,7 +59,7 @@ class HealthChecks:
         self._eligibility = eligibility
         self._note = note
         self._paused = paused
-        self._schedules = ProbeSchedules(clock)
+        self._schedules = ProbeSchedules(clock, self._stalled, eligibility.batch)
         self._last_stall = float("-inf")
         # From `resume` until `start`, by system and check name.
         self._resumed: dict[tuple[str, str], CheckMemory] = {}

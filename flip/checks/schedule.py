@@ -7,20 +7,36 @@ have one schedule, which keeps its pace while they come and go.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
+from contextlib import AbstractContextManager, nullcontext
+from typing import NamedTuple, Protocol
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.config import Check
-from flip.errors import CheckFailed, NoAnswer
+from flip.errors import CheckFailed, CheckTimedOut, NoAnswer
 from flip.log import Logger
 from flip.timers import Timers
 
 STUCK_AFTER = 3.0  # seconds past its timeout after which a running check is considered stuck
 
+Batch = Callable[[], AbstractContextManager[None]]
+
 _log = Logger()
+
+
+class ProbeResult(NamedTuple):
+    """The result of a probe.
+
+    :ivar error: its failure, or None on success.
+    :ivar stalled: whether it has failed during a stall of this node. This is decided once, because
+        counting a failure in hundreds of systems can itself look like a stall.
+    """
+
+    began: float
+    error: CheckFailed | None
+    stalled: bool
 
 
 class Subscriber(Protocol):
@@ -31,22 +47,30 @@ class Subscriber(Protocol):
     def probe(self) -> Deferred[None]:
         """Run the probe once; see `Prober.probe`."""
 
-    def probe_ended(self, began: float, error: CheckFailed | None) -> None:
-        """Handle a probe's result: its failure, or None on success."""
+    def probe_ended(self, result: ProbeResult) -> None:
+        """Handle a probe's result."""
 
-    def probe_overdue(self, began: float, watched: float) -> None:
+    def probe_overdue(self, result: ProbeResult, watched: float) -> None:
         """Handle a stuck probe, which was last seen running at the time `watched`."""
 
 
 class ProbeSchedule:
-    """The timer and the running probe of one or more checks. It ends with its last subscriber."""
+    """The timer and the running probe of one or more checks. It ends with its last subscriber.
 
-    def __init__(self, clock: IReactorTime) -> None:
+    :param stalled: returns whether this node has stalled since the given time.
+    :param batch: encloses the delivery of a result to all subscribers.
+    """
+
+    def __init__(
+        self, clock: IReactorTime, stalled: Callable[[float], bool], batch: Batch = nullcontext
+    ) -> None:
+        self._stalled = stalled
+        self._batch = batch
         self._clock = clock
         self._timers = Timers(clock)
         self._subscribers: dict[Subscriber, None] = {}  # an ordered set
         self._probe: Deferred[None] | None = None  # the running probe
-        self._last_result: tuple[float, CheckFailed | None] | None = None  # as in `probe_ended`
+        self._last_result: ProbeResult | None = None
 
     @property
     def due(self) -> float | None:
@@ -70,7 +94,7 @@ class ProbeSchedule:
             self._timers.by(due, self._start_probe)
         elif self._last_result is not None and len(self._subscribers) > 1:
             # An extra probe would make the other checks rise or fall early.
-            subscriber.probe_ended(*self._last_result)
+            subscriber.probe_ended(self._last_result)
         else:
             self._start_probe()
 
@@ -99,41 +123,52 @@ class ProbeSchedule:
         self._probe = None
         if self.has_ended:
             return
-        self._last_result = began, error
+        stalled = error is not None and self._stalled(began)
+        result = self._last_result = ProbeResult(began, error, stalled)
         elapsed = self._clock.seconds() - began
         self._timers.clear()
         self._timers.start(self._first.check.interval - elapsed, self._start_probe)
-        self._publish(lambda subscriber: subscriber.probe_ended(began, error))
+        self._publish(lambda subscriber: subscriber.probe_ended(result))
 
     def _probe_overdue(self, began: float, watched: float) -> None:
         """Report a stuck probe, without starting another that would also hang."""
         now = self._clock.seconds()
         self._timers.start(self._first.check.interval, self._probe_overdue, began, now)
-        self._publish(lambda subscriber: subscriber.probe_overdue(began, watched))
+        if self._stalled(watched):
+            return  # the probe may have finished; its result is read after the overdue timers
+        error = CheckTimedOut(f"still running after {now - began:.0f} s and cannot be killed")
+        result = ProbeResult(began, error, self._stalled(began))
+        self._publish(lambda subscriber: subscriber.probe_overdue(result, watched))
 
     def _publish(self, notify: Callable[[Subscriber], None]) -> None:
-        for subscriber in list(self._subscribers):
-            try:
-                notify(subscriber)
-            except Exception:  # noqa: BLE001 - the other subscribers still need the result
-                _log.failure("unexpected error handling a health check result")
+        with self._batch():
+            for subscriber in list(self._subscribers):
+                try:
+                    notify(subscriber)
+                except Exception:  # noqa: BLE001 - the other subscribers still need the result
+                    _log.failure("unexpected error handling a health check result")
 
 
 class ProbeSchedules:
-    """Assigns the checks of a node to their schedules."""
+    """Assigns the checks of a node to their schedules; see `ProbeSchedule` for the arguments."""
 
-    def __init__(self, clock: IReactorTime) -> None:
+    def __init__(
+        self, clock: IReactorTime, stalled: Callable[[float], bool], batch: Batch = nullcontext
+    ) -> None:
+        self._stalled = stalled
+        self._batch = batch
         self._clock = clock
         self._shared: dict[Check, ProbeSchedule] = {}  # by `Check.sharing_key`
 
     def for_check(self, check: Check) -> ProbeSchedule:
         """Return the schedule that a check shares with others, or else a new one."""
-        schedule = ProbeSchedule(self._clock)
         sharing_key = check.sharing_key
         if sharing_key is None:
-            return schedule
+            return ProbeSchedule(self._clock, self._stalled)
         self._shared = {key: other for key, other in self._shared.items() if not other.has_ended}
-        return self._shared.setdefault(sharing_key, schedule)
+        if sharing_key not in self._shared:
+            self._shared[sharing_key] = ProbeSchedule(self._clock, self._stalled, self._batch)
+        return self._shared[sharing_key]
 
 
 def _as_check_failure(failure: Failure) -> CheckFailed:

@@ -8,7 +8,8 @@ see the worst state among a system's causes, and the sum of the penalties of its
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
@@ -92,6 +93,8 @@ class Eligibility:
         self._general: dict[tuple[ExclusionCause, str], tuple[str | None, float | None]] = {}
         self._penalties: dict[str, dict[str, int]] = {}  # by system and health check
         self._unproven: set[Exclusion] = set()  # see `add`
+        self._in_batch = False
+        self._is_declaration_due = False  # at the end of the batch
 
     def switch(self, systems: Iterable[str]) -> None:
         """Apply a new configuration; an exclusion from all systems covers the added ones too."""
@@ -245,8 +248,23 @@ class Eligibility:
                 self._forget(exclusion)
         self._scheduler.ask()
 
+    @contextmanager
+    def batch(self) -> Iterator[None]:
+        """Publish the changes of a block in one record, at its end."""
+        self._in_batch = True
+        try:
+            yield
+        finally:
+            self._in_batch = False
+            if self._is_declaration_due:
+                self.declare()
+
     def declare(self) -> None:
         """Publish the eligibility states and penalties in this node's record."""
+        if self._in_batch:
+            self._is_declaration_due = True
+            return
+        self._is_declaration_due = False
         ineligible = self.ineligible
         penalties = self._advertised_penalties(ineligible)
         causes = [self._standings[system].cause for system in ineligible]

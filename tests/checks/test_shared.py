@@ -34,6 +34,10 @@ class SharedCheckTests(SynchronousTestCase):
         self.running = []
         self.paused = set()
         self.broken = set()
+        self.seconds_per_event = 0
+
+    def note(self, kind, text, about):
+        self.clock.rightNow += self.seconds_per_event
 
     def probe(self, system, name=""):
         assert system in self.config.systems
@@ -48,9 +52,10 @@ class SharedCheckTests(SynchronousTestCase):
     def start(self, memory=None, **checks):
         self.config = configured(**checks)
         passes = PassScheduler(self.clock, lambda: None)
-        eligibility = Eligibility(self.clock, passes, FakeMembership(self.config), tuple("abc"))
+        self.membership = FakeMembership(self.config)
+        eligibility = Eligibility(self.clock, passes, self.membership, tuple("abc"))
         self.health = HealthChecks(
-            self.config, self.clock, self, eligibility, lambda *_: None, self.is_paused
+            self.config, self.clock, self, eligibility, self.note, self.is_paused
         )
         if memory:
             self.health.resume(memory)
@@ -84,6 +89,19 @@ class SharedCheckTests(SynchronousTestCase):
         self.wait()
         self.end(passes=False)
         self.expect("fit", a=True, b=False, c=True)
+
+    def test_peers_get_one_record_for_a_failure(self):
+        self.start(a=SHARED, b=SHARED, c=SHARED)
+        changes = []
+        self.membership.roster.subscribe(changes.append)
+        self.end(passes=False)
+        assert_that(changes, has_length(1))
+
+    def test_the_time_to_count_a_failure_does_not_excuse_it(self):
+        self.start(a=SHARED, b=SHARED)
+        self.seconds_per_event = 5
+        self.end(passes=False)
+        self.expect("fit", a=False, b=False)
 
     def test_different_probes_are_not_shared(self):
         differences = {"arguments": ("x",), "user": "x", "interval": 2, "timeout": 2}

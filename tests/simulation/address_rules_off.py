@@ -70,7 +70,7 @@ def _permanent(self: Lifetimes, point: Point, now: float) -> None:
 _judge = HealthCheck._judge
 
 
-def _always_healthy(self: HealthCheck, reason: str | None) -> None:
+def _always_healthy(self: HealthCheck, reason: str | None, *, stalled: bool) -> None:
     _judge(self, None)
 
 
