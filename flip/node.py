@@ -484,6 +484,7 @@ class Node(OrderedService):
                 journal.note_event,
                 reconciler.pauses.overlaps,
                 reconciler.roles.checked,
+                journal.batch,
             ),
             consensus=consensus,
             adopted=self._can_adopt(),

@@ -7,6 +7,7 @@ A `Check` is the configuration of a check, and a `HealthCheck` is the object tha
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager, nullcontext
 from functools import partial
 from itertools import chain
 from types import MappingProxyType
@@ -16,7 +17,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.checks.check import CheckMemory, CheckResults, HealthCheck
 from flip.checks.link import LinkStates
 from flip.checks.prober import Prober
-from flip.checks.schedule import ProbeSchedules
+from flip.checks.schedule import Batch, ProbeSchedules
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
 from flip.journal.journal import EventDetails
@@ -40,6 +41,7 @@ class HealthChecks:
     :param note: records an event; see `Journal.note_event`.
     :param paused: see `Pauses.overlaps`.
     :param role_checked: see `HealthCheck`.
+    :param journal_batch: see `Journal.batch`.
     """
 
     def __init__(
@@ -51,7 +53,9 @@ class HealthChecks:
         note: Callable[[str, str, EventDetails], None],
         paused: Callable[[str, float], bool] = lambda system, since: False,
         role_checked: Callable[[str, bool | None], None] = lambda system, passes: None,
+        journal_batch: Batch = nullcontext,
     ) -> None:
+        self._journal_batch = journal_batch
         self._role_checked = role_checked
         self._config = config
         self._clock = clock
@@ -59,7 +63,7 @@ class HealthChecks:
         self._eligibility = eligibility
         self._note = note
         self._paused = paused
-        self._schedules = ProbeSchedules(clock, self._stalled, eligibility.batch)
+        self._schedules = ProbeSchedules(clock, self._stalled, self._batch)
         self._last_stall = float("-inf")
         # From `resume` until `start`, by system and check name.
         self._resumed: dict[tuple[str, str], CheckMemory] = {}
@@ -70,6 +74,12 @@ class HealthChecks:
             name: [self._create_check(name, check) for check in config.systems[name].checks]
             for name in config.me.systems
         }
+
+    @contextmanager
+    def _batch(self) -> Iterator[None]:
+        """Turn the result of a shared probe into one record for peers, and then one transaction."""
+        with self._journal_batch(), self._eligibility.batch():
+            yield
 
     def _create_check(self, system: str, check: Check) -> HealthCheck:
         def others_pass(asking: HealthCheck) -> bool:

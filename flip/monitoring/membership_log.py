@@ -90,11 +90,16 @@ class MembershipLogger:
         self._journal.note_event(kind, text, about)
 
     def _note_member(
-        self, member: str, kind: str, text: str, level: NamedConstant = LogLevel.info
+        self,
+        member: str,
+        kind: str,
+        text: str,
+        level: NamedConstant = LogLevel.info,
+        system: str | None = None,
     ) -> None:
         """Log and record an event about a member; the pass that reacts to it writes it to disk."""
         _log.emit(level, "{text}", text=text)
-        self._journal.note_event(kind, text, EventDetails(source=member), defer=True)
+        self._journal.note_event(kind, text, EventDetails(system, source=member), defer=True)
 
     def _changed(self, change: Change) -> None:
         if change.source == PREVIOUS_RUN:
@@ -188,10 +193,10 @@ class MembershipLogger:
                 now = LABELS.get(state, state)
                 then = LABELS.get(was, was)
                 text = f"{system}: eligibility of {after.member} changed from {then} to {now}"
-                self.note("standing", text, EventDetails(system, source=after.member))
+                self._note_member(after.member, "standing", text, system=system)
         for system, old, new in penalty_changes(before, after):
             text = f"{system}: the penalty of {after.member} changed from {old} to {new}"
-            self.note("penalty", text, EventDetails(system, source=after.member))
+            self._note_member(after.member, "penalty", text, system=system)
 
     def _quorum_changed(self) -> None:
         membership = self._membership

@@ -5,6 +5,7 @@ import copy
 from hamcrest import assert_that, empty, equal_to, has_item, less_than_or_equal_to
 
 from flip.exclusive.voter import Voter
+from flip.journal.writer import Writer
 from flip.reconciler import system as system_module
 from flip.reconciler.attempts import RunTimes
 from flip.reconciler.resource_table import ResourceTable
@@ -109,6 +110,17 @@ class UnchangedSystemTests(ReconfigurationCase):
         self.apply(with_systems(self.file, edited=EDITED, **added))
         self.world.run_until(lambda: added.keys() <= set(self.served()), 10)
         assert_that(len(self.probes), equal_to(2 * len(self.file["servers"])))
+
+    def test_a_failing_shared_check_needs_no_transaction_per_system(self):
+        shared = VIPS | {"check": {"tcp": "127.0.0.1:80", "fall": 1, "shared": True}}
+        added = {f"s{n}": shared | {"data": [f"192.0.2.{100 + n}"]} for n in range(12)}
+        self.apply(with_systems(self.file, edited=EDITED, **added))
+        self.world.run(3)
+        commits = self.record(Writer, "_commit")
+        self.world["n2"].check_faults.fails |= set(added)
+        self.world.run(2)
+        written = [commit for commit in commits if commit.changes]
+        assert_that(len(written), equal_to(len(self.file["servers"])))
 
     def test_a_handover_disturbs_no_other_system(self):
         self.apply(with_systems(self.file, edited=EDITED | {"order": ["n1"]}))
