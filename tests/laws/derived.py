@@ -20,6 +20,7 @@ HISTORY = {
     "contents",  # of the state database
     "_all_due",
     "_asked",
+    "_ping_deferred",  # until the guard has answered its outstanding ping
     "_last_attempt",
     "_timeout_set_for",
     "_owned",  # the routes that flip removes if it finds them

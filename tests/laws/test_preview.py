@@ -160,6 +160,10 @@ def may_be_slow(before, after):
         {(one.alive, one.down) for one in config.systems.values() if one.runs_programs}
         for config in (before, after)
     )
+    verifiers = {one.verify for one in before.systems.values()}
+    for one in after.systems.values():
+        if one.verify and one.verify not in verifiers and one.hook_timeout < SLOW:
+            return False  # no preview knows that a program will time out before it has run
     return new <= old and not any(one.exclusive for one in before.systems.values())
 
 
