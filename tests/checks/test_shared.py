@@ -155,7 +155,8 @@ class SharedCheckTests(SynchronousTestCase):
         self.wait()
         assert_that([*self.running, *self.clock.getDelayedCalls()], empty())
         self.switch(a=SHARED)
-        assert_that(self.running, has_length(1))
+        self.end()
+        self.expect("successes", a=1)
 
     def test_a_restart_keeps_the_schedule(self):
         self.start(a=SHARED, b=SHARED)
