@@ -138,6 +138,7 @@ class ManagedAddresses:
         for cohort in sorted({former.get(name, name) for name in moving}):
             for group in list(self.groups[cohort]):
                 self.dissolve(group)
+            del self.groups[cohort]
         for held in points:
             del self.ungrouped[self._cohort(held)][held.point]
         self._cohorts = cohorts
