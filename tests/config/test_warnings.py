@@ -27,6 +27,7 @@ from hypothesis import strategies as st
 import flip
 from flip.config import loading
 from flip.config.validation.insecure_keys import why_insecure
+from flip.membership.dissemination import SMALL
 from tests.config.case import ConfigurationCase
 from tests.matchers import is_not
 
@@ -577,12 +578,15 @@ class SizeTests(ConfigurationCase):
         self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = ["ip", *names]
         assert_that(self.warnings(), empty())
         self.description["max_packet"] = 600
+        for number in range(len(self.servers), SMALL + 2):
+            assert_that([one for one in self.warnings() if "max_packet" in one], empty())
+            self.servers[f"n{number}"] = {"ip": f"10.9.0.{number}", "systems": []}
         expected = (
-            "max_packet: a server's system names require packets of up to 729 bytes; increase it"
-            " to that size. Otherwise a drain or a failure is announced over TCP, which takes"
-            " seconds in a cluster of ten or more servers"
+            "max_packet: a server's system names require packets of up to 831 bytes; increase it"
+            " to that size, or peers learn of a drain or a failure seconds late, which delays the"
+            " takeover"
         )
-        assert_that(self.warnings(), equal_to([expected]))
+        assert expected in self.warnings()
 
     def test_similar_warnings_are_limited_to_50(self) -> None:
         self.systems["ip"]["data"] = [f" {number}" for number in range(1000)]

@@ -47,6 +47,8 @@ SHORT_KEY = 16  # characters; 32 bytes in base64 have 44
 RECORD_SIZE = 200  # bytes of a packet with one record, excluding the IDs and the system names
 _IDS_PER_PACKET = 5  # server IDs in such a packet
 SHORT_HOOK = 0.1  # seconds; starting Python alone takes 0.02
+_ENTRY_SIZE = 4  # bytes per ineligible system besides its name: the length, state and cause
+SMALL_CLUSTER = 9  # the most servers among which a larger record goes to all at once, over TCP
 SEARCH = 5e-9  # seconds that the kernel needs to renew an address, per address on the interface
 RENEWALS = 3  # per lease
 BUSY = 0.1  # the fraction of the lease that the renewals may take
@@ -533,9 +535,12 @@ def _sharing_obstacle(system: System, host: Host) -> str | None:
 
 def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn if a node's record would not fit in a datagram when it is ineligible for all systems."""
+    if len(config.servers) <= SMALL_CLUSTER:
+        return
     longest_id = max(len(id.encode()) for id in config.servers)
-    names = max(  # encoding adds up to two bytes to each
-        sum(len(name.encode()) + 2 for name in server.systems) for server in config.servers.values()
+    names = max(
+        sum(len(name.encode()) + _ENTRY_SIZE for name in server.systems)
+        for server in config.servers.values()
     )
     penalties = sum(
         penalty_size(name)
@@ -546,8 +551,7 @@ def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     if needed > config.max_packet:
         message = (
             f"a server's system names require packets of up to {needed} bytes; increase it to that"
-            " size. Otherwise a drain or a failure is announced over TCP, which takes seconds in a"
-            " cluster of ten or more servers"
+            " size, or peers learn of a drain or a failure seconds late, which delays the takeover"
         )
         yield ValidationIssue(("max_packet",), message)
 
