@@ -20,6 +20,7 @@ from typing import Any
 import msgspec
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.task import deferLater
 
 from flip.config import Config
 from flip.config.values import ConfigHolder
@@ -60,6 +61,8 @@ from flip.wire.messages import (
     Update,
 )
 from flip.wire.seal import PROTOCOL_VERSION, Seal
+
+DEPARTURE_POLL = 0.02  # seconds
 
 _log = Logger()
 
@@ -411,7 +414,16 @@ class Membership(Service):
         """Stop all traffic and close the sockets."""
         return Deferred.fromCoroutine(self._stop())
 
+    async def _deliver_departure(self) -> None:
+        """Wait briefly for a last record that needs TCP, or peers would vote this node down."""
+        record = self.own.record
+        if record.status == Status.LEFT and record in self._pushed.values():
+            deadline = self._reactor.seconds() + self.config.ping_timeout
+            while self.sync.busy and self._reactor.seconds() < deadline:
+                await deferLater(self._reactor, DEPARTURE_POLL)
+
     async def _stop(self) -> None:
+        await self._deliver_departure()
         await maybeDeferred(super().stopService)
         self.push.stop()
         self.lag_monitor.stop()

@@ -1,6 +1,7 @@
 """A record that lists too many systems for a datagram still reaches the peers at once."""
 
 from hamcrest import assert_that, empty, equal_to, greater_than
+from twisted.internet.task import deferLater
 
 from flip.simulation.world import World
 from flip.wire.eligibility import ExclusionCause
@@ -48,6 +49,14 @@ class LargeRecordTests(ClusterTestCase):
     def test_drained_node_is_seen_to_leave(self):
         self.owner.reconciler.failback.drain()
         self.cluster.run(10)
+        sync = self.owner.membership.sync
+        round_trip = sync._round_trip
+
+        async def slow_round_trip(peer, message):
+            await deferLater(self.owner.clock, 0.2)
+            return await round_trip(peer, message)
+
+        self.patch(sync, "_round_trip", slow_round_trip)
         self.cluster["n0"].leave()
         self.cluster.run(2)
         assert_that(self.record_at_peer().status, equal_to(Status.LEFT))
