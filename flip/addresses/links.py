@@ -175,7 +175,7 @@ class _HostSettings:
         if self._subnets is not None:
             self._subnets.survey(needs.merged_routes)
         may_recover = {*self.obstacles, *self._flaws, *self._reply_routes.waiting()}
-        with self._kernel.cached_settings():
+        with self._kernel.cached_settings(), self._eligibility.batch():
             for name in sorted(needs.doubtful(self._kernel) | may_recover):
                 if name in self._systems:
                     self._judge(name, needs.routes[name])
@@ -395,8 +395,9 @@ class LinkMonitor:
         if name in self._users:
             self._report_link(name, link_problem(name, self._links.get(name)))
         self._report_port(name)
-        for system in self._users.get(name, ()):
-            self._apply_link_state(system, name)
+        with self._eligibility.batch():
+            for system in self._users.get(name, ()):
+                self._apply_link_state(system, name)
 
     def _apply_link_state(self, system: str, name: str) -> None:
         """Update a system's eligibility for the state of an interface, once that counts."""

@@ -77,7 +77,7 @@ class HealthChecks:
 
     @contextmanager
     def _batch(self) -> Iterator[None]:
-        """Turn the result of a shared probe into one record for peers, and then one transaction."""
+        """Turn a result of many systems into one record for peers, and then one transaction."""
         with self._journal_batch(), self._eligibility.batch():
             yield
 
@@ -211,16 +211,19 @@ class HealthChecks:
         :param penalized: by system, the checks that demoted this node then, and continue to.
         """
         self._watch_stalls()
-        for name, checks in self._checks.items():
-            for runner in checks:
-                if (memory := self._resumed.pop((name, runner.check.name), None)) is not None:
-                    runner.resume(memory)
-                elif name in healthy:
-                    runner.start_assuming(passing=runner.check.name not in penalized.get(name, ()))
-                elif runner.check.rise_on_start:
-                    runner.start_failed()
-                else:
-                    runner.start()
+        with self._eligibility.batch():
+            for name, checks in self._checks.items():
+                for runner in checks:
+                    if (memory := self._resumed.pop((name, runner.check.name), None)) is not None:
+                        runner.resume(memory)
+                    elif name in healthy:
+                        runner.start_assuming(
+                            passing=runner.check.name not in penalized.get(name, ())
+                        )
+                    elif runner.check.rise_on_start:
+                        runner.start_failed()
+                    else:
+                        runner.start()
         self._watch_links()
 
     def stop(self) -> None:
@@ -245,8 +248,11 @@ class HealthChecks:
             self._links.stop()
 
     def _links_changed(self) -> None:
-        for runner in self._all():
-            if runner.check.kind == "link" and self._links.known:
+        if not self._links.known:
+            return
+        runners = [runner for runner in self._all() if runner.check.kind == "link"]
+        with self._batch():
+            for runner in runners:
                 name = runner.check.target
                 runner.link_changed(self._links.problem(name), missing=not self._links.exists(name))
 

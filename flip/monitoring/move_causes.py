@@ -21,6 +21,7 @@ from flip.membership.roster import NO_CLAIMS, Change, Roster, State
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
+    changed_systems,
     check_penalty,
     displayed_state,
     exclusion_cause,
@@ -165,7 +166,7 @@ class MoveCauses:
 
     def _learn_eligibility(self, change: Change, before: Record, after: Record) -> None:
         """Record a cause for each system in which a member's eligibility state has changed."""
-        for system in {*before.ineligible, *after.ineligible}:
+        for system in changed_systems(before, after):
             state = state_without_setting(after, system)
             was = state_without_setting(before, system)
             if state is was:  # only a harmful host setting can have come or gone

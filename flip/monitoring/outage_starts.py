@@ -18,6 +18,7 @@ from flip.membership.service import Membership
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
+    changed_systems,
     eligibility_state,
     exclusion_cause,
 )
@@ -83,7 +84,7 @@ class OutageStarts:
         after = change.record
         if before is None or after is None:
             return
-        for system in {*before.ineligible, *after.ineligible}:
+        for system in changed_systems(before, after):
             had_fault = has_fault(before, system)
             if has_fault(after, system) == had_fault:
                 continue

@@ -174,15 +174,13 @@ class Drains:
 
     def _impose(self, drain: DrainState) -> None:
         """Exclude this node from exactly the drained systems."""
-        added = []
-        for name in self._systems:
-            imposed = self._eligibility.has(ExclusionCause.DRAINED, name)
-            if name in drain.systems and not imposed:
-                added.append(name)
-            elif imposed and name not in drain.systems:
-                self._eligibility.remove(ExclusionCause.DRAINED, name)
-        if added:  # in one call, because each call publishes a record
-            self._eligibility.add(ExclusionCause.DRAINED, added)
+        with self._eligibility.batch():
+            for name in self._systems:
+                imposed = self._eligibility.has(ExclusionCause.DRAINED, name)
+                if name in drain.systems and not imposed:
+                    self._eligibility.add(ExclusionCause.DRAINED, (name,))
+                elif imposed and name not in drain.systems:
+                    self._eligibility.remove(ExclusionCause.DRAINED, name)
 
     def _note(self, kind: str, text: str, about: EventDetails) -> None:
         _log.info("{text}", text=text)

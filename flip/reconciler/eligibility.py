@@ -251,11 +251,12 @@ class Eligibility:
     @contextmanager
     def batch(self) -> Iterator[None]:
         """Publish the changes of a block in one record, at its end."""
+        was_in_batch = self._in_batch
         self._in_batch = True
         try:
             yield
         finally:
-            self._in_batch = False
+            self._in_batch = was_in_batch
             if self._is_declaration_due:
                 self.declare()
 

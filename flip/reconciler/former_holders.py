@@ -462,7 +462,9 @@ def _ended(before: Config, after: Config) -> dict[str, set[ResourceSlot]]:
 
 def _unchecked_systems(record: Record | None) -> set[str]:
     """Return the systems for which a peer does not know its health yet."""
-    names = () if record is None else record.ineligible
+    if record is None or EligibilityState.UNKNOWN not in record.standings:
+        return set()
+    names = record.ineligible
     return {name for name in names if eligibility_state(record, name) is EligibilityState.UNKNOWN}
 
 

@@ -25,6 +25,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import zip_longest
 from types import MappingProxyType
 from typing import Annotated
 
@@ -279,6 +280,24 @@ def penalties(record: Record | None) -> Mapping[str, int]:
         return _penalties.decode(encoded) if encoded else NO_PENALTIES
     except (msgspec.DecodeError, UnicodeDecodeError):
         return NO_PENALTIES
+
+
+def changed_systems(before: Record, after: Record) -> list[str]:
+    """Return the systems whose state, cause or penalty may differ between two records, sorted.
+
+    This is far cheaper than reading each of hundreds of systems from both.
+    """
+    differences = _entries(before) ^ _entries(after)
+    new_penalties = penalties(before).items() ^ penalties(after).items()
+    return sorted({system for system, *_ in (*differences, *new_penalties)})
+
+
+def _entries(record: Record) -> set[tuple[str, int | None, int | None]]:
+    """Return each ineligible system with its encoded state and cause; None if one is missing."""
+    count = len(record.ineligible)
+    states = record.standings[:count]
+    causes = record.standings[count : 2 * count]
+    return set(zip_longest(record.ineligible, states, causes))
 
 
 def penalty_changes(before: Record | None, after: Record) -> Iterator[tuple[str, int, int]]:

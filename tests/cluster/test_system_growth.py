@@ -61,6 +61,11 @@ class WorkTests(ManySystemsCase):
         parts = world["n0"].running_node.parts
         reconciler = parts.reconciler
         work = {"status": lines_run(lambda: status(parts))}
+        links = parts.addresses._links
+        link = links._links["eth0"]
+        work["link loss"] = lines_run(lambda: links.link_changed("eth0", link._replace(up=False)))
+        links.link_changed("eth0", link)
+        world.run(1)
         work["drain"] = lines_run(reconciler.failback.drain)
         world.run(1)
         work["drained status"] = lines_run(lambda: status(parts))

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
+    changed_systems,
     eligibility_state,
     encode_eligibility,
     exclusion_cause,
@@ -76,6 +77,27 @@ class EligibilityTests(SynchronousTestCase):
             record((), b""),
         ):
             assert_that(exclusion_cause(without_cause, "ip"), equal_to(ExclusionCause.UNTOLD))
+
+
+class ChangedSystemsTests(SynchronousTestCase):
+    """Observers look only at the systems that a new record concerns."""
+
+    def record(self, entries, penalties):
+        states = [state for state, _ in entries.values()]
+        causes = [cause for _, cause in entries.values()]
+        standings = encode_eligibility(states, causes, penalties)
+        return Record("a", 1, 0, Status.ACTIVE, 1, 1, b"", 0, b"", tuple(entries), 2, standings)
+
+    def test_each_kind_of_difference_counts(self) -> None:
+        link = EligibilityState.UNFIT, ExclusionCause.LINK
+        before = dict.fromkeys(("removed", "same", "state", "cause", "penalty"), link)
+        after = dict.fromkeys(("same", "penalty", "added"), link)
+        after["state"] = EligibilityState.EXCLUDED, ExclusionCause.LINK
+        after["cause"] = EligibilityState.UNFIT, ExclusionCause.CHECK
+        changed = changed_systems(
+            self.record(before, {"same": 1}), self.record(after, {"same": 1, "penalty": 5})
+        )
+        assert_that(changed, equal_to(["added", "cause", "penalty", "removed", "state"]))
 
 
 class PenaltyTests(SynchronousTestCase):
