@@ -167,7 +167,7 @@ without `voters` |
 - a setting that others leave without effect, such as `watchdog_device` without a `fence`, or
   `"on_isolation": "release"` with a `quorum` of 1;
 - a lease too short for the number of addresses;
-- a `max_packet` too small for the system names, with ten or more servers;
+- a `max_packet` too small for the system names;
 - in the container image, state without a volume, exclusive hooks, units or a fence;
 - a `state_dir` that is lost on reboot.
 """

@@ -27,7 +27,6 @@ from hypothesis import strategies as st
 import flip
 from flip.config import loading
 from flip.config.validation.insecure_keys import why_insecure
-from flip.membership.dissemination import SMALL
 from tests.config.case import ConfigurationCase
 from tests.matchers import is_not
 
@@ -578,15 +577,12 @@ class SizeTests(ConfigurationCase):
         self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = ["ip", *names]
         assert_that(self.warnings(), empty())
         self.description["max_packet"] = 600
-        for number in range(len(self.servers), SMALL + 2):
-            assert_that([one for one in self.warnings() if "max_packet" in one], empty())
-            self.servers[f"n{number}"] = {"ip": f"10.9.0.{number}", "systems": []}
         expected = (
             "max_packet: a server's system names require packets of up to 831 bytes; increase it"
-            " to that size, or peers learn of a drain or a failure seconds late, which delays the"
-            " takeover"
+            " to that size. Otherwise peers learn of a drain or a failing check only over TCP, and"
+            " do not take over while that is blocked"
         )
-        assert expected in self.warnings()
+        assert_that(self.warnings(), equal_to([expected]))
 
     def test_similar_warnings_are_limited_to_50(self) -> None:
         self.systems["ip"]["data"] = [f" {number}" for number in range(1000)]

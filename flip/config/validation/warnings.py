@@ -48,7 +48,6 @@ RECORD_SIZE = 200  # bytes of a packet with one record, excluding the IDs and th
 _IDS_PER_PACKET = 5  # server IDs in such a packet
 SHORT_HOOK = 0.1  # seconds; starting Python alone takes 0.02
 _ENTRY_SIZE = 4  # bytes per ineligible system besides its name: the length, state and cause
-SMALL_CLUSTER = 9  # the most servers among which a larger record goes to all at once, over TCP
 SEARCH = 5e-9  # seconds that the kernel needs to renew an address, per address on the interface
 RENEWALS = 3  # per lease
 BUSY = 0.1  # the fraction of the lease that the renewals may take
@@ -535,8 +534,6 @@ def _sharing_obstacle(system: System, host: Host) -> str | None:
 
 def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn if a node's record would not fit in a datagram when it is ineligible for all systems."""
-    if len(config.servers) <= SMALL_CLUSTER:
-        return
     longest_id = max(len(id.encode()) for id in config.servers)
     names = max(
         sum(len(name.encode()) + _ENTRY_SIZE for name in server.systems)
@@ -551,7 +548,8 @@ def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     if needed > config.max_packet:
         message = (
             f"a server's system names require packets of up to {needed} bytes; increase it to that"
-            " size, or peers learn of a drain or a failure seconds late, which delays the takeover"
+            " size. Otherwise peers learn of a drain or a failing check only over TCP, and do not"
+            " take over while that is blocked"
         )
         yield ValidationIssue(("max_packet",), message)
 
