@@ -50,6 +50,20 @@ def affects(faulty: Collection[str], system: str, check: Check) -> bool:
     return not exempt and (system in faulty or f"{system}/{check.name}" in faulty)
 
 
+def _has_fault(machine: Machine, faulty: Collection[str], system: str, check: Check) -> bool:
+    """Return `affects` for a check, or for any other with which it shares its probes."""
+    if affects(faulty, system, check):
+        return True
+    if not check.shared:
+        return False
+    names = {part.partition("/")[0] for part in faulty}.intersection(machine.config.me.systems)
+    return any(
+        other.sharing_key == check.sharing_key and affects(faulty, name, other)
+        for name in names
+        for other in machine.config.systems[name].checks
+    )
+
+
 def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     """Return the best and the worst health that the current faults justify.
 
@@ -74,13 +88,13 @@ def _failing_and_uncertain(machine: Machine, system: str) -> tuple[set[Check], s
     checks = machine.config.systems[system].checks
     faults = machine.check_faults
     failing = [check for check in checks if _fails(machine, system, check)]
-    uncertain = [check for check in checks if affects(faults.flaps, system, check)]
+    uncertain = [check for check in checks if _has_fault(machine, faults.flaps, system, check)]
     if system in faults.paused:  # the node keeps whichever results it had before
         frozen = [check for check in checks if is_pausable(check)]
         failing = [check for check in failing if check not in frozen]
         uncertain += frozen
     for check in checks:
-        hangs = affects(faults.hangs, system, check)
+        hangs = _has_fault(machine, faults.hangs, system, check)
         if hangs and check.timeout_penalty is not None and check in failing:
             failing.remove(check)  # it stays failed only if it had failed before it hung
             uncertain.append(check)
@@ -99,7 +113,9 @@ def _fails(machine: Machine, system: str, check: Check) -> bool:
         return link is None or not link.up
     if check.role and not is_primary(machine, system):
         return True
-    return affects(machine.check_faults.fails | machine.check_faults.hangs, system, check)
+    return _has_fault(
+        machine, machine.check_faults.fails | machine.check_faults.hangs, system, check
+    )
 
 
 def service_fails(machine: Machine, point: Point) -> bool:
@@ -120,8 +136,8 @@ def _proves_outage(machine: Machine, system: str, check: Check) -> bool:
     if check.penalty:
         return False
     faults = machine.check_faults
-    if check.timeout_penalty is not None and affects(faults.hangs, system, check):
-        return affects(faults.fails, system, check)
+    if check.timeout_penalty is not None and _has_fault(machine, faults.hangs, system, check):
+        return _has_fault(machine, faults.fails, system, check)
     return _fails(machine, system, check)
 
 
@@ -135,26 +151,28 @@ def role_passes(machine: Machine, system: str) -> bool | None:
     check = machine.config.systems[system].role_check
     if check is None or _fails(machine, system, check):
         return False
-    return None if affects(machine.check_faults.flaps, system, check) else True
+    return None if _has_fault(machine, machine.check_faults.flaps, system, check) else True
 
 
 def role_may_deny(machine: Machine, system: str) -> bool:
     """Return whether a machine's role check can give a result that counts as a standby."""
     check = machine.config.systems[system].role_check
     faults = machine.check_faults
-    if check is None or affects(faults.hangs, system, check):
+    if check is None or _has_fault(machine, faults.hangs, system, check):
         return False
     if check.standby is None:  # then every failure counts as a standby's answer
         return not role_passes(machine, system)
-    return not is_primary(machine, system) and not affects(faults.fails, system, check)
+    return not is_primary(machine, system) and not _has_fault(machine, faults.fails, system, check)
 
 
 def _role_may_be_silent(machine: Machine, system: str, check: Check) -> bool:
     """Return whether a role check can end with neither "primary" nor "standby"."""
     faults = machine.check_faults
-    if affects(faults.hangs, system, check):
+    if _has_fault(machine, faults.hangs, system, check):
         return True
-    return check.standby is not None and affects(faults.fails | faults.flaps, system, check)
+    return check.standby is not None and _has_fault(
+        machine, faults.fails | faults.flaps, system, check
+    )
 
 
 def misjudged_role(machine: Machine, system: str) -> str | None:
@@ -243,14 +261,16 @@ class SimulatedProber:
         """Return the seconds that a check takes, and the class of its error; None if it passes."""
         machine = self._machine
         faults = machine.check_faults
-        flaps = affects(faults.flaps, system, check)
-        fails = affects(faults.fails, system, check) or (flaps and machine.rng.random() < FLAPS)
+        flaps = _has_fault(machine, faults.flaps, system, check)
+        fails = _has_fault(machine, faults.fails, system, check) or (
+            flaps and machine.rng.random() < FLAPS
+        )
         error = CheckFailed
         if not fails and check.role and not is_primary(machine, system, self._config):
             fails = True
             error = CheckFailed if check.standby is None else StandbyAnswer
         duration = CHECK_TIME.draw(machine.rng)
-        if affects(faults.hangs, system, check) or duration > check.timeout:
+        if _has_fault(machine, faults.hangs, system, check) or duration > check.timeout:
             duration = check.timeout
             fails = True
             error = CheckTimedOut

@@ -13,6 +13,7 @@ from flip.cli.inspection.status import MOST_LINES, MOST_SYSTEMS, show
 from flip.cli.page import Page
 from flip.monitoring.problems import find_problems
 from flip.monitoring.status import status
+from flip.simulation.health import true_health
 from flip.simulation.world import World
 from flip.wire.eligibility import ExclusionCause
 from tests.cluster.case import ADDRESSES, SETTLING, ClusterTestCase, larger
@@ -120,3 +121,15 @@ class OutputTests(ManySystemsCase):
         output = io.StringIO()
         show(document, Page(output))
         assert_that(output.getvalue(), contains_string("address conflict"))
+
+
+class SimulatedSharedCheckTests(ManySystemsCase):
+    def test_fault_of_a_shared_check_in_one_system_applies_to_all(self) -> None:
+        for part in ("s0", "s1", "s1/web"):
+            check = {"name": "web", "tcp": "127.0.0.1:80", "shared": True}
+            world = self.serving(2, check=[check])
+            world["n0"].check_faults.fails.add(part)
+            world.run(10)
+            assert world["n1"].held("s0")
+            assert world["n1"].held("s1")
+            assert_that(true_health(world["n0"], "s0"), equal_to(true_health(world["n0"], "s1")))
