@@ -287,9 +287,9 @@ def changed_systems(before: Record, after: Record) -> list[str]:
 
     This is far cheaper than reading each of hundreds of systems from both.
     """
-    differences = _entries(before) ^ _entries(after)
-    new_penalties = penalties(before).items() ^ penalties(after).items()
-    return sorted({system for system, *_ in (*differences, *new_penalties)})
+    by_entry = {system for system, _, _ in _entries(before) ^ _entries(after)}
+    by_penalty = {system for system, _ in penalties(before).items() ^ penalties(after).items()}
+    return sorted(by_entry | by_penalty)
 
 
 def _entries(record: Record) -> set[tuple[str, int | None, int | None]]:
