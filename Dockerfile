@@ -24,7 +24,7 @@ RUN pip install --upgrade --constraint build-requirements.txt setuptools \
     && find /opt/flip -type d \( -name test -o -name tests \) -prune -exec rm -r {} + \
     && python3 -m compileall -q -j 0 /opt/flip/lib
 COPY . .
-# The build context has no Git history to take the version from.
+# Names the commit of a development build, as the context has no Git history. A release ignores it.
 ARG VERSION
 # The last command writes Twisted's plugin cache, which a read-only container cannot.
 RUN printf 'Metadata-Version: 2.1\nName: flip\nVersion: %s\n' "$VERSION" > PKG-INFO \

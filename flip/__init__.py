@@ -8,7 +8,7 @@ sys.meta_path.insert(0, Moved())  # first, so that a moved package is not also f
 
 
 def __getattr__(name: str) -> str:
-    """Provide ``__version__`` lazily, because in a checkout it requires running git."""
+    """Provide ``__version__`` lazily, because a development checkout runs git for it."""
     if name == "__version__":
         from flip.version import version
 

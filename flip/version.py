@@ -1,4 +1,8 @@
-"""The version of this build. Every commit has a distinct version."""
+"""The version of this build.
+
+`NEXT` and `RELEASED` state it. Git and package metadata only add the commit to the version of a
+development build, as in 0.2.1.dev20270102+g1a2b3c4d.
+"""
 
 from __future__ import annotations
 
@@ -9,34 +13,40 @@ from pathlib import Path
 
 from flip.errors import NoExitStatus
 
-NEXT = "0.2.0"  # the version of the next release
+NEXT = "0.2.0"  # the release that this code is, or leads to
+RELEASED = True  # False in a development build
 GIT_TIMEOUT = 5  # timeout for git, in seconds
+_ROOT = Path(__file__).parent.parent
 
 
 @cache
 def version() -> str:
     """Return the version of the running code, cached so that later commits do not change it."""
-    return find(Path(__file__).parent.parent)
+    if RELEASED:
+        return NEXT
+    recorded = _recorded(_ROOT)
+    # The metadata may be left over from a different version.
+    return recorded if recorded.startswith(f"{NEXT}.dev") else f"{NEXT}.dev0"
 
 
 def find(root: Path) -> str:
     """Return the version of the sources, or of the installed package, in a directory.
 
-    In a checkout, it consists of `NEXT`, the commit date and the commit hash, for example
-    0.2.0.dev20260102+g1a2b3c4d. Packages built from a checkout carry it in their metadata.
+    For any directory except that of this code, only Git and the metadata are read.
     """
+    if root.resolve() == _ROOT.resolve():
+        return version()
+    return _recorded(root)
+
+
+def _recorded(root: Path) -> str:
     if (root / ".git").exists():
         return _of_checkout(root)
     # An unpacked source release, or an installed wheel.
     files = [*root.glob("PKG-INFO")] or [*root.glob("flip-*.dist-info/METADATA")]
     if len(files) == 1:
         return _in_metadata(files[0])
-    from importlib import metadata  # knows all other layouts, but stays in memory with 1.5 MiB
-
-    try:
-        return metadata.version("flip")
-    except metadata.PackageNotFoundError:
-        return f"{NEXT}.dev0"
+    return f"{NEXT}.dev0"
 
 
 def _in_metadata(file: Path) -> str:

@@ -25,6 +25,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli import COMMANDS
 from flip.config.settings import TOP
+from flip.version import NEXT, RELEASED
 from tests.launcher import Process, node_command
 from tests.ports import free_ports
 from tests.required import require
@@ -108,6 +109,12 @@ class ContentTests(SynchronousTestCase):
         wait_until(holds, "the node holds its resource")
         after = {path: path.lstat().st_mtime for path in self.site.rglob("*")}
         assert_that(after.items() - before.items(), empty())
+
+    def test_package_and_command_have_the_version_that_the_source_states(self):
+        package = run("dpkg-deb", "--field", built_package(), "Version")
+        assert_that(package, starts_with(f"{NEXT}\n" if RELEASED else f"{NEXT}~dev"))
+        printed = run(self.python, "-B", self.bin / "flip", "--version")
+        assert_that(printed, starts_with(f"flip {NEXT}\n" if RELEASED else f"flip {NEXT}.dev"))
 
     def test_tls_works_and_no_installer_or_test_suite_is_bundled(self):
         run(self.python, "-IB", "-c", "import flip.web.tls")

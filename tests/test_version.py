@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 from pathlib import Path
+from runpy import run_path
 from unittest import mock
 
 from hamcrest import assert_that, equal_to, matches_regexp
@@ -15,12 +16,13 @@ from twisted.trial.unittest import SynchronousTestCase
 import flip
 from flip.version import NEXT, find
 from tests.required import require
+from tests.versions import state_version
 
 ROOT = Path(__file__).parent.parent
 
 
-class FindTests(SynchronousTestCase):
-    """Each build has a distinct version, whatever its source."""
+class DirectoryCase(SynchronousTestCase):
+    """An empty directory, which can become a repository."""
 
     def setUp(self) -> None:
         require("git")
@@ -40,6 +42,49 @@ class FindTests(SynchronousTestCase):
         self.git("add", "file")
         self.git("commit", "--quiet", "--message", "one")
         return find(self.root)
+
+
+class StatedVersionTests(DirectoryCase):
+    """The source decides the number, and whether it is a release."""
+
+    def version(self, released: bool) -> str:
+        """Return the version of a copy of the module that states 7.8.9."""
+        (self.root / "flip").mkdir(exist_ok=True)
+        copy = shutil.copy(ROOT / "flip" / "version.py", self.root / "flip")
+        state_version(self.root, "7.8.9", released)
+        return run_path(str(copy))["version"]()
+
+    def test_archive_ignores_the_flip_that_is_installed(self) -> None:
+        assert_that(self.version(released=True), equal_to("7.8.9"))
+        assert_that(self.version(released=False), equal_to("7.8.9.dev0"))
+
+    def test_release_ignores_tags_later_commits_and_changes(self) -> None:
+        self.commit()
+        self.git("tag", "v1.0.0")
+        self.git("commit", "--quiet", "--allow-empty", "--message", "two")
+        (self.root / "file").write_text("changed")
+        assert_that(self.version(released=True), equal_to("7.8.9"))
+
+    def test_tag_does_not_make_a_release(self) -> None:
+        self.commit()
+        self.git("tag", "v7.8.9")
+        assert_that(self.version(released=False), matches_regexp(r"^7\.8\.9\.dev\d{8}\+g"))
+
+    def test_metadata_only_names_the_commit_of_a_development_build(self) -> None:
+        dated = "7.8.9.dev20260102+g1a2b3c4d"
+        for recorded, expected in (
+            (dated, dated),
+            ("7.8.9", "7.8.9.dev0"),
+            ("7.8.8.dev20260102+g1a2b3c4d", "7.8.9.dev0"),
+            ("", "7.8.9.dev0"),  # an image that is built without arguments
+        ):
+            (self.root / "PKG-INFO").write_text(f"Name: flip\nVersion: {recorded}\n")
+            assert_that(self.version(released=False), equal_to(expected))
+            assert_that(self.version(released=True), equal_to("7.8.9"))
+
+
+class FindTests(DirectoryCase):
+    """What Git or the metadata record about a build."""
 
     def test_checkout_version_has_the_date_commit_and_dirty_flag(self) -> None:
         version = self.commit()

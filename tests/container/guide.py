@@ -13,6 +13,7 @@ from tests.container.podman import (
     NEWER_VERSION,
     PodmanHost,
     built_image,
+    newer_image,
     offer,
     on_builder,
 )
@@ -147,7 +148,7 @@ class PairTests(ContainerCase):
         assert_that(self.web2.attempt(HEALTH_CHECK).stdout, contains_string("unhealthy"))
 
     def test_newer_image_replaces_both_nodes(self):
-        newer = built_image("flip:newer", f"IMAGE_VERSION={NEWER_VERSION}")
+        newer = newer_image()
         self.set_up_pair()
         offer(newer)
         for host in self.nodes:

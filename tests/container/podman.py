@@ -6,9 +6,13 @@ Podman always runs inside that namespace, so ``--network host`` never means this
 import os
 import subprocess
 from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from tests.container.base import slim_tree
 from tests.hosts.machines import COMMAND_LIMIT, ENVIRONMENT, GATEWAY, ROOT, output
+from tests.hosts.pip_install import copy_checkout
+from tests.versions import state_version
 from tests.waiting import wait_until
 
 IMAGES = (ROOT / "build" / "images").resolve()  # the store that all hosts read
@@ -55,14 +59,23 @@ def on_builder(*command):
 
 
 @cache
-def built_image(name, *variables):
+def built_image(name, sources=ROOT):
     """Run ``make image`` once, and return the image's name."""
     if not on_builder("podman", "images", "--quiet", f"--filter=reference={BASE_IMAGE}"):
         script = 'tar -C "$0" -c . | podman import --change "ENV PATH=$1" - "$2"'
         on_builder("sh", "-ec", script, slim_tree(), ENVIRONMENT["PATH"], BASE_IMAGE)
     names = [f"IMAGE={name}", f"IMAGE_BASE={BASE_IMAGE}"]
-    on_builder("make", "image", "ENGINE=podman", *names, *variables)
+    on_builder("make", f"--directory={sources}", "image", "ENGINE=podman", *names)
     return name
+
+
+def newer_image():
+    """Build an image from a copy of the sources that states `NEWER_VERSION`; return its name."""
+    with TemporaryDirectory() as directory:
+        sources = Path(directory)
+        copy_checkout(sources)
+        state_version(sources, NEWER_VERSION)
+        return built_image("flip:newer", sources)
 
 
 def offer(image):

@@ -4,6 +4,7 @@ import shutil
 
 from hamcrest import assert_that, contains_string, equal_to
 
+from flip.version import NEXT, RELEASED
 from tests.hosts import pip_install
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import ROOT, output
@@ -20,7 +21,7 @@ class InstallationTests(ClusterCase):
     def assert_failover(self):
         """Create the cluster, and cut the power of the first VIP's owner."""
         version = self.hosts[0].run("flip version")
-        assert_that(version, contains_string("+g"), "the version names a commit")
+        assert_that(version, contains_string(f"flip {NEXT} (" if RELEASED else "+g"))
         self.initialize()
         self.everywhere(ENABLE)
         self.wait_until_healthy()

@@ -7,6 +7,7 @@ from tempfile import TemporaryDirectory
 
 from tests.hosts.machines import ROOT, output
 from tests.package import built_package
+from tests.versions import state_version
 
 LATER = "99.0"
 
@@ -38,6 +39,7 @@ def repack(target, defect=""):
         tree = Path(directory, "tree")
         output("dpkg-deb", "--raw-extract", built_package(), tree)
         site = tree / "usr/lib/flip-ha/library"
+        state_version(site, LATER)
         (metadata,) = site.glob("flip-*.dist-info")
         metadata = metadata.rename(site / f"flip-{LATER}.dist-info")
         for file in (tree / "DEBIAN" / "control", metadata / "METADATA"):

@@ -22,8 +22,8 @@ DESCRIBE = "import platform; print(platform.python_version(), platform.libc_ver(
 def install(hosts, python="python3"):
     """Install flip from this checkout, and return what ``flip setup`` printed on each host.
 
-    :param python: the hosts' Python, with its `venv` module. Without git on the first host, flip's
-        version names no commit.
+    :param python: the hosts' Python, with its `venv` module. Without git on the first host, a
+        development version names no commit.
     """
     builder = hosts[0]
     shared = builder.network.shared
