@@ -30,7 +30,7 @@ ROUNDS ?= 20
 SEED ?= 0
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
-.PHONY: help demo test test-slow test-all test-lowest deb lock test-deb test-hosts test-cutover
+.PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
 .PHONY: test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems pacemaker clean
 
@@ -73,6 +73,10 @@ test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions t
 
 deb:             ## the Debian package, in dist/ (apt build-dep ./)
 	$(PYTHON) tools/deb.py dist
+
+dist: $(STAMP)   ## the source archive, wheel and Debian package, with checksums, in dist/
+	$(BIN)/pip install --quiet --disable-pip-version-check build
+	$(BIN)/python -m tools.dist dist
 
 # Podman's default format has no health check.
 image:           ## the container image, with Docker or Podman

@@ -17,6 +17,7 @@ from runpy import run_path
 from tempfile import TemporaryDirectory
 
 ROOT = Path(__file__).resolve().parent.parent
+CHECKSUMS = "SHA256SUMS"  # written by `make dist`
 DIRECTORIES = ("debian", "docs", "etc", "flip", "tools", "twisted")
 FILES = ("CHANGELOG.md", "LICENSE", "MANIFEST.in", "README.md", "pyproject.toml", "setup.py")
 
@@ -50,6 +51,11 @@ def changelog(version: str, committed: datetime) -> str:
     )
 
 
+def record_version(sources: Path, version: str) -> None:
+    """Write the version into a copy of the sources, so that a development build keeps its date."""
+    (sources / "PKG-INFO").write_text(f"Metadata-Version: 2.1\nName: flip\nVersion: {version}\n")
+
+
 def copy_sources(target: Path) -> None:
     """Copy the sources, and record their version for setup.py and for dpkg."""
     for name in DIRECTORIES:
@@ -60,7 +66,7 @@ def copy_sources(target: Path) -> None:
         shutil.copy(ROOT / name, target)
     sys.path.insert(0, str(ROOT))
     version = run_path(str(ROOT / "flip" / "version.py"))["find"](ROOT)
-    (target / "PKG-INFO").write_text(f"Metadata-Version: 2.1\nName: flip\nVersion: {version}\n")
+    record_version(target, version)
     (target / "debian" / "changelog").write_text(changelog(version, commit_time()))
 
 
@@ -77,6 +83,7 @@ def main(output: Path) -> None:
         output.mkdir(parents=True, exist_ok=True)
         for earlier in output.glob("flip-ha_*.deb"):
             earlier.unlink()
+        (output / CHECKSUMS).unlink(missing_ok=True)  # it describes the earlier package
         (package,) = Path(directory).glob("*.deb")
         print(f"built {shutil.move(package, output)}")
 
