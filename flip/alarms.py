@@ -18,7 +18,7 @@ class Severity(enum.IntEnum):
 
     OK = 0
     WARNING = 1  # an operator must act, but all data points are served
-    CRITICAL = 2  # a data point is not served or is at risk, or failover is impossible
+    CRITICAL = 2  # a data point is not served or is at risk, or this node is cut off
 
 
 WARNING = Severity.WARNING

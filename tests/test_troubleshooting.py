@@ -5,22 +5,51 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
-from hamcrest import assert_that, contains_inanyorder, empty, equal_to, greater_than
+from hamcrest import assert_that, empty, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import AlarmCode
 from tests.messages import messages, templates
 
-PAGE = Path(__file__).parent.parent / "docs" / "operations" / "troubleshooting.md"
+ROOT = Path(__file__).parent.parent
+PAGE = ROOT / "docs" / "operations" / "troubleshooting.md"
+# These modules judge a status on request. Every other module raises its alarms, with an event.
+VERDICT = {
+    ROOT / "flip" / "monitoring" / f"{name}.py" for name in ("outlook", "problems", "verdict")
+}
+
+
+def alarm_section() -> str:
+    """Return the text below the heading "Alarms"."""
+    return PAGE.read_text().partition("\n## Alarms\n")[2].partition("\n## ")[0]
+
+
+def alarm_rows() -> list[dict[str, str]]:
+    """Return each row of the alarm table, by column."""
+    lines = re.findall(r"^\| (.*) \|$", alarm_section(), re.M)
+    columns, *rows = (line.split(" | ") for line in lines)
+    return [dict(zip(columns, row, strict=True)) for row in rows]
 
 
 class TroubleshootingTests(SynchronousTestCase):
     """The page, compared with the alarm catalog and the messages in the source."""
 
-    def test_every_alarm_code_is_listed_once_with_its_severity(self) -> None:
-        row = r"^\| `([^`]+)` \| (warning|critical) \| [^|]+ \| [^|]+ \|$"
-        catalog = [(code.value, code.severity.name.lower()) for code in AlarmCode]
-        assert_that(re.findall(row, PAGE.read_text(), re.M), contains_inanyorder(*catalog))
+    def test_alarm_table_has_one_row_per_code_in_order_with_its_severity(self) -> None:
+        listed = [(row["code"], row["severity"]) for row in alarm_rows()]
+        catalog = [(f"`{code}`", code.severity.name.lower()) for code in sorted(AlarmCode)]
+        assert_that(listed, equal_to(catalog))
+
+    def test_alarm_table_says_which_codes_have_an_event(self) -> None:
+        modules = {*(ROOT / "flip").rglob("*.py")} - VERDICT
+        source = "".join(module.read_text() for module in modules)
+        raised = {*re.findall(r"AlarmCode\.(\w+)", source)}
+        expected = {f"`{code}`": "yes" if code.name in raised else "no" for code in AlarmCode}
+        assert_that({row["code"]: row["event"] for row in alarm_rows()}, equal_to(expected))
+
+    def test_alarms_are_not_referred_to_by_position(self) -> None:
+        position = r"\b(?:(?:listed|see|as) (?:after|before|above|below)|(?:next|previous) row)\b"
+        text = " ".join(alarm_section().lower().split())
+        assert_that(re.findall(position, text), empty())
 
     def test_quoted_messages_exist_in_the_source(self) -> None:
         """Every quotation in the first column of a message table is part of a source string.
