@@ -161,7 +161,7 @@ def add_answers(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--dry-run", action="store_true", help="only show the changes")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument("--force", action="store_true", help="commit even if the checks object")
-    parser.add_argument("--json", action="store_true", help="print JSON, without prompting")
+    parser.add_argument("--json", action="store_true", help="commit without asking; print JSON")
 
 
 def propose(

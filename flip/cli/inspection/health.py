@@ -30,7 +30,8 @@ def add(subparsers: Any) -> None:
         description="Query a running node and report the cluster's health in one line, in the"
         " plugin format of Nagios and Icinga.",
         notes=[
-            "exit status: 0 OK (any one host can be stopped now); 1 WARNING (all resources are"
+            "exit status: 0 OK (all resources are served, and each system with several servers"
+            " would survive the loss of any one host); 1 WARNING (all resources are"
             " served, but a problem needs attention); 2 CRITICAL (a resource is not served or is"
             " served twice, or the node has no quorum or is not running); 3 UNKNOWN"
         ],
