@@ -144,7 +144,7 @@ without `voters` |
 - more exclusive systems than are [tested](exclusive.md#number-of-systems);
 - a missing interface;
 - a route or rule whose interface or `src` is missing;
-- a route that would outlive its address's lease;
+- a route that would outlive its address's kernel lease;
 - a server with a loopback address;
 - a cluster or system without redundancy;
 - a mount in the `units` of a `failover` or `shard` system that is not `exclusive`;
