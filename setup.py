@@ -17,7 +17,9 @@ ROOT = Path(__file__).parent
 sys.path.insert(0, str(ROOT))
 find_version = run_path(str(ROOT / "flip" / "version.py"))["find"]
 # The systemd units, examples and manual, for users who install a wheel. Paths must be relative.
-FOUND = (file for name in ("etc", "docs") for file in (ROOT / name).rglob("*"))
+# They keep the layout of the sources, and include every file that the manual links to.
+PATTERNS = ("etc/**/*", "docs/**/*", "*.md", "models/*.md", "LICENSE")
+FOUND = (file for pattern in PATTERNS for file in ROOT.glob(pattern))
 # Ansible compiles the role's filters in place.
 SHARED = [file.relative_to(ROOT) for file in FOUND if file.is_file() and file.suffix != ".pyc"]
 # A temporary directory, because build/ in the checkout would keep modules that were since removed.
@@ -57,7 +59,7 @@ setup(
         "flip.hooks": ["ip_up", "ip_down", "_units"],
         "flip.web": ["page/*"],
     },
-    data_files=[(f"share/flip/{file.parent}", [str(file)]) for file in sorted(SHARED)],
+    data_files=[(str("share/flip" / file.parent), [str(file)]) for file in sorted(SHARED)],
     install_requires=[
         "Twisted>=24.3",
         "cryptography>=42",

@@ -27,6 +27,7 @@ from flip.cli import COMMANDS
 from flip.config.settings import TOP
 from flip.version import NEXT, RELEASED
 from tests.launcher import Process, node_command
+from tests.links import dead_links
 from tests.ports import free_ports
 from tests.required import require
 from tests.waiting import wait_until
@@ -160,6 +161,10 @@ class ContentTests(SynchronousTestCase):
             assert_that(text, contains_string("ExecStart=/usr/lib/flip-ha/bin/"))
             assert_that(text, is_not(contains_string("/opt/flip")))
             assert_that(text, contains_string("Documentation=man:flip(1) "))
+
+    def test_manual_has_no_dead_link(self):
+        manual = self.root / "usr/share/doc/flip-ha"
+        assert_that(dead_links(manual, manual.rglob("*.md")), empty())
 
     def test_manual_pages_have_every_command_and_top_level_setting(self):
         require("man")

@@ -37,11 +37,10 @@ from flip.hooks.request import read_request
 from flip.programs.hooks import find_hooks
 from flip.simulation.faults import KINDS, read
 from tests.config.case import unsafe_settings
+from tests.links import LINK, dead_links
 
 ROOT = Path(__file__).parent.parent
 EXAMPLE = ROOT / "etc" / "flip.json"
-LINK = re.compile(r"\[[^\]]+\]\(([^)\s]+)\)")
-FENCE = re.compile(r"^```.*?^```$|^    .*?$", re.M | re.S)
 JSON_BLOCK = re.compile(r"^```json\n(.*?)^```$", re.M | re.S)
 
 
@@ -49,12 +48,6 @@ def documents() -> Iterator[Path]:
     """Yield every Markdown document."""
     yield from sorted(ROOT.glob("*.md"))
     yield from sorted((ROOT / "docs").rglob("*.md"))
-
-
-def anchors(document: Path) -> set[str]:
-    """Return the anchors that GitHub generates for a document's headings."""
-    headings = re.findall(r"^#+ (.*)$", document.read_text(), re.M)
-    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
 def printed(*argv: str) -> str:
@@ -76,18 +69,7 @@ class LinkTests(SynchronousTestCase):
     """Links between documents, and to files."""
 
     def test_relative_links_resolve_to_files_and_headings(self) -> None:
-        broken, count = [], 0
-        for document in documents():
-            for link in LINK.findall(FENCE.sub("", document.read_text())):
-                if re.match(r"[a-z]+:", link):
-                    continue
-                count += 1
-                name, _, anchor = link.partition("#")
-                target = (document.parent / name).resolve() if name else document
-                if not target.exists() or (anchor and anchor not in anchors(target)):
-                    broken.append(f"{document.relative_to(ROOT)}: {link}")
-        assert_that(broken, empty())
-        assert_that(count, greater_than(30))
+        assert_that(dead_links(ROOT, documents()), empty())
 
     def test_index_links_to_every_page(self) -> None:
         index = ROOT / "docs" / "README.md"

@@ -18,8 +18,8 @@ from tempfile import TemporaryDirectory
 
 ROOT = Path(__file__).resolve().parent.parent
 CHECKSUMS = "SHA256SUMS"  # written by `make dist`
-DIRECTORIES = ("debian", "docs", "etc", "flip", "tools", "twisted")
-FILES = ("CHANGELOG.md", "LICENSE", "MANIFEST.in", "README.md", "pyproject.toml", "setup.py")
+DIRECTORIES = ("debian", "docs", "etc", "flip", "models", "tools", "twisted")
+FILES = ("LICENSE", "MANIFEST.in", "pyproject.toml", "setup.py")
 
 
 def debian_version(version: str, committed: datetime) -> str:
@@ -64,6 +64,8 @@ def copy_sources(target: Path) -> None:
         )
     for name in FILES:
         shutil.copy(ROOT / name, target)
+    for page in ROOT.glob("*.md"):
+        shutil.copy(page, target)
     sys.path.insert(0, str(ROOT))
     version = run_path(str(ROOT / "flip" / "version.py"))["find"](ROOT)
     record_version(target, version)

@@ -1,0 +1,33 @@
+"""The links of the manual, in the sources or as it is shipped."""
+
+import re
+from collections.abc import Iterable
+from pathlib import Path
+
+from hamcrest import assert_that, greater_than
+
+LINK = re.compile(r"\[[^\]]+\]\(([^)\s]+)\)")
+FENCE = re.compile(r"^```.*?^```$|^    .*?$", re.M | re.S)
+
+
+def anchors(document: Path) -> set[str]:
+    """Return the anchors that GitHub generates for a document's headings."""
+    headings = re.findall(r"^#+ (.*)$", document.read_text(), re.M)
+    return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+def dead_links(root: Path, documents: Iterable[Path]) -> list[str]:
+    """Return the relative links that lead to no file or heading, in the documents below `root`."""
+    dead = []
+    count = 0
+    for document in documents:
+        for link in LINK.findall(FENCE.sub("", document.read_text())):
+            if re.match(r"[a-z]+:", link):
+                continue
+            count += 1
+            name, _, anchor = link.partition("#")
+            target = (document.parent / name).resolve() if name else document
+            if not target.exists() or (anchor and anchor not in anchors(target)):
+                dead.append(f"{document.relative_to(root)}: {link}")
+    assert_that(count, greater_than(30))
+    return dead
