@@ -7,6 +7,7 @@ BIN := $(VENV)/bin
 STAMP := $(VENV)/.installed
 CHECKERS := $(VENV)/.checkers
 LOWEST := $(VENV)/lowest
+SPHINX := $(VENV)/docs
 LAN_TEMP := _trial_temp_lan
 QUICK_TESTS ?= tests.suites.quick
 # A fixed order of sets, so that every run tries the same cases.
@@ -33,6 +34,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
 .PHONY: test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems pacemaker clean
+.PHONY: docs test-docs
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
@@ -70,6 +72,13 @@ test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions t
 	$(LOWEST)/bin/pip install --quiet --disable-pip-version-check -r $(LOWEST)/requirements.txt -e .
 	$(LOWEST)/bin/flip demo
 	$(TEST_ENV) $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_TESTS)
+
+docs: $(SPHINX)/.installed  ## the manual as a searchable site, in build/docs; fails on a dead link
+	rm -rf build/docs
+	$(SPHINX)/bin/python -m tools.website.build . build/docs
+
+test-docs: $(STAMP) docs  ## the site's links and search, and that a dead link fails its build
+	PYTHONPATH=. $(BIN)/trial --temp-directory=_trial_temp_docs tests.website
 
 deb:             ## the Debian package, in dist/ (apt build-dep ./)
 	$(PYTHON) tools/deb.py dist
@@ -182,6 +191,12 @@ $(STAMP): setup.py pyproject.toml
 	@$(BIN)/python -m compileall -q -j 0 -x '/twisted/(.*/)?test/' flip $(VENV)/lib > /dev/null || true
 	@$(BIN)/twistd --help > /dev/null  # creates Twisted's plugin cache
 	@touch $(STAMP)
+
+# A separate environment, so that it can be installed while tests run.
+$(SPHINX)/.installed: tools/website/requirements.txt
+	$(PYTHON) -m venv --clear $(SPHINX)
+	$(SPHINX)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+	@touch $@
 
 # Installed separately, so that a new user does not wait for them.
 $(CHECKERS): $(STAMP)
