@@ -1,0 +1,92 @@
+"""The commands of the bug report template, on a real node whose configuration has secrets."""
+
+import json
+import os
+import re
+import subprocess
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from hamcrest import assert_that, contains_string, empty
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.demo.cluster import environment
+from tests.launcher import BIN, Process, node_command
+from tests.ports import free_ports
+from tests.waiting import wait_until
+
+TEMPLATE = Path(__file__).resolve().parents[2] / ".github/ISSUE_TEMPLATE/bug_report.md"
+SECRET = "Zq7xK"  # part of every secret
+
+
+def configuration(port, closed_port, secret):
+    """Return a node whose hook and checks all fail, so that it has a reason to describe them."""
+    failing = ["/bin/false", f"--password={secret}-argument"]
+    checks = [
+        {"name": "run", "run": failing},
+        {
+            "name": "http",
+            "http": f"http://127.0.0.1:{closed_port}/{secret}-path?token={secret}-query",
+        },
+        {"name": "tcp", "tcp": f"127.0.0.1:{closed_port}", "send": f"AUTH {secret}-send\r\n"},
+    ]
+    hooks = {"type": "failover", "alive": failing, "down": "/bin/true"}
+    systems = {
+        "hooked": {**hooks, "data": ["job"], "config": {"password": f"{secret}-config"}},
+        "checked": {**hooks, "data": ["task"], "check": checks},
+    }
+    return {
+        "id": "only",
+        "key": f"{SECRET}-is-the-passphrase-of-this-cluster",
+        "state_dir": "state",
+        "control": "control.sock",
+        "servers": {"only": {"ip": "127.0.0.1", "port": port, "systems": [*systems]}},
+        "cluster": {"system": systems},
+    }
+
+
+class BugReportTests(SynchronousTestCase):
+    """Users post this output in public."""
+
+    def setUp(self):
+        self.directory = Path(self.enterContext(TemporaryDirectory()))
+        self.file = self.directory / "flip.json"
+        self.ports = free_ports("127.0.0.1", 2)
+
+    def write(self, secret):
+        self.file.write_text(json.dumps(configuration(*self.ports, secret)))
+
+    def output(self, command, status=0):
+        """Run a command for this test's node, and return all that it prints."""
+        program, *words = command.split()
+        if words != ["version"]:
+            words += ["--config", self.file]
+        result = subprocess.run(
+            [BIN / program, *words], env=environment(os.environ), capture_output=True, text=True
+        )
+        printed = result.stdout + result.stderr
+        assert result.returncode == status, printed
+        return printed
+
+    def test_failures_and_a_change_of_secrets_disclose_none(self):
+        self.write(f"{SECRET}-old")
+        node = Process(node_command(self.file), self.directory / "log")
+        self.addCleanup(node.close)
+        wait_until(lambda: re.search("job.*status 1", node.log.read_text()), "the hook fails")
+        self.write(f"{SECRET}-new")
+        self.output("flip reload")
+        url = f"http://127.0.0.1:{self.ports[1]}/...: "
+        wait_until(lambda: url in self.output("flip status --json"), "the check fails")
+
+        commands = re.findall(r"(?m)^flip .*", TEMPLATE.read_text().split("```")[1])
+        report = "".join(self.output(command) for command in commands)
+        assert_that(re.findall(f".*{SECRET}.*", report), empty())
+        for evidence in (url, "config.password", "status 1"):
+            assert_that(report, contains_string(evidence))
+
+    def test_rejected_url_does_not_disclose_its_password(self):
+        self.write(SECRET)
+        self.file.write_text(self.file.read_text().replace("://", f"://user:{SECRET}@"))
+        report = self.output("flip check", status=2)
+        assert_that(re.findall(f".*{SECRET}.*", report), empty())
+        assert_that(report, contains_string(".http"))
