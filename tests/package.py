@@ -5,7 +5,9 @@ The module is not named ``test_*``, so trial runs it only when asked to.
 
 import json
 import re
+import shutil
 import subprocess
+import sys
 from collections import defaultdict
 from functools import cache
 from pathlib import Path
@@ -32,6 +34,7 @@ from tests.ports import free_ports
 from tests.required import require
 from tests.waiting import wait_until
 from tools.bundle import PYTHONS
+from tools.deb import copy_sources
 
 ROOT = Path(__file__).resolve().parent.parent
 HOME = "usr/lib/flip-ha"
@@ -68,6 +71,21 @@ class PolicyTests(SynchronousTestCase):
     def test_lintian_finds_no_error(self):
         require("lintian")
         run("lintian", "--allow-root", "--fail-on=error", built_package())
+
+
+class WheelTests(SynchronousTestCase):
+    """A wheel from the sources of the package."""
+
+    def test_manual_has_no_dead_link(self):
+        directory = Path(self.enterContext(TemporaryDirectory()))
+        copy_sources(directory / "sources")
+        command = [sys.executable, "-m", "pip", "wheel", "--no-deps", "./sources"]
+        result = subprocess.run(command, cwd=directory, capture_output=True, text=True)
+        assert_that(result.returncode, equal_to(0), result.stderr)
+        (wheel,) = directory.glob("*.whl")
+        shutil.unpack_archive(wheel, directory, "zip")
+        (manual,) = directory.glob("*.data/data/share/flip")
+        assert_that(dead_links(manual, manual.rglob("*.md")), empty())
 
 
 class ContentTests(SynchronousTestCase):
