@@ -52,6 +52,10 @@ class BugReportTests(SynchronousTestCase):
         self.directory = Path(self.enterContext(TemporaryDirectory()))
         self.file = self.directory / "flip.json"
         self.ports = free_ports("127.0.0.1", 2)
+        self.write(f"{SECRET}-old")
+        node = Process(node_command(self.file), self.directory / "log")
+        self.addCleanup(node.close)
+        wait_until(lambda: re.search("job.*status 1", node.log.read_text()), "the hook fails")
 
     def write(self, secret):
         self.file.write_text(json.dumps(configuration(*self.ports, secret)))
@@ -60,7 +64,7 @@ class BugReportTests(SynchronousTestCase):
         """Run a command for this test's node, and return all that it prints."""
         program, *words = command.split()
         if words != ["version"]:
-            words += ["--config", self.file]
+            words += ["--socket", self.directory / "control.sock"]
         result = subprocess.run(
             [BIN / program, *words], env=environment(os.environ), capture_output=True, text=True
         )
@@ -68,25 +72,27 @@ class BugReportTests(SynchronousTestCase):
         assert result.returncode == status, printed
         return printed
 
+    def report(self):
+        """Return the output of the template's commands."""
+        commands = re.findall(r"(?m)^flip .*", TEMPLATE.read_text().split("```")[1])
+        return "".join(self.output(command) for command in commands)
+
     def test_failures_and_a_change_of_secrets_disclose_none(self):
-        self.write(f"{SECRET}-old")
-        node = Process(node_command(self.file), self.directory / "log")
-        self.addCleanup(node.close)
-        wait_until(lambda: re.search("job.*status 1", node.log.read_text()), "the hook fails")
         self.write(f"{SECRET}-new")
         self.output("flip reload")
         url = f"http://127.0.0.1:{self.ports[1]}/...: "
         wait_until(lambda: url in self.output("flip status --json"), "the check fails")
-
-        commands = re.findall(r"(?m)^flip .*", TEMPLATE.read_text().split("```")[1])
-        report = "".join(self.output(command) for command in commands)
+        report = self.report()
         assert_that(re.findall(f".*{SECRET}.*", report), empty())
         for evidence in (url, "config.password", "status 1"):
             assert_that(report, contains_string(evidence))
 
-    def test_rejected_url_does_not_disclose_its_password(self):
-        self.write(SECRET)
-        self.file.write_text(self.file.read_text().replace("://", f"://user:{SECRET}@"))
-        report = self.output("flip check", status=2)
-        assert_that(re.findall(f".*{SECRET}.*", report), empty())
-        assert_that(report, contains_string(".http"))
+    def test_rejected_file_discloses_neither_the_key_nor_a_url(self):
+        """A quoted line can have other secrets, as the template says."""
+        valid = self.file.read_text()
+        password_in_url = valid.replace("://", f"://user:{SECRET}@")
+        missing_colon = valid.replace('"key":', '"key"')
+        for text in (password_in_url, missing_colon):
+            self.file.write_text(text)
+            self.output("flip reload", status=1)
+            assert_that(re.findall(f".*{SECRET}.*", self.report()), empty())
