@@ -102,7 +102,9 @@ class CodeTests(SynchronousTestCase):
 
     def test_only_the_installation_page_gives_paths_of_an_installation_with_pip(self) -> None:
         """They do not exist on a host with the package."""
-        pages = [one.name for one in documents() if "/opt/flip" in one.read_text()]
+        quick_start = re.compile(r"python3 -m venv /opt/flip &&.*")  # installs with pip itself
+        texts = {one: quick_start.sub("", one.read_text()) for one in documents()}
+        pages = [one.name for one, text in texts.items() if "/opt/flip" in text]
         assert_that({*pages} - {"install.md"}, empty())
 
     def test_no_page_writes_to_the_configuration_directory_with_a_redirect(self) -> None:
