@@ -16,6 +16,7 @@ from flip.config.locations import ValidationIssue, shown
 from flip.config.resources import system_origins
 from flip.config.sections.routes import unknown_sources, unknown_tables
 from flip.consensus.host import HostAccess
+from flip.consensus.revision import Revision
 from flip.errors import HookFailed
 from flip.kernel.interface import AddAddress
 from flip.reconciler.acquisitions import as_json, outdated
@@ -41,6 +42,26 @@ def connectivity(host: HostAccess, before: Config, after: Config) -> list[str]:
             message = f"this host cannot send to {server.ip} ({error})"
             issues.append(ValidationIssue(("servers", id, "ip"), message))
     return [str(issue.problem) for issue in issues]
+
+
+def blocked_replacement(revision: Revision) -> list[str]:
+    """Return why the new server of a pair could never join, if it has the old one's address.
+
+    The old one leaves only after that join, and if it is stopped, no majority can record the join.
+    """
+    if not len(revision.members) == len(revision.wanted) == 2:
+        return []
+    leaving = {(server["ip"], server["port"]): id for id, server in revision.leaving.items()}
+    reasons = []
+    for id, server in revision.wanted.items():
+        former = leaving.get((server["ip"], server["port"]))
+        if former is not None and id not in revision.members:
+            message = (
+                f"has the address of {former}, which a pair cannot replace in one change. Run"
+                f" 'flip server remove {former}', wait until it has left, and apply this file again"
+            )
+            reasons.append(str(ValidationIssue(("servers", id), message).problem))
+    return reasons
 
 
 def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[ValidationIssue]:

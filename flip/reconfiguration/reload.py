@@ -60,6 +60,7 @@ from flip.monitoring.parts import NodeParts, RunningNode
 from flip.observers import call_each
 from flip.reconfiguration.forecast import foresee
 from flip.reconfiguration.inspection import (
+    blocked_replacement,
     connectivity,
     unreachable_bind,
     unsafe_fences,
@@ -212,7 +213,7 @@ class Reload:
         file = self._file_to_examine(revision)
         # The first revision changes nothing, and the next one may replace a program that is gone.
         load = self._build if founding else self._build_strictly
-        reasons: list[str] = []
+        reasons = blocked_replacement(revision)
         try:
             with self._errors.converted():
                 after = (await self.in_thread(load, file, revision)).config
