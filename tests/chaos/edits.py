@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from flip.config.sections.points import id_of
 from tests.chaos.clusters import SPARE_VIP, Json, Resource
 
 
@@ -10,7 +11,9 @@ def systems(file: Json) -> Json:
 
 
 def system_name(file: Json, resource: Resource) -> str:
-    return next(name for name, system in systems(file).items() if resource.name in system["data"])
+    # `flip move` can turn a data point into an object.
+    data = {name: map(id_of, system["data"]) for name, system in systems(file).items()}
+    return next(name for name, ids in data.items() if resource.name in ids)
 
 
 def voter_lists(file: Json) -> list[list[str]]:
