@@ -47,6 +47,10 @@ class ConfigError(FlipError):
         return "\n".join((f"{self.path}: {count}", *(f"  {problem}" for problem in self.problems)))
 
 
+class InvalidDocument(ConfigError):
+    """The file has a syntax error or an invalid value. The problems may quote it, with secrets."""
+
+
 class WireError(FlipError):
     """A packet was dropped."""
 

@@ -43,7 +43,7 @@ from flip.config.validation.partial import PartialDocument, usable
 from flip.config.validation.warnings import Host, warnings
 from flip.config.values import Config, Problem
 from flip.container import Remedy
-from flip.errors import ConfigError
+from flip.errors import ConfigError, InvalidDocument
 
 INTERFACES = "/proc/sys/net/ipv4/conf"
 MOUNTS = "/proc/self/mounts"
@@ -148,7 +148,7 @@ def read_document(path: Path | str, descriptor: int | None = None) -> Document:
                 )
             raise UnparsableDocument(Problem("", f"expected an object, {{...}}, not {description}"))
     except UnparsableDocument as error:
-        raise ConfigError(str(path), (error.problem,)) from None
+        raise InvalidDocument(str(path), (error.problem,)) from None
     for server in servers_of(document.value).values():
         if isinstance(server, dict):
             server.setdefault("port", PORT)
@@ -191,7 +191,7 @@ def from_document(
     paths = Paths(parts.top, me, file.parent, environ, os.geteuid(), needs_socket=needs_socket)
     errors += paths.faults
     if me is None or errors:
-        raise ConfigError(str(path), _problems(value, errors))
+        raise InvalidDocument(str(path), _problems(value, errors))
     return with_warnings(build.config(parts, me, file, paths), document)
 
 

@@ -45,6 +45,7 @@ from flip.errors import (
     ConfigError,
     EditConflict,
     FlipError,
+    InvalidDocument,
     LeasesPending,
     NoFirstRevision,
     NoMajority,
@@ -208,7 +209,7 @@ class FileWatch:
         except ConfigError as error:
             check_again = True
             if self._requested:
-                self._alarm(f"cannot be used: {few(error.problems, LISTED)}")
+                self._alarm(f"cannot be used: {_without_values(error)}")
             for problem in error.problems:
                 if problem.place == key_file.SETTING and self._consensus.number:
                     self._report_key(alarm=f"its key file cannot be used ({problem.message})")
@@ -478,7 +479,7 @@ class FileWatch:
         elif isinstance(error, LeasesPending):
             self._last_failure = "it had to wait for the earlier leases to end"
         else:
-            self._last_failure = summary(error)
+            self._last_failure = _without_values(error)
             self._remedy = None
 
     def _alarm(self, condition: str) -> None:
@@ -496,8 +497,19 @@ class FileWatch:
             )
 
 
+def _without_values(error: FlipError) -> str:
+    """Describe an error for an alarm, which HTTP clients can read; a problem may quote a secret."""
+    if isinstance(error, InvalidDocument):
+        places = [problem.place for problem in error.problems if problem.place]
+        if places:
+            return f"error at {few(places, LISTED)}; 'flip reload' shows the details"
+    if isinstance(error, ConfigError):
+        return few(error.problems, LISTED)
+    return summary(error)
+
+
 def summary(error: FlipError) -> str:
-    """Describe a failed reload in one line, without configuration values, which may be secret."""
+    """Describe a failed reload in one line, without the values of a conflict."""
     if isinstance(error, EditConflict):
         return f"conflict at {few(error.places, LISTED)}; 'flip reload' shows the details"
     return " ".join(str(error).split())

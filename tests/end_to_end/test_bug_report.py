@@ -87,12 +87,13 @@ class BugReportTests(SynchronousTestCase):
         for evidence in (url, "config.password", "status 1"):
             assert_that(report, contains_string(evidence))
 
-    def test_rejected_file_discloses_neither_the_key_nor_a_url(self):
-        """A quoted line can have other secrets, as the template says."""
+    def test_rejected_file_discloses_no_line_and_no_value(self):
         valid = self.file.read_text()
         password_in_url = valid.replace("://", f"://user:{SECRET}@")
         missing_colon = valid.replace('"key":', '"key"')
-        for text in (password_in_url, missing_colon):
+        broken_config = valid.replace('"password":', '"password"')
+        misplaced_value = valid.replace('"failover"', f'"{SECRET}"')
+        for text in (password_in_url, missing_colon, broken_config, misplaced_value):
             self.file.write_text(text)
             self.output("flip reload", status=1)
             assert_that(re.findall(f".*{SECRET}.*", self.report()), empty())
