@@ -6,7 +6,6 @@ import importlib.util
 import json
 import os
 import re
-import shlex
 import stat
 import sys
 from collections.abc import Iterator, Mapping
@@ -91,18 +90,19 @@ def _as_list(name: str, arguments: tuple[str, ...] | None) -> str | None:
             "Give the name or path of a program, not a URL or a command line. Write arguments as"
             ' a list: ["curl", "-f", "URL"].'
         )
-    try:
-        words = shlex.split(name)
-    except ValueError:  # an unmatched quote
+    if len(name.split()) < 2:
         return None
-    if len(words) < 2:
-        return None
+    missing = f"No program is named {_without_arguments(name)!r}"
     if arguments:
-        return f"No program is named {name!r}; write each argument as a separate item of the list."
-    if _SHELL_SYNTAX.search(name):
-        words = ["sh", "-c", name]
+        return f"{missing}; write each argument as a separate item of the list."
+    words = ["sh", "-c", "COMMAND"] if _SHELL_SYNTAX.search(name) else [name.split()[0], "ARGUMENT"]
     written = printable(json.dumps(words, ensure_ascii=False))
-    return f"No program is named {name!r}. To pass arguments, write a list: {written}."
+    return f"{missing}. To pass arguments, write a list: {written}."
+
+
+def _without_arguments(name: str) -> str:
+    """Cut a command line after its first word, because errors reach the status and the events."""
+    return re.sub(r"(?s)([\s=]).+", r"\1...", name.strip())
 
 
 def is_own(hook: Hook) -> bool:
@@ -158,7 +158,7 @@ def search_hooks(
 
 def missing_hook(name: str) -> Hook:
     """Return a hook that fails without starting a process, in place of a missing program."""
-    return Hook(f"{name} (missing)", ())
+    return Hook(f"{_without_arguments(name)} (missing)", ())
 
 
 def find_notified(config: Config, path: str) -> dict[str, Hook]:

@@ -93,7 +93,8 @@ class BugReportTests(SynchronousTestCase):
         missing_colon = valid.replace('"key":', '"key"')
         broken_config = valid.replace('"password":', '"password"')
         misplaced_value = valid.replace('"failover"', f'"{SECRET}"')
-        for text in (password_in_url, missing_colon, broken_config, misplaced_value):
+        command_line = valid.replace("/bin/true", f"/bin/true -p{SECRET}")
+        for text in (password_in_url, missing_colon, broken_config, misplaced_value, command_line):
             self.file.write_text(text)
             self.output("flip reload", status=1)
             assert_that(re.findall(f".*{SECRET}.*", self.report()), empty())

@@ -11,7 +11,7 @@ from hamcrest import assert_that, contains_string, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import ConfigError, HookNotFound
-from flip.programs.hooks import OWN, Hook, find_hook, find_hooks, find_notified
+from flip.programs.hooks import OWN, Hook, find_hook, find_hooks, find_notified, missing_hook
 from tests.configuration import config, system
 from tests.matchers import all_of, not_
 
@@ -63,15 +63,18 @@ class FindHookTests(SynchronousTestCase):
 
     def test_command_line_is_refused_with_the_list_to_write(self) -> None:
         for text, written in (
-            ("pidof haproxy", '["pidof", "haproxy"]'),
-            ("/bin/tell 'a b' c", '["/bin/tell", "a b", "c"]'),
-            ("ps ax | grep x", '["sh", "-c", "ps ax | grep x"]'),
+            ("pidof Zq81", '["pidof", "ARGUMENT"]'),
+            (("pidof Zq81",), '["pidof", "ARGUMENT"]'),
+            ("/bin/tell 'Zq81 unmatched", '["/bin/tell", "ARGUMENT"]'),
+            ("ps ax | grep Zq81", '["sh", "-c", "COMMAND"]'),
+            ("TOKEN=Zq81 tell", '["sh", "-c", "COMMAND"]'),
         ):
             assert_that(self.refusal(text), contains_string(f"write a list: {written}."))
-        assert_that(self.refusal(("pidof haproxy",)), contains_string('["pidof", "haproxy"]'))
+            assert_that(self.refusal(text), not_(contains_string("Zq81")))
         assert_that(self.refusal(("pidof -x", "Zq81")), contains_string("separate item"))
         assert_that(self.refusal(("missing", "Zq81")), not_(contains_string("Zq81")))
-        assert_that(self.refusal("it's missing"), contains_string("does not exist"))
+        assert_that(self.refusal("it's-missing"), contains_string("does not exist"))
+        assert_that(missing_hook("tell Zq81").name, equal_to("tell ... (missing)"))
 
     def test_unusable_file_with_a_space_is_not_taken_for_a_command_line(self) -> None:
         self.write(self.base / "my up", mode=0o644)
