@@ -69,6 +69,11 @@ def _without_secret(url: re.Match[str]) -> str:
     return url[0].removesuffix(url["secret"]) + "..."
 
 
+def redact_command_line(name: str) -> str:
+    """Return a program's name without any arguments that were mistakenly put into it."""
+    return re.sub(r"(?s)([\s=]).+", r"\1...", name)
+
+
 def redact_arguments(setting: object, value: Any) -> Any:
     """Return a setting's JSON value with "..." in place of the arguments of every program.
 

@@ -16,6 +16,7 @@ from pathlib import Path
 from flip.config import Config, Problem, System
 from flip.config.declarations import executable
 from flip.config.locations import JsonPath, ValidationIssue, printable
+from flip.config.redaction import redact_command_line
 from flip.config.sections.keepalived_notify import hook_key, programs_of
 from flip.config.values import UNITS_HOOK, Program
 from flip.errors import ConfigError, HookNotFound
@@ -92,17 +93,12 @@ def _as_list(name: str, arguments: tuple[str, ...] | None) -> str | None:
         )
     if len(name.split()) < 2:
         return None
-    missing = f"No program is named {_without_arguments(name)!r}"
+    missing = f"No program is named {redact_command_line(name)!r}"
     if arguments:
         return f"{missing}; write each argument as a separate item of the list."
     words = ["sh", "-c", "COMMAND"] if _SHELL_SYNTAX.search(name) else [name.split()[0], "ARGUMENT"]
     written = printable(json.dumps(words, ensure_ascii=False))
     return f"{missing}. To pass arguments, write a list: {written}."
-
-
-def _without_arguments(name: str) -> str:
-    """Cut a command line after its first word, because errors reach the status and the events."""
-    return re.sub(r"(?s)([\s=]).+", r"\1...", name.strip())
 
 
 def is_own(hook: Hook) -> bool:
@@ -158,7 +154,7 @@ def search_hooks(
 
 def missing_hook(name: str) -> Hook:
     """Return a hook that fails without starting a process, in place of a missing program."""
-    return Hook(f"{_without_arguments(name)} (missing)", ())
+    return Hook(f"{redact_command_line(name)} (missing)", ())
 
 
 def find_notified(config: Config, path: str) -> dict[str, Hook]:

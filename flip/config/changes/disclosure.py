@@ -10,13 +10,12 @@ A path selects a data point by its ID, and an item of any other list by its inde
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Iterable
 from typing import Any
 
 from flip.config.declarations import HOOK, REQUIRED, Setting, milliseconds, whole
 from flip.config.locations import JsonPath, printable
-from flip.config.redaction import redact_arguments, redact_urls_in_json
+from flip.config.redaction import redact_arguments, redact_command_line, redact_urls_in_json
 from flip.config.sections.address_settings import ANNOUNCE, CONFIG
 from flip.config.sections.checks import CHECK, VERIFY
 from flip.config.sections.http import HTTP
@@ -153,7 +152,7 @@ def _program(value: str | list[str]) -> Any:
     """Return a program without its arguments, even if they were mistakenly put into its name."""
     if isinstance(value, list):
         return redact_arguments("run", [_program(value[0]), *value[1:]])
-    return re.sub(r"(?s)([\s=]).+", r"\1...", value)
+    return redact_command_line(value)
 
 
 def _json(value: Any) -> str:
