@@ -37,6 +37,7 @@ from flip.exclusive.lease import LeaseTerms
 from flip.guard import device
 from flip.guard.drivers import ITCO, SOFTDOG
 from flip.guard.fence import Inspection
+from tests import manual
 from tests.cli.case import CommandCase
 from tests.config.case import unsafe_settings
 from tests.patching import replaced
@@ -105,6 +106,14 @@ class InitTests(CommandCase):
         self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=driver))
         assert_that(self.init(f"{THREE} --unit a.service --fence watchdog"), equal_to(0))
         return read_document(self.file).value["cluster"]["system"]["service"]
+
+    def test_services_guide_shows_the_system_that_its_command_writes(self):
+        command, _, system = manual.blocks("guides/services.md", "Create the cluster")
+        options = command.removeprefix("flip init ").replace("\\\n", "")
+        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=SOFTDOG))
+        assert_that(self.init(options), equal_to(0), self.err.getvalue())
+        written = read_document(self.file).value["cluster"]["system"]
+        assert_that(written, equal_to(json.loads(f"{{{system}}}")))
 
     def test_lease_suits_a_late_watchdog_device(self):
         assert_that(self.init_fenced(ITCO)["lease"], equal_to(19_000))
