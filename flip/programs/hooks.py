@@ -91,9 +91,11 @@ def _as_list(name: str, arguments: tuple[str, ...] | None) -> str | None:
             "Give the name or path of a program, not a URL or a command line. Write arguments as"
             ' a list: ["curl", "-f", "URL"].'
         )
-    if len(name.split()) < 2:
-        return None
     missing = f"No program is named {redact_command_line(name)!r}"
+    if len(name.split()) < 2:
+        if "=" in name:
+            return f'{missing}. To set a variable, write ["env", "NAME=VALUE", "PROGRAM"].'
+        return None
     if arguments:
         return f"{missing}; write each argument as a separate item of the list."
     words = ["sh", "-c", "COMMAND"] if _SHELL_SYNTAX.search(name) else [name.split()[0], "ARGUMENT"]

@@ -76,6 +76,11 @@ class FindHookTests(SynchronousTestCase):
         assert_that(self.refusal("it's-missing"), contains_string("does not exist"))
         assert_that(missing_hook("tell Zq81").name, equal_to("tell ... (missing)"))
 
+    def test_variable_in_place_of_the_program_is_refused_without_its_value(self) -> None:
+        for program in (("TOKEN=Zq81", "tell"), "TOKEN=Zq81", ("TOKEN=a/Zq81", "tell")):
+            assert_that(self.refusal(program), contains_string('["env", "NAME=VALUE"'))
+            assert_that(self.refusal(program), not_(contains_string("Zq81")))
+
     def test_unusable_file_with_a_space_is_not_taken_for_a_command_line(self) -> None:
         self.write(self.base / "my up", mode=0o644)
         assert_that(self.refusal("my up"), contains_string("chmod +x"))
