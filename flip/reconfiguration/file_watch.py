@@ -212,7 +212,8 @@ class FileWatch:
                 self._alarm(f"cannot be used: {_without_values(error)}")
             for problem in error.problems:
                 if problem.place == key_file.SETTING and self._consensus.number:
-                    self._report_key(alarm=f"its key file cannot be used ({problem.message})")
+                    reason = key_file.public_reason(problem.message)
+                    self._report_key(alarm=f"its key file cannot be used ({reason})")
         self._logged_error = None
         revision = self._consensus.revision
         # Unlike `_schedule`, `ensure` keeps a check that was scheduled during this one.

@@ -81,6 +81,11 @@ class PlaceTests(SaveCase):
         assert_that((other.read_text(), self.key.read_text()), equal_to(("new\n", "old\n")))
         assert_that(stat.S_IMODE(other.stat().st_mode), equal_to(0o600))
 
+    def test_no_file_is_named_after_a_key(self):
+        for key in (self.keys[0], "A" * 43 + "="):
+            self.configure(key_file=key)
+            self.assert_refused("a key, not a path")
+
     def test_link_stays_and_its_target_is_replaced(self):
         target = self.key.rename(self.key.with_name("target"))
         self.key.symlink_to(target.name)

@@ -65,3 +65,14 @@ class KeyFileTests(SynchronousTestCase):
         self.key.write_text(KEY)
         self.file["key"] = KEY
         assert_that(self.problems(), contains_exactly(contains_string("remove one of the two")))
+
+    def test_key_in_place_of_the_path_is_not_quoted(self):
+        self.file["key_file"] = KEY
+        (problem,) = self.problems()
+        assert_that(problem, contains_string("a key, not a path"))
+        self.assertNotIn(KEY, problem)
+
+    def test_existing_file_may_have_a_name_like_a_key(self):
+        self.file["key_file"] = KEY
+        (self.directory / KEY).write_text(KEY)
+        assert_that(self.load().keys, equal_to((KEY,)))

@@ -53,7 +53,10 @@ class BugReportTests(SynchronousTestCase):
         self.file = self.directory / "flip.json"
         self.ports = free_ports("127.0.0.1", 2)
         self.write(f"{SECRET}-old")
-        node = Process(node_command(self.file), self.directory / "log")
+        self.start("first.log")
+
+    def start(self, log_name):
+        self.node = node = Process(node_command(self.file), self.directory / log_name)
         self.addCleanup(node.close)
         wait_until(lambda: re.search("job.*status 1", node.log.read_text()), "the hook fails")
 
@@ -98,3 +101,19 @@ class BugReportTests(SynchronousTestCase):
             self.file.write_text(text)
             self.output("flip reload", status=1)
             assert_that(re.findall(f".*{SECRET}.*", self.report()), empty())
+
+    def test_key_in_place_of_its_path_is_not_disclosed(self):
+        self.write(f"{SECRET}-new")
+        self.output("flip reload")  # only a node with a revision checks its key file
+        valid = self.file.read_text()
+        self.file.write_text(valid.replace('"key":', '"key_file":'))
+        self.output("flip reload", status=1)
+        wait_until(lambda: "key-outdated" in self.output("flip status --json"), "the alarm")
+        assert_that(re.findall(f".*{SECRET}.*", self.report()), empty())
+
+        self.node.close()
+        self.start("second.log")
+        assert_that(re.findall(f".*{SECRET}.*", self.report()), empty())
+        self.file.write_text(valid)
+        self.output("flip reload")
+        assert_that(re.findall(f".*{SECRET}.*", self.report()), empty())

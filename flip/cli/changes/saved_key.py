@@ -39,6 +39,8 @@ def save(file: Path, keys: Sequence[str], reader: Account | None, loaded: str | 
             raise ValueError('it has no "servers"; specify the node\'s file with -c')
         if key_file.SETTING in settings:
             path = _key_file(file, settings[key_file.SETTING], loaded)
+            if key_file.is_misplaced_key(settings[key_file.SETTING], path, keys):
+                raise ValueError(f"key_file: {key_file.MISPLACED_KEY}")
             # A leftover "key" beside it would keep the node from starting.
             text, _ = _text(file)
             if any(name == "key" for name, _, _ in _members(text)):

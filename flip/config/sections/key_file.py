@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import stat
 from collections.abc import Sequence
 from pathlib import Path
@@ -14,6 +15,9 @@ from flip.container import Remedy
 
 SETTING = "key_file"
 MAX_SIZE = 64 * 1024  # bytes
+MISPLACED_KEY = 'the value is a key, not a path; write "key_file": "flip.key"'
+
+_GENERATED_KEY = re.compile(r"[A-Za-z0-9+/]{43}=")  # as `flip keygen` prints it
 
 
 def location(setting: str, directory: Path) -> Path:
@@ -32,6 +36,8 @@ def with_key(document: Document, directory: Path) -> Document:
     if "key" in document.value:
         return _failed(document, '"key" is set as well; remove one of the two')
     path = location(setting, directory)
+    if is_misplaced_key(setting, path):
+        return _failed(document, MISPLACED_KEY)
     try:
         keys, mode = _read(path)
     except OSError as error:
@@ -40,6 +46,18 @@ def with_key(document: Document, directory: Path) -> Document:
         return _failed(document, f"{path}: {error}")
     value = {**document.value, "key": keys[0] if len(keys) == 1 else keys}
     return Document(value, document.faults, mode)
+
+
+def is_misplaced_key(setting: str, path: Path, known_keys: Sequence[str] = ()) -> bool:
+    """Return whether the setting, which resolves to `path`, has a key in place of a file's name."""
+    is_key = setting in known_keys or _GENERATED_KEY.fullmatch(setting) is not None
+    return is_key and not os.path.exists(path)
+
+
+def public_reason(message: str) -> str:
+    """Return a problem with the setting without its value, which may be a misplaced passphrase."""
+    path, _, reason = message.partition(": ")
+    return reason if os.path.isabs(path) else "the setting is invalid"
 
 
 def _read(path: Path) -> tuple[list[str], int]:
