@@ -102,6 +102,7 @@ class Daemon(MultiService):
         ticket: RestartTicket | None = None,
         no_restart: str | None = None,
         started: Callable[[], None] = lambda: None,
+        given_id: str | None = None,
     ) -> None:
         """Build the services without starting them.
 
@@ -112,6 +113,7 @@ class Daemon(MultiService):
         :param ticket: from the previous run, after ``flip restart``.
         :param no_restart: why this process cannot replace itself, or None.
         :param started: called once every service has started.
+        :param given_id: the value of ``--id``.
         """
         super().__init__()
         self._reactor = reactor
@@ -152,7 +154,7 @@ class Daemon(MultiService):
             sync=self._in_thread,  # durable writes
             write=WriteThreads(reactor).run,  # writes of the state database
             in_thread=self._in_thread,  # other blocking work
-            host=LocalHost(str(config.path)),
+            host=LocalHost(str(config.path), given_id),
             runner=runner,
             kernel=partial(_kernel, reactor),
             guard=partial(_guard, reactor, runner),

@@ -127,6 +127,7 @@ def makeService(options: Mapping[str, Any]) -> IService:
         ticket=ticket,
         started=fallback.started,
         no_restart=_why_no_restart(twistd),
+        given_id=options["id"],
     )
 
 

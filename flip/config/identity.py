@@ -27,8 +27,7 @@ def identify(servers: Mapping[str, Any]) -> str:
     :raises UnidentifiedHost: there is no unique match.
     """
     name = socket.gethostname()
-    names = {name.lower(), name.lower().partition(".")[0]}
-    named = [id for id in servers if id.lower() in names]
+    named = [id for id in servers if is_host_name(id)]
     local = [id for id, server in servers.items() if _has_local_address(server)]
     matches = named or local
     if named and local:
@@ -44,6 +43,12 @@ def identify(servers: Mapping[str, Any]) -> str:
     raise UnidentifiedHost(
         f"no server has this host's name ({shown(name)}) or one of its addresses"
     )
+
+
+def is_host_name(id: str) -> bool:
+    """Return whether an ID is the name of this host, with or without its domain."""
+    name = socket.gethostname().lower()
+    return id.lower() in (name, name.partition(".")[0])
 
 
 def is_local(ip: str) -> bool:

@@ -23,6 +23,12 @@ def servers_of(value: Mapping[str, Any]) -> Mapping[str, Any]:
     return servers if isinstance(servers, dict) else {}
 
 
+def stated_id(value: Mapping[str, Any], id: str | None, environ: Mapping[str, str]) -> object:
+    """Return the ID from the command line, the environment or the document; None if none has it."""
+    # The same precedence as in `flip.config.loading._own_id`.
+    return id or environ.get("FLIP_ID") or value.get("id")
+
+
 def locate(
     path: Path | str,
     document: Document,
@@ -40,8 +46,7 @@ def locate(
     :param needs_socket: see `Paths`.
     """
     value = document.value
-    # The same precedence as in `flip.config.loading._own_id`.
-    me = id or environ.get("FLIP_ID") or value.get("id")
+    me = stated_id(value, id, environ)
     if me is None:
         with suppress(UnidentifiedHost):
             me = identify(servers_of(value))

@@ -9,9 +9,10 @@ from collections.abc import Container, Iterable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from flip.config import Config, Problem, System
-from flip.config.identity import DISCARD, is_local
+from flip.config.identity import DISCARD, is_host_name, is_local
 from flip.config.loading import from_document, read_document, with_warnings
 from flip.config.parsing.document import Document
+from flip.config.unvalidated import stated_id
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets, subnets_of
@@ -56,6 +57,9 @@ class HostAccess(Protocol):
 
     def has_address(self, ip: str) -> bool:
         """Return whether an address is assigned to this host."""
+
+    def finds_id_by_address(self, id: str, file: Mapping[str, object]) -> bool:
+        """Return whether only its address in `file` would tell the node `id` its ID at a start."""
 
     def has_table(self, name: str) -> bool:
         """Return whether this host defines a name for a routing table."""
@@ -106,10 +110,14 @@ class _Validated(NamedTuple):
 
 
 class LocalHost:
-    """The `HostAccess` implementation for the real host."""
+    """The `HostAccess` implementation for the real host.
 
-    def __init__(self, path: str) -> None:
+    :param given_id: the ID on the node's command line, if it has one.
+    """
+
+    def __init__(self, path: str, given_id: str | None = None) -> None:
         self.path = path
+        self._given_id = given_id
         self._validated: _Validated | None = None  # the latest
 
     def read(self) -> Document:
@@ -140,6 +148,9 @@ class LocalHost:
 
     def has_address(self, ip: str) -> bool:
         return is_local(ip)
+
+    def finds_id_by_address(self, id: str, file: Mapping[str, object]) -> bool:
+        return stated_id(file, self._given_id, os.environ) is None and not is_host_name(id)
 
     def has_table(self, name: str) -> bool:
         from flip.kernel.fib.table_names import table_number

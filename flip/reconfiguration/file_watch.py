@@ -35,6 +35,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.alarms import AlarmCode
+from flip.config.hosts import host
 from flip.config.sections import key_file
 from flip.consensus import older_nodes
 from flip.consensus.active_config import ActiveConfig
@@ -308,7 +309,22 @@ class FileWatch:
             return True
         self._settle()
         self._note(behind)
-        return bool(behind)
+        has_former_address = self._report_former_address(file)
+        return bool(behind) or has_former_address
+
+    def _report_former_address(self, file: Values) -> bool:
+        """Report and return whether the next start depends on an address that the node gave up."""
+        config = self._reloader.loaded.config
+        written = file["servers"].get(config.id, {}).get("ip", config.me.ip)
+        has_changed = host(written) != host(config.me.ip)
+        message = None
+        if has_changed and self._reloader.host.finds_id_by_address(config.id, file):
+            message = (
+                f"this node now uses {config.me.ip}, but cannot start without {written}, by which"
+                f" it finds its ID in {self._reloader.host.path}"
+            )
+        self._node.parts.alarms.set(AlarmCode.SERVER_ADDRESS_OUTDATED, message)
+        return message is not None
 
     async def _compare(self, file: Values) -> Comparison:
         """Compare a file with the base and the revision, unless none of them has changed."""

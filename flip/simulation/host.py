@@ -84,6 +84,9 @@ class SimulatedHost:
     def has_address(self, ip: str) -> bool:
         return ip == self._machine.address
 
+    def finds_id_by_address(self, id: str, file: Mapping[str, object]) -> bool:
+        return False  # a machine is given its ID
+
     def has_table(self, name: str) -> bool:
         return True
 

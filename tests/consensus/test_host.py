@@ -1,5 +1,6 @@
 """Tests for `flip.consensus.host`."""
 
+import os
 import socket
 
 from hamcrest import assert_that, equal_to, is_not, same_instance
@@ -49,3 +50,18 @@ class RepeatedValidationTests(SynchronousTestCase):
         second = self.host.configure(document(), "n0")
         assert_that(second.warnings, is_not(first.warnings))
         assert_that(second, equal_to(from_document(PATH, document(), "n0")))
+
+
+class IdentityTests(SynchronousTestCase):
+    def test_id_depends_on_the_address_only_without_any_other_source(self):
+        for given_id, environ, file, host_name, expected in (
+            (None, {}, {}, "other", True),
+            ("n0", {}, {}, "other", False),
+            (None, {"FLIP_ID": "n0"}, {}, "other", False),
+            (None, {}, {"id": "n0"}, "other", False),
+            (None, {}, {}, "N0.example.org", False),
+        ):
+            self.patch(os, "environ", environ)
+            self.patch(socket, "gethostname", lambda name=host_name: name)
+            host = LocalHost(PATH, given_id)
+            assert_that(host.finds_id_by_address("n0", file), equal_to(expected))
