@@ -284,7 +284,7 @@ class KeyTests(ReconfigurationCase):
 
     def test_unreadable_key_file_raises_the_alarm(self):
         def read(host):
-            raise ConfigError(host.path, (Problem("key_file", "/flip.key: Permission denied"),))
+            raise ConfigError(host.path, (Problem("key_file", "flip.key: Permission denied"),))
 
         world = self.running()
         self.patch(SimulatedHost, "read", read)

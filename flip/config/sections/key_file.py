@@ -55,9 +55,9 @@ def is_misplaced_key(setting: str, path: Path, known_keys: Sequence[str] = ()) -
 
 
 def public_reason(message: str) -> str:
-    """Return a problem with the setting without its value, which may be a misplaced passphrase."""
+    """Return a problem with the setting without the path, which may be a misplaced passphrase."""
     path, _, reason = message.partition(": ")
-    return reason if os.path.isabs(path) else "the setting is invalid"
+    return reason if os.path.isabs(path) else message
 
 
 def _read(path: Path) -> tuple[list[str], int]:
