@@ -11,12 +11,13 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from copy import deepcopy
 
+from flip.consensus.voters import awaits_leases
 from tests.chaos import edits
 from tests.chaos.clusters import NODE_LOCAL, Json
 from tests.chaos.lab import Lab
 from tests.chaos.observers import NoVerdict
 from tests.chaos.timeline import Verb
-from tests.launcher import tail
+from tests.launcher import Process, tail
 
 INVALID = 2  # the exit status for wrong arguments or a wrong file
 
@@ -81,10 +82,21 @@ def add_server(lab: Lab, host: str) -> None:
 
 def await_success(lab: Lab) -> None:
     """Wait for the latest command, without which the story would not test what it is meant to."""
-    name, process = list(lab.commands.items())[-1]
-    lab.wait(lambda: not process.running, f"command {name}")
+    name, process = _await_latest(lab)
     if process.wait(0):
         raise NoVerdict(f"command {name} has failed: {tail(process.log, 3)}")
+
+
+def came_too_early(lab: Lab) -> bool:
+    """Wait for the latest command, and return whether flip has asked to try it again later."""
+    _, process = _await_latest(lab)
+    return process.wait(0) != 0 and awaits_leases(process.log.read_text())
+
+
+def _await_latest(lab: Lab) -> tuple[str, Process]:
+    name, process = list(lab.commands.items())[-1]
+    lab.wait(lambda: not process.running, f"command {name}")
+    return name, process
 
 
 def await_all(lab: Lab) -> None:

@@ -95,11 +95,15 @@ def slow_change(lab: Lab) -> None:
     lab.do(lab.random.choice(INTERRUPTIONS), voter)
     lab.pause(bounds.lease_wait(Kind.FENCED))  # as the manual asks between changes of the voters
     second = lab.random.choice([commands.rename, commands.toggle_voter, commands.remove_server])
-    lab.do(second, lab.random.choice([voter, lab.cluster.spare]))
+    subject = lab.random.choice([voter, lab.cluster.spare])
+    lab.do(second, subject)
     lab.pause(lab.random.uniform(2, 8))
     if lab.random.random() < 0.6 and lab.machines[owner].has_daemon:
         lab.do(lab.random.choice([faults.kill, faults.freeze, faults.isolate]), owner)
     else:
+        if commands.came_too_early(lab):  # a removal ends with a second revision, one lease later
+            lab.pause(bounds.lease_wait(Kind.FENCED))
+            lab.do(second, subject)
         commands.await_success(lab)
 
 
