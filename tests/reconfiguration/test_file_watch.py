@@ -1,8 +1,9 @@
-"""The watch of the configuration file outlives an unexpected exception."""
+"""The watch of the configuration file goes on for as long as it is needed."""
 
 from hamcrest import assert_that, equal_to, has_key, has_length
 
 from flip.reconfiguration import file_watch
+from flip.simulation.host import SimulatedHost
 from tests.reconfiguration.case import ReconfigurationCase, with_data
 
 
@@ -33,3 +34,20 @@ class UnexpectedErrorTests(ReconfigurationCase):
             assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
             patch.restore()
             world.run(2 * file_watch.RETRY)
+
+
+class FormerAddressTests(ReconfigurationCase):
+    def test_file_of_an_invitation_is_watched_until_it_has_the_address(self):
+        """Such a file never counts as behind the cluster."""
+        self.patch(SimulatedHost, "finds_id_by_address", lambda host, id, file: True)
+        world = self.running()
+        servers = {
+            id: {"ip": one["ip"], "port": one["port"]} for id, one in self.file["servers"].items()
+        }
+        outdated = servers | {"n1": servers["n1"] | {"ip": "10.0.0.99"}}
+        self.restart("n1", {"key": self.file["key"], "servers": outdated})
+        world.run(10)
+        assert_that(self.alarms("n1"), has_key("server-address-outdated"))
+        world["n1"].file = {"key": self.file["key"], "servers": servers}
+        world.run(2 * file_watch.SLOW_PAUSE)
+        assert_that(self.alarms("n1"), equal_to({}))
