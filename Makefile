@@ -34,7 +34,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
 .PHONY: test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems pacemaker clean
-.PHONY: docs test-docs
+.PHONY: docs test-docs pin
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
@@ -91,6 +91,9 @@ dist: $(STAMP)   ## the source archive, wheel and Debian package, with checksums
 image:           ## the container image, with Docker or Podman
 	BUILDAH_FORMAT=docker $(ENGINE) build --tag $(IMAGE) --build-arg VERSION=$(IMAGE_VERSION) \
 		$(IMAGE_BASE:%=--build-arg BASE=%) $(IMAGE_OPTIONS) .
+
+pin: $(STAMP)    ## record the settings of a release, for its commit
+	PYTHONPATH=. $(BIN)/python -m tests.config.pins
 
 lock: $(STAMP)   ## update the libraries that the Debian package bundles
 	$(BIN)/pip install --quiet --disable-pip-version-check uv

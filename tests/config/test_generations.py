@@ -1,20 +1,16 @@
 """Every cluster-wide setting belongs to a generation, so that the version gate covers it."""
 
-import json
 from pathlib import Path
 
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.changes.additions import CURRENT, RELEASES, Generation
-from flip.config.declarations import structure
-from flip.config.sections.address_settings import CONFIG
-from flip.config.settings import schema
-from flip.consensus.revision import OWN
+from flip.version import NEXT, RELEASED
+from tests.config import pins
+from tests.config.pins import SYSTEM, declared
 
-# The releases whose settings are recorded in this directory, oldest first.
-PINNED = {"f0a11edb": Generation.SERVICES, "61165770": Generation.ROLE_ANSWERS}
-SYSTEM = "cluster.system.*"
+CHANGELOG = Path(__file__).parents[2] / "CHANGELOG.md"
 # The places at which `additions` looks for the names in each field of `AcceptedSettings`.
 GATED = {
     "servers.*": "server",
@@ -26,41 +22,14 @@ GATED = {
 }
 
 
-def choices(definition, path=()):
-    """Yield each place in a schema that has named settings or fixed values, with those."""
-    settings = dict(definition.get("properties", {}))
-    if names := [*settings, *definition.get("enum", ())]:
-        yield ".".join(path), set(names)
-    if isinstance(definition.get("additionalProperties"), dict):
-        settings["*"] = definition["additionalProperties"]
-    for name, setting in settings.items():
-        yield from choices(setting, (*path, name))
-    for form in definition.get("anyOf", ()):
-        yield from choices(form, path)
-    if "items" in definition:
-        yield from choices(definition["items"], path)
-
-
-def declared():
-    """Return the `choices` of the cluster-wide settings."""
-    file = schema()
-    for name in OWN:
-        del file["properties"][name]
-    found = {}
-    for place, names in (*choices(file), *choices(structure("", CONFIG), (SYSTEM, "config"))):
-        found.setdefault(place, set()).update(names)
-    return found
-
-
-def released(commit):
+def released(pin):
     """Return what `declared` returns in a release."""
-    recorded = json.loads(Path(__file__).with_name(f"settings_{commit}.json").read_text())
-    return {place: set(names) for place, names in recorded.items()}
+    return {place: set(names) for place, names in pin["settings"].items()}
 
 
 def accepted(generation):
     """Return what a generation accepts; nothing can change at a place that the gate ignores."""
-    *_, latest = PINNED
+    *_, latest = pins.read().values()
     return released(latest) | {place: getattr(generation, field) for place, field in GATED.items()}
 
 
@@ -79,10 +48,40 @@ class GenerationTests(SynchronousTestCase):
 
     def test_released_generation_lists_exactly_what_its_release_accepts(self):
         generations = RELEASES | {max(Generation): CURRENT}
-        for commit, generation in PINNED.items():
-            advice = f"{commit} has released {generation.name}; start a new generation of settings"
-            changed = differences(accepted(generations[generation]), released(commit))
-            assert_that(changed, empty(), advice)
+        for version, pin in pins.read().items():
+            name = pin["generation"]
+            generation = generations[Generation[name]]
+            advice = f"{version} has released {name}; start a new generation of settings"
+            assert_that(differences(accepted(generation), released(pin)), empty(), advice)
+            assert_that({form.name for form in generation.forms}, equal_to({*pin["forms"]}), advice)
 
     def test_all_earlier_generations_are_recorded_newest_first(self):
         assert_that([*RELEASES], equal_to(sorted(Generation, reverse=True)[1:]))
+
+
+class PinTests(SynchronousTestCase):
+    def setUp(self):
+        self.directory = Path(self.mktemp())
+        self.directory.mkdir()
+
+    def test_every_release_has_a_pin(self):
+        missing = pins.missing(CHANGELOG.read_text(), NEXT, released=RELEASED)
+        assert_that(missing, empty(), "run 'make pin' with the code of the release")
+
+    def test_release_commit_needs_a_pin(self):
+        assert_that(pins.missing("", "99.0.0", released=True), equal_to(["99.0.0"]))
+
+    def test_release_in_the_changelog_needs_a_pin(self):
+        changelog = "## Unreleased\n## 99.0.0 (2030-01-01)\n## 0.2.0 (2027-01-01)\n## 0.1.0\n"
+        assert_that(pins.missing(changelog, "99.1.0", released=False), equal_to(["99.0.0"]))
+
+    def test_written_pin_has_the_declared_settings(self):
+        pins.write("1.0.0", released=True, directory=self.directory)
+        assert_that(released(pins.read(self.directory)["1.0.0"]), equal_to(declared()))
+
+    def test_development_build_is_not_pinned(self):
+        self.assertRaises(SystemExit, pins.write, "1.0.0", released=False, directory=self.directory)
+
+    def test_different_pin_is_not_overwritten(self):
+        (self.directory / "1.0.0.json").write_text("{}")
+        self.assertRaises(SystemExit, pins.write, "1.0.0", released=True, directory=self.directory)

@@ -79,3 +79,7 @@ class FourthReleaseTests(Downgrade, DowngradeCase):
 
 class FifthReleaseTests(Downgrade, DowngradeCase):
     release = "61165770"
+
+
+class SixthReleaseTests(Downgrade, DowngradeCase):
+    release = "2358fcfe"

@@ -225,5 +225,9 @@ class OlderOwnerTests(RollingUpgradeTests):
     order = (C, A)
 
 
-class LastReleaseTests(OlderOwnerTests):
+class FifthReleaseTests(OlderOwnerTests):
     release = "61165770"
+
+
+class LastReleaseTests(OlderOwnerTests):
+    release = "2358fcfe"

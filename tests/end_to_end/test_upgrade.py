@@ -122,6 +122,9 @@ class RollingUpgradeTests(ReleaseTestCase):
     def test_cluster_of_61165770_is_upgraded_and_fails_over(self):
         self.upgrade_from("61165770")
 
+    def test_cluster_of_2358fcfe_is_upgraded_and_fails_over(self):
+        self.upgrade_from("2358fcfe")
+
 
 class UpgradeTests(ReleaseTestCase):
     def setUp(self):
@@ -335,7 +338,7 @@ class RestartTests(RestartCase):
 
 
 class LastReleaseRestartTests(RestartCase):
-    release = "61165770"
+    release = "2358fcfe"
 
     def test_upgrade_and_rollback_with_revisions_move_nothing(self):
         self.begin(old=True)
@@ -349,3 +352,7 @@ class LastReleaseRestartTests(RestartCase):
 
 class FourthReleaseRestartTests(LastReleaseRestartTests):
     release = "f0a11edb"
+
+
+class FifthReleaseRestartTests(LastReleaseRestartTests):
+    release = "61165770"

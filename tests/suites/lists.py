@@ -21,6 +21,7 @@ TIMING = (
     "tests.end_to_end.test_reset_announcement",
     "tests.end_to_end.test_restart",
     "tests.end_to_end.test_restart_launch",
+    "tests.end_to_end.test_upgrade.FifthReleaseRestartTests",
     "tests.end_to_end.test_upgrade.FourthReleaseRestartTests",
     "tests.end_to_end.test_upgrade.LastReleaseRestartTests",
     "tests.end_to_end.test_upgrade.PreviousReleaseTests",
