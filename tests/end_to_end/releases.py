@@ -13,6 +13,8 @@ from twisted.trial.unittest import SkipTest
 from tests.required import require
 
 ROOT = Path(__file__).resolve().parent.parent.parent
+# The commits that state their version. Any other reports its commit, from PKG-INFO.
+VERSIONS = {"2358fcfe": "0.2.0"}
 
 
 @cache

@@ -22,7 +22,7 @@ from flip.demo.workspace import TRACEBACK
 from tests import phrases
 from tests.end_to_end.exclusive import ExclusiveCluster, overlaps
 from tests.end_to_end.release_case import FORCE, ReleaseTestCase
-from tests.end_to_end.releases import ROOT
+from tests.end_to_end.releases import ROOT, VERSIONS
 
 
 class HandoverTests(ReleaseTestCase):
@@ -278,7 +278,7 @@ class RestartCase(ReleaseTestCase):
     def restart_all(self, *, old):
         """Restart one node after the other as the given release; only an owner may run `alive`."""
         cluster, placement, since = self.nodes, self.placement(), len(self.nodes.runs())
-        version = self.release if old else flip.__version__
+        version = VERSIONS.get(self.release, self.release) if old else flip.__version__
         for id in IDS:
             self.install(id, old=old)
             assert_that(self.flip(id, "restart", old=old), not_(contains_string("Handing over")))
