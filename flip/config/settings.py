@@ -34,6 +34,7 @@ from flip.config.sections.http import HTTP
 from flip.config.system_settings import SYSTEM
 
 PORT = 2200
+LARGEST_PACKET = 8192  # bytes; the maximum of `max_packet`
 USUAL = 10  # the priority for `true`: above ordinary processes, below real-time kernel threads
 REALTIME: dict[str, Any] = {
     "anyOf": [{"type": "boolean"}, {"type": "integer", "minimum": 1, "maximum": 99}],
@@ -143,7 +144,7 @@ TOP = (
     ),
     Setting(
         "max_packet",
-        whole(512, 8192),
+        whole(512, LARGEST_PACKET),
         1232,
         "The maximum size of a UDP datagram between nodes, in bytes.",
     ),

@@ -11,6 +11,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, not_, starts
 
 from flip.cli.installation import allow, import_settings, init
 from flip.config import identity, load, paths
+from flip.config.packet_size import needed_packet_size
 from flip.errors import HookNotFound
 from flip.programs import hooks
 from tests.cli.case import CommandCase
@@ -323,3 +324,50 @@ class ScriptUserTests(ImportCase):
         self.assert_refused(self.OPTIONS, "cannot be executed by daemon")
         self.path.write_text(text)
         assert_that(self.convert(self.OPTIONS), equal_to(0), self.err.getvalue())
+
+
+class PacketSizeTests(ImportCase):
+    def imported(self, text):
+        self.path.write_text(text)
+        assert_that(self.convert(), equal_to(0), self.err.getvalue())
+        self.report = " ".join(self.files()["import-report.txt"].split())
+        return load(self.file, id="web1")
+
+    def instances(self, count):
+        blocks = (
+            instance(
+                name=f"customer-frontend-ip-{number:03}",
+                interface=f"eth{number // 200}",
+                router=number % 200 + 1,
+                vips=f"10.0.{number // 200}.{number % 200 + 1}",
+            )
+            for number in range(count)
+        )
+        return "".join(blocks).replace(";", "\n")
+
+    def assert_raised(self, config):
+        assert_that(config.max_packet, equal_to(needed_packet_size(config)))
+        assert_that(self.report, contains_string(f'"max_packet" is set to {config.max_packet}'))
+        assert_that(self.report, contains_string("IP fragments"))
+        assert_that(f"{config.warnings}{self.report}", not_(contains_string("require packets")))
+
+    def test_sufficient_default_is_not_written(self):
+        self.imported(self.instances(20))
+        assert_that(str(self.files()), not_(contains_string("max_packet")))
+
+    def test_many_instances_get_the_size_that_they_need(self):
+        self.assert_raised(self.imported(self.instances(50)))
+
+    def test_many_groups_of_vippy_get_the_size_that_they_need(self):
+        groups = [
+            [{"interface": f"eth{link}", "ip": f"10.0.{link}.{number}/24"} for link in (0, 1)]
+            for number in range(1, 100)
+        ]
+        self.assert_raised(self.imported(f"{{nodes: ['web1', 'web2'], vips: {groups}}}"))
+
+    def test_need_beyond_the_maximum_is_reported_even_on_a_host_that_is_no_node(self):
+        self.move_to("192.0.2.99")
+        config = self.imported(self.instances(300))
+        assert_that(config.max_packet, equal_to(8192))
+        assert_that(self.report, contains_string(f"need up to {needed_packet_size(config)} bytes"))
+        assert_that(str(config.warnings), contains_string("Its maximum is 8192"))

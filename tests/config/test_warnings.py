@@ -578,9 +578,10 @@ class SizeTests(ConfigurationCase):
         assert_that(self.warnings(), empty())
         self.description["max_packet"] = 600
         expected = (
-            "max_packet: a server's system names require packets of up to 831 bytes; increase it"
-            " to that size. Otherwise peers learn of a drain or a failing check only over TCP, and"
-            " do not take over while that is blocked"
+            "max_packet: a server's systems require packets of up to 897 bytes, so peers may learn"
+            " of a drain, a failing check or the state of a returning node only over TCP, and do"
+            " not take over while that is blocked. Increase it to that size, or shorten the"
+            " systems' names"
         )
         assert_that(self.warnings(), equal_to([expected]))
 

@@ -29,9 +29,10 @@ from flip.config.hosts import host
 from flip.config.identity import UnidentifiedHost, identify, is_local
 from flip.config.loading import assemble
 from flip.config.locations import place, shown
+from flip.config.packet_size import needed_packet_size
 from flip.config.sections.points import members_at, written_points
 from flip.config.sections.routes import unknown_tables
-from flip.config.settings import PORT
+from flip.config.settings import LARGEST_PACKET, PORT
 from flip.errors import ConfigError, HookNotFound, UnusableOption
 from flip.importer import vippy
 from flip.importer.keepalived.scripts import COST
@@ -41,6 +42,8 @@ from flip.importer.source import FileFormat, ImportRefused, Location, Obstacle, 
 from flip.kernel.fib.table_names import table_number
 from flip.programs.hooks import find_hook
 
+UDP_HEADERS = 48  # bytes of the UDP and IPv6 headers; IPv4 needs fewer
+ETHERNET_MTU = 1500
 CONVERTERS = {
     FileFormat.KEEPALIVED: flip.importer.keepalived.conversion.convert,
     FileFormat.VIPPY: vippy.convert,
@@ -81,13 +84,15 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
             " the same units on every master, stop them on every backup and do nothing else, in an"
             " instance or group whose VIPs share one interface and label; omit it",
         )
-    settings = _settings(conversion, options, PORT if args.port is None else args.port)
+    port = PORT if args.port is None else args.port
+    settings = _settings(conversion, options, port)
     here = _this_host({**conversion.nodes, **options.arbiters})
-    id = here or next(iter(conversion.nodes))
-    try:  # any key will do for the validation; the caller chooses the real one
-        config = assemble(file, {**settings, "key": new_key()}, id=id, needs_socket=bool(here))
-    except ConfigError as error:
-        raise ImportRefused(_located(error.problems, conversion)) from None
+    config = _validated(conversion, settings, here, file)
+    needed = needed_packet_size(config)
+    if needed > config.max_packet:
+        _raise_max_packet(conversion, needed)
+        settings = _settings(conversion, options, port)
+        config = _validated(conversion, settings, here, file)
     obstacles = [*_shared_addresses(settings), *_missing_programs(conversion, here, file)]
     if here:
         tables = (issue.problem for issue in unknown_tables(config, table_number))
@@ -99,6 +104,40 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
     if note := advertisement_note(config):
         conversion.actions.append(ReportNote("router advertisements", note))
     return ImportedCluster(conversion, settings, _comments(conversion), here, config)
+
+
+def _validated(
+    conversion: Conversion, settings: Mapping[str, Any], here: str | None, file: Path
+) -> Config:
+    """Return the configuration of this host, or else of the first node."""
+    id = here or next(iter(conversion.nodes))
+    try:  # any key will do for the validation; the caller chooses the real one
+        return assemble(file, {**settings, "key": new_key()}, id=id, needs_socket=bool(here))
+    except ConfigError as error:
+        raise ImportRefused(_located(error.problems, conversion)) from None
+
+
+def _raise_max_packet(conversion: Conversion, needed: int) -> None:
+    """Set `max_packet` as near to `needed` bytes as it allows, and report the consequences."""
+    size = min(needed, LARGEST_PACKET)
+    conversion.settings["max_packet"] = size
+    conversion.comments["max_packet"] = (
+        "Bytes per datagram; the default is too small for these systems."
+    )
+    mtu = size + UDP_HEADERS
+    example = "as on ordinary Ethernet" if mtu > ETHERNET_MTU else "as in some VPNs"
+    text = (
+        f'"max_packet" is set to {size}, because a node\'s state can list all of its systems. Where'
+        f" the MTU between the nodes is below {mtu}, {example}, such datagrams can be fragmented."
+        " Make sure that firewalls pass IP fragments, or nodes may suspect healthy peers."
+    )
+    if needed > size:
+        text += (
+            f" That is the maximum, but the systems need up to {needed} bytes. Shorten their names,"
+            " or merge systems. Otherwise peers may learn of a drain or a failing check only over"
+            " TCP, and do not take over while that is blocked."
+        )
+    conversion.actions.append(ReportNote("packet size", text))
 
 
 def _options(args: argparse.Namespace) -> ImportOptions:

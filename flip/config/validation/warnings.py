@@ -23,13 +23,17 @@ from typing import NamedTuple
 from flip.advice import sysctl_command
 from flip.config.declarations import ONE_OWNER, executable
 from flip.config.locations import JsonPath, ValidationIssue, shown
+from flip.config.packet_size import (
+    RECORD_SIZE,  # noqa: F401 - releases have offered it here
+    needed_packet_size,
+)
 from flip.config.redaction import redact_urls
 from flip.config.sections.address_settings import sweep
-from flip.config.sections.checks import penalty_size
 from flip.config.sections.exclusive import hook_timeout_advice
 from flip.config.sections.keepalived_notify import programs_of
 from flip.config.sections.per_server import local_path
 from flip.config.sections.routes import local_entries, outliving
+from flip.config.settings import LARGEST_PACKET
 from flip.config.validation import (
     container_warnings,
     data_warnings,
@@ -44,10 +48,7 @@ from flip.plurals import quantity
 
 MAX_PER_RULE = 50  # maximum warnings reported per rule
 SHORT_KEY = 16  # characters; 32 bytes in base64 have 44
-RECORD_SIZE = 200  # bytes of a packet with one record, excluding the IDs and the system names
-_IDS_PER_PACKET = 5  # server IDs in such a packet
 SHORT_HOOK = 0.1  # seconds; starting Python alone takes 0.02
-_ENTRY_SIZE = 4  # bytes per ineligible system besides its name: the length, state and cause
 SEARCH = 5e-9  # seconds that the kernel needs to renew an address, per address on the interface
 RENEWALS = 3  # per lease
 BUSY = 0.1  # the fraction of the lease that the renewals may take
@@ -534,24 +535,18 @@ def _sharing_obstacle(system: System, host: Host) -> str | None:
 
 def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn if a node's record would not fit in a datagram when it is ineligible for all systems."""
-    longest_id = max(len(id.encode()) for id in config.servers)
-    names = max(
-        sum(len(name.encode()) + _ENTRY_SIZE for name in server.systems)
-        for server in config.servers.values()
+    needed = needed_packet_size(config)
+    if needed <= config.max_packet:
+        return
+    remedy = "Increase it to that size, or shorten the systems' names"
+    if needed > LARGEST_PACKET:
+        remedy = f"Its maximum is {LARGEST_PACKET}, so shorten the systems' names, or merge systems"
+    message = (
+        f"a server's systems require packets of up to {needed} bytes, so peers may learn of a"
+        " drain, a failing check or the state of a returning node only over TCP, and do not take"
+        f" over while that is blocked. {remedy}"
     )
-    penalties = sum(
-        penalty_size(name)
-        for name, system in config.systems.items()
-        if any(check.can_demote for check in system.checks)
-    )
-    needed = RECORD_SIZE + _IDS_PER_PACKET * longest_id + names + penalties
-    if needed > config.max_packet:
-        message = (
-            f"a server's system names require packets of up to {needed} bytes; increase it to that"
-            " size. Otherwise peers learn of a drain or a failing check only over TCP, and do not"
-            " take over while that is blocked"
-        )
-        yield ValidationIssue(("max_packet",), message)
+    yield ValidationIssue(("max_packet",), message)
 
 
 def memory(config: Config, host: Host) -> Iterator[ValidationIssue]:
