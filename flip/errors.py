@@ -294,6 +294,13 @@ class SyncFailed(FlipError):
     """State synchronization over TCP failed."""
 
 
+class ClosedByPeer(SyncFailed):
+    """State synchronization over TCP failed.
+
+    The connection was established, and then closed before a complete message.
+    """
+
+
 class OwnKeyRevoked(SyncFailed):
     """A peer reports that this node's key was revoked."""
 

@@ -108,7 +108,11 @@ class SilentPeers:
             updates=tuple(roster[id].update for id in silent),
             down=tuple(id for id in silent if roster.state(id) is State.DOWN),
             silent_since=dict(since),
-            sync_errors=dict(membership.sync.errors),
+            sync_errors={
+                id: error
+                for id in membership.sync.errors
+                if (error := membership.sync.reported_error(id))
+            },
             witness_missing=membership.witness is not None and membership.witness.missing,
             was_ready=not membership.refusals.starting,
             was_settled=membership.ready,

@@ -25,6 +25,7 @@ from twisted.python.failure import Failure
 
 from flip.advice import CHECK_TCP
 from flip.errors import (
+    ClosedByPeer,
     MalformedPacket,
     OwnKeyRevoked,
     RevokedKeyPacket,
@@ -57,6 +58,7 @@ CHUNK = 60_000  # bytes
 SHARE = 30  # members merged per event-loop iteration; about 5 ms of CPU
 LARGEST = 16 * 1024 * 1024  # maximum bytes of one message from an authenticated peer
 TIME_LIMIT = 10.0  # seconds for a whole exchange, regardless of progress
+JOIN_GRACE = 20.0  # seconds for which a peer may close connections before that is reported
 # The first byte of a frame's payload.
 LAST = b"\x00"
 MORE = b"\x01"
@@ -115,6 +117,7 @@ class Sync(Factory):
         self._dropped = dropped
         self._barred = barred
         self._exchanges: dict[str, Deferred[None]] = {}  # by peer: those that this node started
+        self._grace_ends: dict[str, float] = {}  # by peer whose error is not reported yet
         self._outdated: set[str] = set()  # the peers whose running exchange predates a `push`
         self._accepted: dict[SyncProtocol, Address] = {}  # oldest first
         self._stopped = False
@@ -123,6 +126,10 @@ class Sync(Factory):
     def busy(self) -> bool:
         """True while a state exchange that this node started is in progress."""
         return bool(self._exchanges)
+
+    def reported_error(self, peer: str) -> str | None:
+        """Return the entry of `errors` for a peer, unless a join may still explain it."""
+        return None if peer in self._grace_ends else self.errors.get(peer)
 
     def begin(self, peer: str) -> None:
         """Start a state exchange with `peer`, unless one is in progress."""
@@ -150,9 +157,11 @@ class Sync(Factory):
     def switch(self, addresses: Mapping[str, Address]) -> None:
         """Apply new member addresses, and cancel exchanges with removed members."""
         self._addresses = dict(addresses)
-        for by_peer in (self.errors, self.last):
+        for by_peer in (self.errors, self.last, self._grace_ends):
             for peer in by_peer.keys() - addresses.keys():
                 del by_peer[peer]
+        # This change may be the admission, which the peers have yet to apply.
+        self._grace_ends = dict.fromkeys(self._grace_ends, self._clock.seconds() + JOIN_GRACE)
         for peer in self._exchanges.keys() - addresses.keys():
             self._exchanges[peer].cancel()
 
@@ -321,8 +330,10 @@ class Sync(Factory):
         if peer not in self._addresses:
             return
         self.last[peer] = self._clock.seconds()
-        if self.errors.pop(peer, None) is not None:
+        if self.reported_error(peer) is not None:
             _log.info("state exchange with {peer} over TCP works again", peer=peer)
+        self.errors.pop(peer, None)
+        self._grace_ends.pop(peer, None)
         if peer in self._outdated:
             self.begin(peer)
         self._learnt(peer)
@@ -342,14 +353,30 @@ class Sync(Factory):
             # A member that is also unreachable over UDP is reported by the failure detector.
             return
         reason = _describe(failure)
-        if self.errors.get(peer) != reason:
+        reported_before = self.reported_error(peer)
+        self._update_grace(peer, failure)
+        self.errors[peer] = reason
+        if self.reported_error(peer) != reported_before:
             _log.warn(
                 "cannot exchange state with {peer} over TCP: {reason}{hint}",
                 peer=peer,
                 reason=reason,
                 hint=hint,
             )
-        self.errors[peer] = reason
+
+    def _update_grace(self, peer: str, failure: Failure) -> None:
+        """Begin or end the time in which a peer's error is retried, but not reported.
+
+        A peer closes the connection if its active configuration lacks this node. That is normal
+        during a join, and the peer may seem reachable meanwhile, through a relay or an earlier ack.
+        A blocked port fails differently: the connection is refused, or times out.
+        """
+        now = self._clock.seconds()
+        if peer not in self.errors:
+            self._grace_ends[peer] = now + JOIN_GRACE
+        is_in_time = now < self._grace_ends.get(peer, now)
+        if not (is_in_time and failure.check(ClosedByPeer)):
+            self._grace_ends.pop(peer, None)
 
 
 def _describe(failure: Failure) -> str:
@@ -396,7 +423,7 @@ class SyncProtocol(Int32StringReceiver):
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Fail `message` if it is still pending, and fire `ended`."""
         self._timers.clear()
-        self._fail(SyncFailed(f"({reason.getErrorMessage()})"))
+        self._fail(ClosedByPeer(f"({reason.getErrorMessage()})"))
         self.ended.callback(None)
 
     def lengthLimitExceeded(self, length: int) -> None:

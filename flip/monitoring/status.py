@@ -328,7 +328,7 @@ def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
 def _sync_error(node: NodeParts, id: str) -> str | None:
     """Return why the last transfer of a revision, or else the last state sync, failed."""
     transfer_error = None if node.consensus is None else node.consensus.transfers.error(id)
-    return transfer_error or node.membership.sync.errors.get(id)
+    return transfer_error or node.membership.sync.reported_error(id)
 
 
 def _unreached(node: NodeParts, id: str, now: float) -> float | None:

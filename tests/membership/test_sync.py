@@ -39,6 +39,7 @@ from flip.errors import (
 from flip.membership.sync import (
     CHUNK,
     CONNECTIONS,
+    JOIN_GRACE,
     LARGEST,
     MORE,
     TIME_LIMIT,
@@ -446,3 +447,34 @@ class CancellationTests(SynchronousTestCase):
         peer.sync.switch({"a": ADDRESSES["a"]})
         protocol.connectionLost()
         self.successResultOf(protocol.message)
+
+
+class JoinGraceTests(SynchronousTestCase):
+    """The peer b has closed one connection."""
+
+    def setUp(self) -> None:
+        self.a = Peer("a")
+        self.error_if_closed_after(0)
+
+    def error_if_closed_after(self, seconds: float) -> str | None:
+        self.a.reactor.advance(seconds)
+        self.a.sync.begin("b")
+        protocol, _ = self.a.connected()
+        protocol.connectionLost(Failure(ConnectionDone()))
+        return self.a.sync.reported_error("b")
+
+    def test_error_is_reported_from_the_end_of_the_grace_period(self) -> None:
+        assert_that(self.error_if_closed_after(JOIN_GRACE - 1), equal_to(None))
+        assert_that(self.error_if_closed_after(1), contains_string("closed"))
+        self.a.sync.switch(ADDRESSES)
+        assert_that(self.error_if_closed_after(1), contains_string("closed"))
+
+    def test_refused_connection_is_reported_at_once(self) -> None:
+        self.a.sync.begin("b")
+        self.a.refused()
+        assert_that(self.a.sync.reported_error("b"), contains_string("refused"))
+
+    def test_late_admission_begins_the_grace_period_again(self) -> None:
+        self.a.reactor.advance(JOIN_GRACE)
+        self.a.sync.switch(ADDRESSES)
+        assert_that(self.error_if_closed_after(1), equal_to(None))
