@@ -203,6 +203,7 @@ class Daemon(MultiService):
             unsupported=no_restart,
             disk=disk,
             acceptor_store=node.acceptor_store,
+            awaited=lambda: node.restart.awaited,
         )
         return {
             "apply": node.config_commands.apply,

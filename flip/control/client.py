@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import select
 import socket
 import time
 from collections.abc import Callable
@@ -13,6 +14,7 @@ from flip.container import Remedy
 from flip.errors import ControlUnavailable, RequestRefused
 
 MAX_ANSWER = 64 * 1024 * 1024  # bytes
+SILENCE = 12.0  # seconds; a node that reports its progress does so more often
 
 
 def request(
@@ -21,12 +23,14 @@ def request(
     *,
     timeout: float = 5.0,
     on_progress: Callable[[str], None] | None = None,
+    on_silence: Callable[[], None] | None = None,
     **arguments: Any,
 ) -> Any:
     """Send a command to the node and return its result, blocking for up to `timeout` seconds.
 
     :param on_progress: gets each report of a node that postpones the command. The timeout then
         counts from the last report.
+    :param on_silence: called whenever the node has sent nothing for another `SILENCE` seconds.
     :raises ControlUnavailable: there is no valid response; the message gives cause and remedy.
     :raises RequestRefused: the node responded with an error.
     """
@@ -34,7 +38,7 @@ def request(
         arguments["progress"] = True
     line = json.dumps({"command": command, **arguments}).encode() + b"\n"
     try:
-        answer = _exchange(path, line, timeout, on_progress)
+        answer = _exchange(path, line, timeout, on_progress, on_silence)
         if answer["ok"]:
             return answer["result"]
         refusal = answer["error"]
@@ -68,7 +72,11 @@ def request(
 
 
 def _exchange(
-    path: Path, line: bytes, timeout: float, on_progress: Callable[[str], None] | None
+    path: Path,
+    line: bytes,
+    timeout: float,
+    on_progress: Callable[[str], None] | None,
+    on_silence: Callable[[], None] | None,
 ) -> Any:
     """Send one line, pass on the reports of progress, and return the decoded response."""
     deadline = time.monotonic() + timeout
@@ -77,12 +85,22 @@ def _exchange(
         connection.connect(str(path))
         connection.sendall(line)
         while True:
+            while on_silence is not None and _stays_silent(connection, deadline):
+                on_silence()
             for received in _read_lines(connection, deadline):
                 answer = json.loads(received)
                 if on_progress is None or "progress" not in answer:
                     return answer
                 on_progress(answer["progress"])
             deadline = time.monotonic() + timeout
+
+
+def _stays_silent(connection: socket.socket, deadline: float) -> bool:
+    """Wait for data; return whether `SILENCE` seconds pass without any, before the deadline."""
+    if time.monotonic() + SILENCE >= deadline:
+        return False
+    readable, _, _ = select.select([connection], [], [], SILENCE)
+    return not readable
 
 
 def _read_lines(connection: socket.socket, deadline: float) -> list[bytearray]:

@@ -2,12 +2,14 @@
 
 The whole command is repeated, so it reads its file again, is reviewed against the state after the
 stop, and holds no lock in between.
+
+A command that waits by itself returns an `ExplainedWait`, and gets the same reports of progress.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any
+from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
@@ -18,6 +20,20 @@ from flip.timers import Timers
 
 PAUSE = 1.0  # seconds between attempts
 REMINDER = 10.0  # seconds after which an unchanged wait is reported again
+
+_Result = TypeVar("_Result")
+
+
+class ExplainedWait(Deferred[_Result]):
+    """The pending result of a command that can say what it waits for.
+
+    :ivar awaited: returns the words that follow "waiting for".
+    """
+
+    def __init__(self, result: Deferred[_Result], awaited: Callable[[], str]) -> None:
+        super().__init__(lambda _: result.cancel())
+        self.awaited = awaited
+        result.chainDeferred(self)
 
 
 class Postponement:
@@ -51,13 +67,24 @@ class Postponement:
 
     def _attempt(self, command: Callable[[], object]) -> None:
         attempt = maybeDeferred(command)
+        if isinstance(attempt, ExplainedWait):
+            self._timers.start(PAUSE, self._explain, attempt)
         attempt.addCallbacks(self._result.callback, self._failed, errbackArgs=(command,))
+
+    def _explain(self, wait: ExplainedWait[Any]) -> None:
+        if not wait.called:
+            self._timers.start(PAUSE, self._explain, wait)
+            self._waited_for(wait.awaited())
+            self._report_if_due()
 
     def _failed(self, failure: Failure, command: Callable[[], object]) -> None:
         if not self._is_worth_waiting(failure.value):
             self._result.errback(failure)
             return
         self._timers.start(PAUSE, self._attempt, command)
+        self._report_if_due()
+
+    def _report_if_due(self) -> None:
         now = self._clock.seconds()
         if now >= self._next_report and not self._timers.stopped:
             self._next_report = now + REMINDER

@@ -6,7 +6,8 @@ A connection carries one request and one response, each a JSON object on a singl
     {"command": "statsu"}              {"ok": false, "error": "..."}
 
 A change of configuration may be postponed for as long as its client stays connected. If the request
-has `"progress": true`, lines like `{"progress": "..."}` then precede the response.
+has `"progress": true`, lines like `{"progress": "..."}` then precede the response. A restart
+reports its waits in the same way, but continues without its client.
 """
 
 from __future__ import annotations

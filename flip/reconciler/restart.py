@@ -322,6 +322,7 @@ class GracefulRestart:
     """Brings a node into a state in which it can exit without releasing its resources.
 
     :ivar stage: how far the restart has come.
+    :ivar awaited: what `prepare` waits for, as a phrase; None during the `StartupCheck`.
     """
 
     def __init__(
@@ -335,6 +336,7 @@ class GracefulRestart:
         notify_scripts: NotifyScriptRunner,
     ) -> None:
         self.stage = Stage.IDLE
+        self.awaited: str | None = None
         self._clock = clock
         self._rng = rng
         self._membership = membership
@@ -506,12 +508,14 @@ class GracefulRestart:
     async def _check(self, check: StartupCheck) -> Input:
         """Run the startup check, and set the limits of the wait that follows."""
         began = self._clock.seconds()
+        self.awaited = None
         self._is_check_stale = await check()
         self._began = self._clock.seconds()
         self._give_up_at = self._began + PREPARE_LIMIT
         check_duration = self._began - began  # the check loads what a start loads
         self._expected_absence = max(QUICKEST, check_duration)
         systems = dict(self._reconciler.systems)
+        self.awaited = "the verification of paused services"
         self._halted = [name for name, system in systems.items() if await system.halted()]
         return Input.PROCEED
 
@@ -529,7 +533,9 @@ class GracefulRestart:
             self._give_up_at = max(self._give_up_at, now + AFTER_RELEASE)
         if not releasing and (stuck := self._conditions.stuck(self._vacated)):
             raise CannotRestart(f"It has to release {stuck}. Fix the down hook first.")
-        if not ahead and (verdict := self._verdict_in_turn(now)) is not None:
+        if ahead:
+            self.awaited = f"{few(ahead)} to restart first"
+        elif (verdict := self._verdict_in_turn(now)) is not None:
             return verdict
         await self._pause(POLL)
         return None
@@ -542,7 +548,11 @@ class GracefulRestart:
         if now >= self._give_up_at:
             waited = f"after {self._give_up_at - self._began:.0f} s"
             return self._cannot_keep(f"{busy or 'the node did not become idle'} {waited}")
-        return Input.PROCEED if busy is None else None
+        if busy is None:
+            return Input.PROCEED
+        goal = "the handover" if self._vacated else "a safe moment"
+        self.awaited = f"{goal}: {busy}"
+        return None
 
     def _why_busy(self, now: float) -> str | None:
         """Return why this node is not idle, or None; note when it last had work of its own."""
@@ -560,6 +570,7 @@ class GracefulRestart:
         conditions = self._conditions
         last_ack = self._membership.quorum_tracker.last_direct_ack
         announced = self._announced_at
+        self.awaited = "the peers to acknowledge the restart"
         await self._notify_silent_peers()
 
         def has_acknowledged(id: str) -> bool:
@@ -568,6 +579,7 @@ class GracefulRestart:
         while silent := [id for id in conditions.peers() if not has_acknowledged(id)]:
             if self._clock.seconds() >= announced + ACK_LIMIT:
                 return self._cannot_keep(f"{few(silent)} did not acknowledge the announcement")
+            self.awaited = f"{few(silent)} to acknowledge the restart"
             await self._pause(POLL)
             if not self.stage.announced:
                 return None
@@ -577,6 +589,7 @@ class GracefulRestart:
         return Input.MUST_RELEASE if conditions.to_hand_over() else Input.PROCEED
 
     async def _back_off(self) -> Input:
+        self.awaited = "another attempt to announce the restart"
         await self._pause(self._rng.uniform(POLL, BACKOFF))
         return Input.PROCEED
 

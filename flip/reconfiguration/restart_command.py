@@ -24,6 +24,7 @@ from flip.config import Config
 from flip.config.loading import read_document
 from flip.config.unvalidated import locate
 from flip.consensus.acceptor_store import AcceptorStore
+from flip.control.postponement import ExplainedWait
 from flip.errors import CannotRestart, ConfigError, NoExitStatus, StateDirectoryInUse
 from flip.journal.disk import StateDirectory
 from flip.journal.grant_store import STUCK
@@ -72,6 +73,7 @@ class ProcessRestart:
     :param in_thread: runs a blocking function.
     :param unsupported: why this process cannot replace itself, or None.
     :param disk: the node's state directory; `acceptor_store` has the consensus state in it.
+    :param awaited: returns what `prepare` waits for, or None while it runs the check.
     """
 
     def __init__(
@@ -83,6 +85,7 @@ class ProcessRestart:
         unsupported: str | None,
         disk: StateDirectory | None = None,
         acceptor_store: AcceptorStore | None = None,
+        awaited: Callable[[], str | None] = lambda: None,
     ) -> None:
         self._node = running
         self._prepare = prepare
@@ -92,9 +95,12 @@ class ProcessRestart:
         self._disk = disk
         self._acceptor_store = acceptor_store
         self._testing_disk = DeferredLock()
+        self._awaited = awaited
+        self._awaited_by_check = "its checks"
 
     def __call__(self, request: Mapping[str, Any]) -> Deferred[RestartAnswer]:
-        return Deferred.fromCoroutine(self._restart())
+        answer = Deferred.fromCoroutine(self._restart())
+        return ExplainedWait(answer, lambda: self._awaited() or self._awaited_by_check)
 
     async def _restart(self) -> RestartAnswer:
         if self._unsupported is not None:
@@ -106,6 +112,7 @@ class ProcessRestart:
         async def check() -> Callable[[], bool]:
             """Rehearse the next start; return a test for whether the result is outdated."""
             nonlocal version, control
+            self._awaited_by_check = "a write to the state directory"
             await self._refuse_hung_disk()
             await self._restore_state()
             config = self._node.parts.config
@@ -118,7 +125,9 @@ class ProcessRestart:
                 moves_state=True,
                 serves=serves,
             )
+            self._awaited_by_check = "the check that the installed version can start"
             version = await self._in_thread(check_installed, str(config.path), config.id, me)
+            self._awaited_by_check = "the configuration file to be read"
             _, control = await self._in_thread(_next_paths, config)
             await self._refuse_witness_change(config)
             return lambda: self._has_disk_trouble() or _stamps(config) != checked

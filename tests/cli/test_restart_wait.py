@@ -16,16 +16,51 @@ from flip.errors import ControlUnavailable
 from flip.process.lineage import Lineage
 
 
-class SlowHandoverTests(SynchronousTestCase):
-    def test_time_limit_begins_after_a_slow_handover(self):
-        """The awaited hook is printed once."""
-        new = {"boot": "2", "status": "active"}
-        answers = iter([*[{"boot": "1", "awaited": ["a hook"]}] * 100, new])
-        self.patch(client, "request", lambda socket, command: next(answers))
-        self.patch(restart, "time", SimpleNamespace(monotonic=count().__next__, sleep=id))
+class ProgressTests(SynchronousTestCase):
+    def printed(self, *stages):
+        """Return the lines of a successful restart; a stage is its end in seconds, and a status."""
+        clock = Clock()
+        answers = [{"settled": True}, {"boot": "1", "handover": None}]
+        active = {"boot": "2", "id": "a", "version": "1", "adopted": True}
+        active |= {"status": "active", "settled": True}
+
+        def request(*arguments, **options):
+            if answers:
+                return answers.pop(0)
+            return next((status for end, status in stages if clock.seconds() < end), active)
+
+        self.patch(client, "request", request)
+        self.patch(restart, "control_socket", Path)
+        self.patch(restart, "time", SimpleNamespace(monotonic=clock.seconds, sleep=clock.advance))
         with contextlib.redirect_stdout(io.StringIO()) as printed:
-            status = restart._await_next_run([Path("socket")], "1", Lineage(None), ready=True)
-        assert_that((status, printed.getvalue()), equal_to((new, "Waiting for a hook.\n")))
+            assert_that(restart.run("socket"), equal_to(0))
+        *waits, _ = printed.getvalue().splitlines()
+        return [line.removeprefix("flip restart: waiting for ") for line in waits]
+
+    def test_time_limit_begins_after_a_slow_handover(self):
+        lines = self.printed((100, {"boot": "1", "awaited": ["a hook"]}))
+        assert_that(lines[:2], equal_to(["a hook (1 s)", "a hook (11 s)"]))
+
+    def test_quick_restart_prints_no_wait(self):
+        assert_that(self.printed((0.8, None)), equal_to([]))
+
+    def test_each_stage_of_the_return_is_named(self):
+        new = {"boot": "2", "status": "joining", "in_touch": True, "settled": False}
+        lines = self.printed(
+            (3, {"boot": "1"}),
+            (6, None),
+            (9, new | {"in_touch": False}),
+            (12, new),
+            (15, new | {"settled": True}),
+        )
+        expected = [
+            "the old process to stop (1 s)",
+            "the new process to start (4 s)",
+            "the new process to reach a quorum (7 s)",
+            "the new process to finish its initial sync (10 s)",
+            "the new process to become active (13 s)",
+        ]
+        assert_that(lines, equal_to(expected))
 
 
 class IsolationTests(SynchronousTestCase):

@@ -495,3 +495,24 @@ class SingleNodeTests(RestartTestCase):
             world.run_until(lambda: world["n0"].node not in (None, before), 30)
             self.await_holdings(world, {"n0": {"d0"}}, 60)
         assert_that([one for one in events if "no node is healthy" in formatEvent(one)], empty())
+
+
+class ProgressTests(RestartTestCase):
+    def await_report(self, words):
+        restart = self.world["flip1"].running_node.restart
+        self.prepare("flip1").addErrback(lambda failure: failure.trap(CannotRestart))
+        self.world.run_until(lambda: restart.awaited == words, 3)
+
+    def test_peer_that_restarts_first_is_named(self):
+        self.begin()
+        self.upgrade("flip", 6)
+        self.world.run(1)
+        self.await_report("flip to restart first")
+
+    def test_peer_that_does_not_acknowledge_is_named(self):
+        self.begin().cut(["flip1"], ["flip2"])
+        self.await_report("flip2 to acknowledge the restart")
+
+    def test_system_that_is_handed_over_is_named(self):
+        self.begin(exclusive=True, voters=[*IDS])
+        self.await_report("the handover: ip has not been released")

@@ -15,6 +15,7 @@ from unittest import SkipTest
 from hamcrest import assert_that, calling, equal_to, raises
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.control import client
 from flip.control.client import request
 from flip.errors import ControlUnavailable, RequestRefused
 
@@ -62,6 +63,24 @@ class RequestTests(SynchronousTestCase):
         with self.server(*chunks):
             result = request(self.path, "apply", on_progress=reports.append)
         assert_that((reports, result), equal_to((["one", "two"], 3)))
+
+    def test_silence_is_reported_and_the_response_still_arrives(self) -> None:
+        self.patch(client, "SILENCE", 0.01)
+        listening = self.enterContext(socket.socket(socket.AF_UNIX))
+        listening.bind(str(self.path))
+        listening.listen()
+
+        def respond() -> None:
+            connection, _ = listening.accept()
+            self.enterContext(connection).sendall(b'{"ok": true, "result": 3}\n')
+
+        assert_that(request(self.path, "restart", on_silence=respond), equal_to(3))
+
+    def test_reports_of_silence_do_not_extend_the_timeout(self) -> None:
+        self.patch(client, "SILENCE", 0.01)
+        with self.server(stay=True):
+            call = calling(request).with_args(self.path, "restart", timeout=0.1, on_silence=list)
+            assert_that(call, raises(ControlUnavailable, "No response"))
 
     def test_node_that_exits_after_a_report_is_unavailable(self) -> None:
         with self.server(b'{"progress": "one"}\n'):

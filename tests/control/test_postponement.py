@@ -4,10 +4,12 @@ import json
 import math
 
 from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, has_entries
+from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransport
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.control.postponement import ExplainedWait
 from flip.control.server import ControlFactory
 from flip.errors import LeasesPending, StopInProgress
 
@@ -19,7 +21,7 @@ def stop(awaited="a to stop db", patience=math.inf):
     return StopInProgress("Do this.", awaited, patience, LEASE_PATIENCE)
 
 
-class PostponementTests(SynchronousTestCase):
+class ConnectionCase(SynchronousTestCase):
     def send(self, error, **arguments):
         self.error = error
         self.commits = 0
@@ -41,6 +43,8 @@ class PostponementTests(SynchronousTestCase):
         self.transport.clear()
         return [json.loads(line) for line in lines]
 
+
+class PostponementTests(ConnectionCase):
     def test_client_that_asks_for_no_progress_gets_one_line_after_the_stop(self):
         self.send(stop())
         assert_that(self.lines_after(200), empty())
@@ -76,3 +80,33 @@ class PostponementTests(SynchronousTestCase):
     def test_leases_alone_are_refused_at_once(self):
         self.send(LeasesPending("Later."))
         assert_that(self.lines_after(0), contains_exactly(has_entries(ok=False)))
+
+
+class ExplainedWaitTests(ConnectionCase):
+    def apply(self, request):
+        self.result = Deferred()
+        self.awaited = "a hook"
+        return ExplainedWait(self.result, lambda: self.awaited)
+
+    def test_changes_and_reminders_are_reported_until_the_response(self):
+        self.send(None, progress=True)
+        lines = self.lines_after(12)
+        self.awaited = "a peer"
+        lines += self.lines_after(1)
+        waits = ("a hook (1 s)", "a hook (11 s)", "a peer (13 s)")
+        assert_that(lines, equal_to([{"progress": f"waiting for {wait}"} for wait in waits]))
+        self.result.callback("committed")
+        self.awaited = "nothing"
+        assert_that(self.lines_after(5), equal_to([COMMITTED]))
+
+    def test_older_client_gets_only_the_response(self):
+        self.send(None)
+        assert_that(self.lines_after(30), empty())
+        self.result.callback("committed")
+        assert_that(self.lines_after(0), equal_to([COMMITTED]))
+
+    def test_command_continues_without_its_client(self):
+        self.send(None, progress=True)
+        self.connection.connectionLost()
+        assert_that(self.clock.getDelayedCalls(), empty())
+        self.assertFalse(self.result.called)

@@ -56,6 +56,10 @@ class RestartTests(DaemonTestCase):
         nodes.nodes["flip1"].wait(15)
         nodes.await_log("flip", "flip1 left")
 
+    def test_slow_check_is_reported(self):
+        self.begin("'flip.startup_check' in sys.orig_argv", "import time; time.sleep(3)")
+        assert_that(self.restart().stdout, contains_string("waiting for the check that"))
+
     def test_old_process_continues_if_the_new_version_crashes(self):
         """The output of the failed check does not matter."""
         action = "print(repr('restart'), file=sys.stderr); sys.modules['flip.node'] = None"

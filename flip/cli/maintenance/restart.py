@@ -8,6 +8,7 @@ sends the request and waits for the new process.
 from __future__ import annotations
 
 import argparse
+import math
 import sys
 import time
 from contextlib import suppress
@@ -17,9 +18,11 @@ from typing import Any
 from flip.alarms import AlarmCode
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
+from flip.cli.progress import REMINDER
 from flip.container import Remedy
 from flip.control import client
 from flip.errors import ControlUnavailable, RequestRefused
+from flip.escaping import escape_line
 from flip.process.lineage import Lineage
 from flip.process.preflight import listener
 
@@ -31,6 +34,37 @@ UNSUPPORTED = 5
 PREPARING = 7 * 86400.0  # seconds; in effect unlimited, because the node waits for its `down` hooks
 RETURNING = 40.0  # seconds, after any handover, for the new process and its initial sync
 POLL = 0.1  # seconds
+BRIEF = 1.0  # seconds before a new wait is printed, so that a quick restart prints none
+
+
+class _WaitPrinter:
+    """Prints what the command waits for, in the form of the node's own reports."""
+
+    def __init__(self) -> None:
+        self._began = time.monotonic()
+        self._awaited: str | None = None
+        self._due = math.inf
+
+    def report(self, text: str) -> None:
+        """Print a line of progress."""
+        print(f"flip restart: {escape_line(text)}", flush=True)
+
+    def silence(self) -> None:
+        """Print that the node does not say what it waits for."""
+        self._print("the node, which reports no progress: it runs an older version, or is stalled")
+
+    def waiting_for(self, awaited: str) -> None:
+        """Print the wait at most `BRIEF` seconds after a change, and repeat it as a reminder."""
+        now = time.monotonic()
+        if awaited != self._awaited:
+            self._awaited = awaited
+            self._due = min(self._due, now + BRIEF)
+        if now >= self._due:
+            self._due = now + REMINDER
+            self._print(awaited)
+
+    def _print(self, awaited: str) -> None:
+        self.report(f"waiting for {awaited} ({time.monotonic() - self._began:.0f} s)")
 
 
 def add(subparsers: Any) -> None:
@@ -56,8 +90,15 @@ def run(args: argparse.Namespace) -> int:
     socket = control_socket(args)
     was_ready = client.request(socket, "status")["settled"]
     lineage = Lineage(listener(socket))  # the node's process, to notice a permanent exit
+    printer = _WaitPrinter()
     try:
-        answer = client.request(socket, "restart", timeout=PREPARING)
+        answer = client.request(
+            socket,
+            "restart",
+            timeout=PREPARING,
+            on_progress=printer.report,
+            on_silence=printer.silence,
+        )
     except RequestRefused as error:
         if not _is_unknown_command(error):
             raise
@@ -77,7 +118,7 @@ def run(args: argparse.Namespace) -> int:
     # The new process may listen on a different socket.
     sockets = list(dict.fromkeys((socket, Path(answer.get("control", socket)))))
     try:
-        status = _await_next_run(sockets, answer["boot"], lineage, ready=was_ready)
+        status = _await_next_run(sockets, answer["boot"], lineage, printer, ready=was_ready)
     except ProcessLookupError:
         return _fail("has exited instead of restarting, so its resources fail over")
     if status is None:
@@ -138,7 +179,9 @@ def _status(sockets: list[Path]) -> Any:
     return status
 
 
-def _await_next_run(sockets: list[Path], boot: str, lineage: Lineage, *, ready: bool) -> Any:
+def _await_next_run(
+    sockets: list[Path], boot: str, lineage: Lineage, printer: _WaitPrinter, *, ready: bool
+) -> Any:
     """Return the status of the node's next run, or None if there is none in time.
 
     :param sockets: the control sockets of both runs.
@@ -148,7 +191,6 @@ def _await_next_run(sockets: list[Path], boot: str, lineage: Lineage, *, ready: 
     :raises ProcessLookupError: the node has no process.
     """
     deadline = time.monotonic() + RETURNING
-    last_printed = None
     polls_without_process = 0  # consecutive ones
     while True:
         status = _status(sockets)
@@ -160,14 +202,25 @@ def _await_next_run(sockets: list[Path], boot: str, lineage: Lineage, *, ready: 
         if polls_without_process == 2:  # a single scan can miss a process that forks meanwhile
             raise ProcessLookupError
         is_old_run = status is not None and status["boot"] == boot
-        if is_old_run and (awaited := status.get("awaited")):  # hooks that it still waits for
+        if is_old_run and status.get("awaited"):  # hooks that it still waits for
             deadline = now + RETURNING
-            if awaited != last_printed:
-                print(f"Waiting for {'; '.join(awaited)}.", flush=True)
-            last_printed = awaited
         new_status = None if is_old_run else status
         if now >= deadline:
             return new_status
         if new_status is not None and (not ready or _has_finished_starting(new_status)):
             return new_status
+        printer.waiting_for(_awaited(status, is_old_run=is_old_run))
         time.sleep(POLL)
+
+
+def _awaited(status: Any, *, is_old_run: bool) -> str:
+    """Return what delays the node's return, given its status, or None if it does not respond."""
+    if status is None:
+        return "the new process to start"
+    if is_old_run:
+        return "; ".join(status.get("awaited", ())) or "the old process to stop"
+    if not status.get("in_touch"):
+        return "the new process to reach a quorum"
+    if not status["settled"]:
+        return "the new process to finish its initial sync"
+    return "the new process to become active"
