@@ -27,7 +27,7 @@ SEED_RANGES := seeds-from-0 $(foreach million,1 2 3 4 5 6 7 8 9,seeds-from-$(mil
 RUNS ?= 4
 FUZZ_SECONDS ?= 600
 PARALLEL ?= 4
-ROUNDS ?= 20
+ROUNDS ?= 32
 SEED ?= 0
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
@@ -139,7 +139,7 @@ seeds-from-1000000 seeds-from-2000000 seeds-from-3000000 seeds-from-4000000 seed
 seeds-from-5000000 seeds-from-6000000 seeds-from-7000000: DIVISOR = 2
 seeds-from-8000000: DIVISOR = 3
 
-chaos: $(STAMP)  ## the guarantees, in ROUNDS of faults on real nodes from SEED, JOBS at a time (root; about 4 minutes)
+chaos: $(STAMP)  ## the guarantees, in ROUNDS of faults on real nodes from SEED, JOBS at a time (root; 32 play every story, in about 5 minutes)
 	PYTHONPATH=. $(BIN)/python -m tests.chaos --rounds $(ROUNDS) --seed $(SEED) $(JOBS:%=--jobs %) $(PLANT:%=--plant %)
 
 fuzz: $(STAMP)   ## damaged files through `flip import`, for FUZZ_SECONDS

@@ -4,8 +4,8 @@ A *round* builds a cluster, disturbs it, repairs it, and judges what was observe
 
     what happens    clusters, stories, faults, commands, edits
     where           lab, machine, switch, installation
-    what is seen    observers, client, service.sh, timeline
-    the verdict     promises, expectations, bounds, excuses
+    what is seen    observers, client, stalls, service.sh, timeline
+    the verdict     promises, expectations, causes, bounds, excuses
     the campaign    rounds, report, __main__
 
 The verdict is a function of the timeline alone, which has nothing that flip says about itself.

@@ -24,6 +24,7 @@ from tests.chaos import report
 from tests.chaos.installation import DEFECTS, OLD_RELEASE, Versions, install
 from tests.chaos.lab import interrupted
 from tests.chaos.rounds import Result, play
+from tests.chaos.stories import PROGRAMME
 from tests.end_to_end.releases import installed_release
 from tests.network.namespaces import unavailable
 from tests.required import require
@@ -66,7 +67,7 @@ def main() -> int:
 def _parse_arguments() -> argparse.Namespace:
     jobs = JOBS_PER_CPU * min(os.cpu_count() or 1, 4)
     parser = argparse.ArgumentParser(prog="python -m tests.chaos", description=__doc__)
-    parser.add_argument("--rounds", type=int, default=20, help="the number of rounds")
+    parser.add_argument("--rounds", type=int, default=len(PROGRAMME), help="the number of rounds")
     parser.add_argument("--seed", type=int, default=0, help="the seed of the first round")
     parser.add_argument("--jobs", type=int, default=jobs, help="rounds that run side by side")
     parser.add_argument("--plant", choices=DEFECTS, help="run a copy of flip with this defect")

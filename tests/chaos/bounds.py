@@ -1,19 +1,31 @@
 """The time bounds of docs/guarantees.md for the lab's settings, and its tolerances, in seconds."""
 
-from tests.chaos.clusters import EXCLUSIVE_LEASE, FENCED_LEASE, KERNEL_LEASE, Kind
+from tests.chaos.clusters import (
+    EXCLUSIVE_LEASE,
+    FENCED_LEASE,
+    HOLD_LEASE,
+    HOOK_TIMEOUT,
+    KERNEL_LEASE,
+    Kind,
+    Resource,
+)
 
 PING_TIMEOUT = 1.5
 SLOWEST_PROBE = 4 * PING_TIMEOUT  # of a node that was recently slow or cut off
 GOSSIP_INTERVAL = 1.0
 DELAY = 0.1
-LEASES = {Kind.EXCLUSIVE: EXCLUSIVE_LEASE, Kind.FENCED: FENCED_LEASE}
+LEASES = {Kind.EXCLUSIVE: EXCLUSIVE_LEASE, Kind.HOLD: HOLD_LEASE, Kind.FENCED: FENCED_LEASE}
 
-KERNEL_EXPIRY = KERNEL_LEASE + 1.2
+KERNEL_LATENESS = 1.2  # K, for a lifetime of less than 14 s
+KERNEL_EXPIRY = KERNEL_LEASE + KERNEL_LATENESS
 RESTART_GRACE = 10.0  # by which `flip restart` prolongs that
 DEMOTION = 2.0  # until a node knows that its database is a standby
 VOTER_OUTAGE = 2.4  # what a fenced owner survives
 
-ALLOWANCE = 2.0  # for hooks, the client's probes and a busy machine; never for two owners
+SERVICE_STOP = 0.3  # see service.sh
+# For what the page tells its reader to add (a hook's start, round trips, a disk write), and for two
+# probes of the client. A busy machine gets only the stalls that were measured.
+ALLOWANCE = 0.5
 KERNEL_SKEW = 0.02  # between the observers of two kernels; services stamp their own logs
 
 
@@ -27,15 +39,25 @@ def lease_wait(kind: Kind) -> float:
     return LEASES.get(kind, 0) * 1.05 / 0.95
 
 
+def detection(nodes: int) -> float:
+    """Return D, the time to detect a failed node."""
+    return probe_round(nodes) + 2 * PING_TIMEOUT + DELAY
+
+
 def isolation(nodes: int) -> float:
-    """Return the time until a node that is cut off has lost quorum; the page allows more."""
-    return probe_round(nodes) + 3 * PING_TIMEOUT
+    """Return the time until a node that is cut off has lost quorum."""
+    return detection(nodes) + 2 * PING_TIMEOUT
+
+
+def held_outage(resource: Resource) -> float:
+    """Return the longest network outage that an owner with `hold` always survives."""
+    margin = KERNEL_LATENESS if resource.is_vip else HOOK_TIMEOUT + 0.3
+    return 0.75 * (HOLD_LEASE - margin) - PING_TIMEOUT / 3 - 0.1
 
 
 def failover(kind: Kind, nodes: int) -> float:
     """Return the time from one failure in a settled cluster until a peer serves."""
-    detection = probe_round(nodes) + 2 * PING_TIMEOUT + DELAY
-    return max(detection, lease_wait(kind))
+    return max(detection(nodes), lease_wait(kind))
 
 
 def giving_way(kind: Kind, nodes: int) -> float:
@@ -48,7 +70,17 @@ def promotion(kind: Kind, nodes: int) -> float:
     return 3.0
 
 
-SINGLE_EVENTS = {"failure": failover, "partition": giving_way, "switchover": promotion}
+def failed_check(kind: Kind, nodes: int) -> float:
+    """Return the time from a failure of the owner's service until a peer serves."""
+    return 4.0
+
+
+SINGLE_EVENTS = {
+    "failure": failover,
+    "partition": giving_way,
+    "switchover": promotion,
+    "check": failed_check,
+}
 
 
 def recovery(kind: Kind, nodes: int) -> float:

@@ -11,9 +11,12 @@ CLIENT = "client"
 WITNESS = "witness"
 VIP_RANGE = "10.77.0.128/25"
 SPARE_VIP = "10.77.0.199"
+SHARDED_SYSTEM = "ip"
 KERNEL_LEASE = 3  # seconds, like the following
 EXCLUSIVE_LEASE = 7
 FENCED_LEASE = 12
+HOLD_LEASE = 13
+HOOK_TIMEOUT = 2
 # These keep a node's files in the lab's directory. `flip config` does not print them.
 NODE_LOCAL = {"key_file": "key", "state_dir": "state-{id}", "control": "{id}.sock"}
 
@@ -26,24 +29,35 @@ class Kind(StrEnum):
     ORDINARY = "ordinary VIP"
     PAIR = "witness pair"
     EXCLUSIVE = "exclusive system"
+    HOLD = "exclusive, hold"
     FENCED = "fenced system"
     ROLE = "role check"
 
 
 class Resource(NamedTuple):
-    """A VIP or a service, and the name that its system has at first."""
+    """A VIP or a service, and the name that its system has at first.
+
+    :ivar fails_back: False for `"failback": "manual"`.
+    :ivar is_checked: whether it depends on the shared health check.
+    """
 
     name: str
     kind: Kind
     system: str
+    fails_back: bool = True
+    is_checked: bool = False
 
     @property
     def is_vip(self) -> bool:
         return self.name[0].isdigit()
 
     @property
+    def is_sharded(self) -> bool:
+        return self.system == SHARDED_SYSTEM
+
+    @property
     def is_exclusive(self) -> bool:
-        return self.kind in (Kind.EXCLUSIVE, Kind.FENCED)
+        return self.kind in (Kind.EXCLUSIVE, Kind.HOLD, Kind.FENCED)
 
 
 class Cluster(NamedTuple):
@@ -69,18 +83,35 @@ class Cluster(NamedTuple):
         return self.resources[0].kind
 
 
-VIPS = tuple(Resource(f"10.77.0.{number}", Kind.ORDINARY, "ip") for number in (130, 131, 132))
+VIPS = tuple(
+    Resource(f"10.77.0.{number}", Kind.ORDINARY, SHARDED_SYSTEM) for number in (130, 131, 132)
+)
 PAIR_VIPS = tuple(vip._replace(kind=Kind.PAIR) for vip in VIPS[:2])
 JOB = Resource("job", Kind.EXCLUSIVE, "jobs")
 EXCLUSIVE_VIP = Resource("10.77.0.140", Kind.EXCLUSIVE, "sole")
 DATABASE = Resource("db", Kind.FENCED, "store")
 PRIMARY_VIP = Resource("10.77.0.150", Kind.ROLE, "writer")
+HELD_JOB = JOB._replace(kind=Kind.HOLD)
+HELD_VIP = EXCLUSIVE_VIP._replace(kind=Kind.HOLD)
+# A record that lists all of these names fits no datagram.
+CUSTOMER_VIPS = tuple(
+    Resource(
+        f"10.77.0.{number}",
+        Kind.ORDINARY,
+        f"customer-frontend-ip-{number}",
+        fails_back=False,
+        is_checked=True,
+    )
+    for number in range(200, 250)
+)
 
 PAIR = Cluster("pair", "ab", PAIR_VIPS)
 TRIO = Cluster("trio", "abc", (JOB, EXCLUSIVE_VIP, *VIPS), voters="abc", spare="d")
 FIVE = Cluster("five", "abcde", (JOB, EXCLUSIVE_VIP, *VIPS), voters="abcde")
 FENCED = Cluster("fenced", "abc", (DATABASE, *VIPS), voters="abc", spare="d")
 REPLICAS = Cluster("replicas", "abc", (PRIMARY_VIP,), arbiter="c")
+HOLDING = Cluster("holding", "abcde", (HELD_VIP, HELD_JOB, *VIPS), voters="abc")
+FIFTY = Cluster("fifty systems", "abc", CUSTOMER_VIPS, arbiter="c")
 
 
 def configuration(cluster: Cluster, addresses: dict[str, str]) -> Json:
@@ -104,18 +135,27 @@ def _system(resource: Resource, cluster: Cluster) -> Json:
     if resource.is_vip:
         system.update(provider="address", config={"interface": "eth0"})
     else:
-        system.update(alive=SERVICE, down=SERVICE, hook_timeout=2000)
+        system.update(alive=SERVICE, down=SERVICE, hook_timeout=HOOK_TIMEOUT * 1000)
     if resource.is_exclusive:
         system.update(exclusive=True, voters=[*cluster.voters])
     else:
         system["config"]["kernel_lease"] = KERNEL_LEASE * 1000
+    if not resource.fails_back:
+        system.update(failback="manual")
+    if resource.is_checked:
+        system.update(check={"shared": True, "run": [SERVICE]})
+    return system | _settings_of_kind(resource)
+
+
+def _settings_of_kind(resource: Resource) -> Json:
     match resource.kind:
         case Kind.ORDINARY | Kind.PAIR:
-            system.update(type="shard")
+            return {"type": "shard"} if resource.is_sharded else {}
         case Kind.EXCLUSIVE:
-            system.update(lease=EXCLUSIVE_LEASE * 1000)
+            return {"lease": EXCLUSIVE_LEASE * 1000}
+        case Kind.HOLD:
+            return {"lease": HOLD_LEASE * 1000, "on_isolation": "hold"}
         case Kind.FENCED:
-            system.update(lease=FENCED_LEASE * 1000, hook_timeout=120_000, fence="watchdog")
+            return {"lease": FENCED_LEASE * 1000, "hook_timeout": 120_000, "fence": "watchdog"}
         case Kind.ROLE:
-            system.update(check={"role": True, "standby": 10, "run": [SERVICE]})
-    return system
+            return {"check": {"role": True, "standby": 10, "run": [SERVICE]}}

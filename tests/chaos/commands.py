@@ -14,6 +14,7 @@ from copy import deepcopy
 from flip.consensus.voters import awaits_leases
 from tests.chaos import edits
 from tests.chaos.clusters import NODE_LOCAL, Json
+from tests.chaos.faults import neighbours
 from tests.chaos.lab import Lab
 from tests.chaos.observers import NoVerdict
 from tests.chaos.timeline import Verb
@@ -32,6 +33,7 @@ def restart(lab: Lab, host: str) -> None:
 
 def move(lab: Lab, host: str) -> None:
     target = lab.random.choice(lab.peers(host))
+    lab.observers.begin(host, Verb.MOVED, lab.cluster.resources[0].name)
     _start(lab, host, "move", lab.cluster.resources[0].name, target)
 
 
@@ -43,6 +45,9 @@ def rename(lab: Lab, host: str) -> None:
 def add_data_point(lab: Lab, host: str) -> None:
     with _changing(lab, host) as file:
         edits.add_data_point(file, beside=lab.cluster.resources[0])
+        if lab.cluster.resources[0].is_sharded:
+            for resource in lab.cluster.resources:
+                lab.observers.begin(host, Verb.MOVED, resource.name)
 
 
 def shorten_lease(lab: Lab, host: str) -> None:
@@ -66,6 +71,26 @@ def rename_and_remove(lab: Lab, host: str) -> None:
         edits.rename(file, lab.cluster.resources[0])
         edits.remove_server(file, host)
         lab.observers.begin(host, Verb.REMOVED)
+
+
+def remove_unreachable(lab: Lab, host: str) -> None:
+    """Remove the peers that a host cannot reach, and give exclusive systems new names and voters.
+
+    :raises NoVerdict: the change does not become active there.
+    """
+    remaining = sorted([host, *neighbours(lab, host)])
+    with _changing(lab, host) as file:
+        for peer in set(lab.members()).difference(remaining):
+            edits.remove_server(file, peer)
+            lab.observers.begin(peer, Verb.REMOVED)
+        for voters in edits.voter_lists(file):
+            voters[:] = remaining
+        for resource in lab.cluster.resources:
+            if resource.is_exclusive:
+                edits.rename(file, resource)
+    name, process = _await_latest(lab)
+    if sorted(_download(lab, host)["servers"]) != remaining:
+        raise NoVerdict(f"command {name} has removed nothing: {tail(process.log, 3)}")
 
 
 def add_server(lab: Lab, host: str) -> None:
@@ -115,10 +140,8 @@ def _start(lab: Lab, host: str, *words: str) -> None:
     lab.commands[name] = lab.machines[host].flip(lab.directory / f"{name}.log", *words)
 
 
-@contextmanager
-def _changing(lab: Lab, host: str) -> Iterator[Json]:
-    """Yield a node's configuration for editing, and then apply it there."""
-    path = lab.directory / f"{len(lab.commands) + 1}-apply.json"
+def _download(lab: Lab, host: str) -> Json:
+    path = lab.directory / "download.json"
 
     def download() -> bool:
         path.unlink(missing_ok=True)
@@ -127,6 +150,14 @@ def _changing(lab: Lab, host: str) -> Iterator[Json]:
     lab.wait(download, f"the configuration of {host}")
     text = re.sub(r"(?m)^\s*//.*", "", path.read_text())
     file, _ = json.JSONDecoder().raw_decode(text, text.index("{"))  # notes may surround it
+    return file
+
+
+@contextmanager
+def _changing(lab: Lab, host: str) -> Iterator[Json]:
+    """Yield a node's configuration for editing, and then apply it there."""
+    path = lab.directory / f"{len(lab.commands) + 1}-apply.json"
+    file = _download(lab, host)
     before = deepcopy(file)
     yield file
     path.write_text(json.dumps(file, indent=2))

@@ -6,24 +6,18 @@ the page states it, so that the report can show how often each exception was nee
 
 from __future__ import annotations
 
-from itertools import pairwise
-
-from tests.chaos import bounds
+from tests.chaos import bounds, stalls
 from tests.chaos.clusters import Resource
-from tests.chaos.expectations import is_alone, is_owed, reaches_voters, running
+from tests.chaos.expectations import is_owed, servers
 from tests.chaos.timeline import State, Timeline, Verb, beginnings, duration
 
 
-def old_owner_without_voters(history: Timeline, resource: Resource) -> bool:
-    """A partial partition separates an owner from most voters, and it runs an earlier version."""
+def machine_stalled(history: Timeline, resource: Resource) -> bool:
+    """The owner stalls for longer than P, because the lab's machine has done so without a break."""
     state = history[-1]
-    acquired = beginnings(history, Verb.HOLDS)
-    owners = [fact.host for _, fact in acquired if fact.target == resource.name]
-    if not owners or not resource.is_exclusive:
-        return False
-    owner = owners[-1]
-    is_present = owner in running(state) and not is_alone(state, owner, resource)
-    return is_present and state.has(owner, Verb.OLD) and not reaches_voters(state, owner)
+    since = state.end - bounds.recovery(resource.kind, len(servers(state)))
+    lengths = [end - begin for begin, end in state.stalls if since < end and begin < state.end]
+    return max(lengths, default=0.0) + stalls.PERIOD > bounds.PING_TIMEOUT
 
 
 def change_without_tcp(history: Timeline, resource: Resource) -> bool:
@@ -44,33 +38,20 @@ def voters_restarted(history: Timeline, resource: Resource) -> bool:
     return 2 * len(restarted.intersection(voters)) >= len(voters)
 
 
-def second_change_through_old_node(history: Timeline, resource: Resource) -> bool:
-    """A second change overtakes a slow stop, and an earlier version has made it or the first."""
-    applies = [
-        (state, fact)
-        for state, fact in beginnings(history, Verb.RUNS)
-        if fact.target.endswith("apply")
-    ]
-    for (earlier, first), (state, second) in pairwise(applies):
-        has_old_proposer = earlier.has(first.host, Verb.OLD) or state.has(second.host, Verb.OLD)
-        if has_old_proposer and _change_is_stopping(state, resource):
-            return True
-    return False
-
-
 def failure_during_restart(period: Timeline, host: str) -> bool:
     """A node fails during `flip restart`, and its VIPs expire up to 10 s later.
 
     :param period: for which the host has kept a VIP without a daemon.
     """
-    commands = [fact for fact in period[0].facts if fact.verb is Verb.RUNS and fact.host == host]
-    is_restarting = any(command.target.endswith("restart") for command in commands)
+    is_restarting = host in period[0].commanded("restart")
     return is_restarting and duration(period) <= bounds.KERNEL_EXPIRY + bounds.RESTART_GRACE
 
 
 EXCUSES = {
-    "outage": (old_owner_without_voters, change_without_tcp),
-    "needless reset": (voters_restarted, second_change_through_old_node),
+    "outage": (change_without_tcp, machine_stalled),
+    "interrupted": (machine_stalled,),
+    "overlap": (machine_stalled,),
+    "needless reset": (voters_restarted,),
 }
 
 

@@ -9,7 +9,8 @@ from tests.chaos import bounds
 from tests.chaos.clusters import CLIENT, WITNESS, Kind, Resource
 from tests.chaos.timeline import State, Verb
 
-FAULTS = (Verb.DOWN, Verb.LEAVING, Verb.CUT, Verb.NO_TCP, Verb.LOSSY)
+NETWORK_FAULTS = (Verb.CUT, Verb.NO_TCP, Verb.LOSSY)
+FAULTS = (Verb.DOWN, Verb.LEAVING, *NETWORK_FAULTS)
 
 
 def servers(state: State) -> set[str]:
@@ -22,6 +23,11 @@ def running(state: State) -> set[str]:
     return servers(state) - state.hosts(Verb.DOWN) - state.hosts(Verb.LEAVING)
 
 
+def working(state: State) -> set[str]:
+    """Return the running hosts that are not in `flip restart`."""
+    return running(state) - state.commanded("restart")
+
+
 def are_connected(state: State, *hosts: str) -> bool:
     """Return whether each of the hosts reaches all the others directly."""
     return not any(state.has(host, Verb.CUT, peer) for host, peer in permutations(hosts, 2))
@@ -31,15 +37,33 @@ def is_repaired(state: State) -> bool:
     return not any(fact.verb in FAULTS for fact in state.facts)
 
 
-def is_alone(state: State, host: str, resource: Resource) -> bool:
-    """Return whether a host is cut off from everything that could give it quorum."""
-    silent = state.hosts(Verb.DOWN) - state.hosts(Verb.WAKING)
-    peers = servers(state) - silent - {host}
+def may_have_quorum(state: State, host: str, resource: Resource) -> bool:
+    """Return whether a host reaches its witness, or a majority directly or through one relay."""
+    if resource.kind is Kind.PAIR and are_connected(state, host, WITNESS):
+        return True
+    awake = _awake(state) | {host}
+
+    def has_path(source: str, target: str) -> bool:
+        relays = {relay for relay in awake if not state.has(source, Verb.CUT, relay)}
+        return any(not state.has(relay, Verb.CUT, target) for relay in relays)
+
+    reached = {peer for peer in awake if has_path(host, peer) and has_path(peer, host)}
+    return any(_has_most(reached, hosts) for hosts in state.hosts(Verb.SERVERS))
+
+
+def can_keep(state: State, host: str, resource: Resource) -> bool:
+    """Return whether all present faults are harmless to a host as the owner of a resource."""
+    is_up = not state.has(host, Verb.DOWN) and host not in state.commanded("restart")
+    if not is_up or not are_connected(state, host, CLIENT) or state.has(host, Verb.UNHEALTHY):
+        return False
+    reached = {host} | {peer for peer in working(state) if are_connected(state, host, peer)}
+    if resource.kind is Kind.ROLE and state.hosts(Verb.PRIMARY) != {host}:
+        return False
     if resource.kind is Kind.PAIR:
-        peers.add(WITNESS)
-    sends = any(not state.has(host, Verb.CUT, peer) for peer in peers)
-    receives = any(not state.has(peer, Verb.CUT, host) for peer in peers)
-    return not (sends and receives)
+        separated = [peer for peer in _awake(state) if not are_connected(state, host, peer)]
+        if any(may_have_quorum(state, peer, resource) for peer in separated):
+            return False
+    return _can_serve(state, reached, resource)
 
 
 def reaches_voters(state: State, host: str) -> bool:
@@ -51,7 +75,7 @@ def reaches_voters(state: State, host: str) -> bool:
 def is_served(state: State, resource: Resource) -> bool:
     """Return whether a resource works, on a host where it can stay."""
     owners = state.hosts(Verb.HOLDS, resource.name) - state.hosts(Verb.DOWN)
-    owners -= state.hosts(Verb.STOPPING, resource.name)
+    owners -= state.hosts(Verb.STOPPING, resource.name) | state.hosts(Verb.UNHEALTHY)
     if resource.is_vip:
         owners &= state.hosts(Verb.ANSWERS, resource.name)
     if resource.kind is Kind.ROLE:
@@ -72,8 +96,12 @@ def is_out(state: State, resource: Resource) -> bool:
 
 
 def is_contested(state: State, resource: Resource) -> bool:
-    """Return whether a resource has several owners although no fault remains."""
-    return len(state.hosts(Verb.HOLDS, resource.name)) > 1 and is_repaired(state)
+    """Return whether a resource has several owners in a connected quorum, or without any fault."""
+    owners = state.hosts(Verb.HOLDS, resource.name)
+    if len(owners) < 2:
+        return False
+    groups = [group for group in _connected_groups(state) if len(group & owners) > 1]
+    return is_repaired(state) or any(_can_serve(state, group, resource) for group in groups)
 
 
 def bound(state: State, resource: Resource) -> float:
@@ -87,7 +115,13 @@ def bound(state: State, resource: Resource) -> float:
 
 def deadline(state: State, resource: Resource) -> float:
     """Return the time by which flip must have dealt with the last disturbance."""
-    return state.disturbed + bound(state, resource) + bounds.ALLOWANCE
+    allowance = bounds.ALLOWANCE + state.stalled(state.disturbed, state.end)
+    return state.disturbed + bound(state, resource) + allowance
+
+
+def _awake(state: State) -> set[str]:
+    """Return the hosts whose daemons may answer."""
+    return servers(state) - (state.hosts(Verb.DOWN) - state.hosts(Verb.WAKING))
 
 
 def _connected_groups(state: State) -> Iterator[set[str]]:
@@ -111,4 +145,8 @@ def _can_serve(state: State, group: set[str], resource: Resource) -> bool:
 
 def _is_majority(state: State, group: set[str], verb: Verb) -> bool:
     """Only flip knows which list a node uses after a change, so this asks for a majority of all."""
-    return all(2 * len(group.intersection(hosts)) > len(hosts) for hosts in state.hosts(verb))
+    return all(_has_most(group, hosts) for hosts in state.hosts(verb))
+
+
+def _has_most(group: set[str], hosts: str) -> bool:
+    return 2 * len(group.intersection(hosts)) > len(hosts)

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import signal
 from collections.abc import Iterable
+from itertools import permutations
 
 from tests.chaos import switch
 from tests.chaos.clusters import CLIENT, DATABASE, WITNESS
 from tests.chaos.expectations import are_connected
 from tests.chaos.lab import Lab
-from tests.chaos.timeline import Verb
+from tests.chaos.timeline import Fact, Verb
 
 Link = tuple[str, str]  # from one host to another
 
@@ -59,9 +60,14 @@ def stall_briefly(lab: Lab, host: str) -> None:
 
 
 def unplug(lab: Lab, host: str) -> None:
+    _note(lab, _both_ways(host, lab.hosts), Verb.CUT)
     lab.switch.plug(lab.hosts[host], False)
-    for source, target in _both_ways(host, lab.hosts):
-        lab.observers.begin(source, Verb.CUT, target)
+
+
+def plug(lab: Lab, host: str) -> None:
+    lab.observers.end(Verb.CUT, host=host)
+    lab.observers.end(Verb.CUT, target=host)
+    lab.switch.plug(lab.hosts[host], True)
 
 
 def black_hole(lab: Lab, host: str) -> None:
@@ -73,6 +79,18 @@ def isolate(lab: Lab, host: str) -> None:
     """Cut a host off from its peers, but not from the client or the witness."""
     match = lab.random.choice([switch.FRAMES, switch.IP, switch.UDP])
     _filter(lab, _both_ways(host, lab.machines), match)
+
+
+def isolate_all(lab: Lab, host: str) -> None:
+    """Cut every host off from its peers."""
+    _filter(lab, list(permutations(lab.machines, 2)), switch.IP)
+
+
+def isolate_with_voter(lab: Lab, host: str) -> None:
+    """Cut a host and one voter off from the other peers."""
+    side = {host, lab.random.choice(lab.cluster.voters.replace(host, ""))}
+    links = [link for link in permutations(lab.machines, 2) if len(side.intersection(link)) == 1]
+    _filter(lab, links, switch.IP)
 
 
 def cut_link(lab: Lab, host: str) -> None:
@@ -131,9 +149,12 @@ def _filter(lab: Lab, links: list[Link], match: str, verb: Verb = Verb.CUT) -> N
         return not are_connected(state, *link) or not state.hosts(Verb.OFF).isdisjoint(link)
 
     links = sorted(links, key=is_broken)  # the switch tests the first one
+    _note(lab, links, verb)
     lab.switch.filter([(lab.hosts[source], lab.hosts[target]) for source, target in links], match)
-    for source, target in links:
-        lab.observers.begin(source, verb, target)
+
+
+def _note(lab: Lab, links: list[Link], verb: Verb) -> None:
+    lab.observers.begin_together(Fact(source, verb, target) for source, target in links)
 
 
 # Services
@@ -143,6 +164,11 @@ def slow_stop(lab: Lab, host: str) -> None:
     """Make the next stop of the fenced service last for several leases."""
     seconds = lab.random.randint(35, 50)
     (lab.directory / f"{host}.slow-{DATABASE.name}").write_text(str(seconds))
+
+
+def fail_check(lab: Lab, host: str) -> None:
+    lab.observers.begin(host, Verb.UNHEALTHY)
+    (lab.directory / f"{host}.unhealthy").touch()
 
 
 def promote(lab: Lab, host: str) -> None:
@@ -174,6 +200,9 @@ def repair(lab: Lab) -> None:
     state = lab.observers.state()
     for delay in lab.directory.glob("*.slow-*"):
         delay.unlink(missing_ok=True)
+    for host in state.hosts(Verb.UNHEALTHY):
+        (lab.directory / f"{host}.unhealthy").unlink()
+        lab.observers.end(Verb.UNHEALTHY, host=host)
     for host in state.hosts(Verb.SILENT):
         promote(lab, host)
     for host in state.hosts(Verb.STALE):

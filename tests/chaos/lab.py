@@ -18,7 +18,7 @@ from tests.chaos.expectations import deadline, is_contested, is_out, running
 from tests.chaos.machine import Machine
 from tests.chaos.observers import NoVerdict, Observers
 from tests.chaos.switch import Switch
-from tests.chaos.timeline import Verb, between
+from tests.chaos.timeline import Verb, between, concerning
 from tests.launcher import Process
 from tests.network.namespaces import Host, Lan
 
@@ -104,7 +104,8 @@ class Lab:
         if now < latest.disturbed + quiet or latest.hosts(Verb.STOPPING):
             return False
         for resource in self.cluster.resources:
-            wrong = [is_out(state, resource) or is_contested(state, resource) for state in recent]
+            states = concerning(recent, resource.name)
+            wrong = [is_out(state, resource) or is_contested(state, resource) for state in states]
             has_failed = all(wrong) and now > deadline(latest, resource)
             if any(wrong) and not has_failed:
                 return False

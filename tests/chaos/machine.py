@@ -80,7 +80,7 @@ class Machine:
                 command = self._host.command(*node_command(self.file, self.name))
                 log = self._directory / f"{self.name}.log"
                 self._daemon = Process(command, log, environ=self._environ)
-                self._observers.begin(self.name, Verb.STARTED, str(self._daemon.pid))
+                self._observers.watch_daemon(self.name, self._daemon.pid)
 
     def await_start(self) -> None:
         """Wait until the daemon has opened its port, or has failed to."""

@@ -5,11 +5,11 @@ from __future__ import annotations
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
 from pathlib import Path
 
-from tests.chaos.clusters import CLIENT, Cluster
+from tests.chaos.clusters import CLIENT, WITNESS, Cluster
 from tests.chaos.timeline import Event, Fact, State, Timeline, Verb, replay
 from tests.end_to_end.releases import ROOT
 from tests.network.namespaces import Host
@@ -33,16 +33,22 @@ class Observers:
         self._epoch = time.time() - self.began
         self._cluster = cluster
         self._directory = directory
+        self._daemons = directory / "daemons"
         self._vips = [resource.name for resource in cluster.resources if resource.is_vip]
         self._noted: list[Event] = []
 
     def start(self, hosts: Mapping[str, Host]) -> None:
-        programs = {CLIENT: ["tests/chaos/client.py", *self._vips]}
+        self._daemons.touch()
+        programs = {
+            CLIENT: ["tests/chaos/client.py", *self._vips],
+            WITNESS: ["tests/chaos/stalls.py", str(self._daemons)],
+        }
         for name in self._cluster.hosts:
             programs[name] = ["benchmarks/failover/responder.py", str(ord(name))]
         for name, program in programs.items():
             command = ["env", f"PYTHONPATH={ROOT}", sys.executable, "-P", *program]
-            with (self._directory / f"{name}.addresses").open("w") as log:
+            output = "stalls" if name == WITNESS else f"{name}.addresses"
+            with (self._directory / output).open("w") as log:
                 self.processes[name] = hosts[name].popen(
                     *command, stdin=subprocess.PIPE, stdout=log, cwd=ROOT
                 )
@@ -64,8 +70,18 @@ class Observers:
             raise NoVerdict("the wall clock was stepped")
 
     def begin(self, host: str, verb: Verb, target: str = "") -> None:
-        """Record something that the lab has done."""
-        self._noted.append(Event(time.monotonic(), True, Fact(host, verb, target)))
+        """Record something that the lab does. A fault is recorded before it can have effects."""
+        self.begin_together([Fact(host, verb, target)])
+
+    def begin_together(self, facts: Iterable[Fact]) -> None:
+        now = time.monotonic()
+        self._noted.extend([Event(now, True, fact) for fact in facts])
+
+    def watch_daemon(self, host: str, pid: int) -> None:
+        """Record the start of a daemon, and measure its waits for a CPU."""
+        self.begin(host, Verb.STARTED, str(pid))
+        with self._daemons.open("a") as file:
+            print(pid, file=file)
 
     def end(self, *verbs: Verb, host: str | None = None, target: str | None = None) -> None:
         """End the facts with these verbs: all of them, or those of one host or target."""
@@ -76,7 +92,8 @@ class Observers:
 
     def timeline(self) -> Timeline:
         events = [*self._noted, *self._logged()]
-        return replay(events, time.monotonic())
+        stalls = [(float(begin), float(end)) for begin, end in self._lines("stalls")]
+        return replay(events, time.monotonic(), stalls)
 
     def state(self) -> State:
         return self.timeline()[-1]

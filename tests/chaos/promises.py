@@ -4,16 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
+from itertools import dropwhile
 from typing import NamedTuple
 
 from tests.chaos import bounds
+from tests.chaos.causes import Cause, find_cause, is_single_event, may_overlap, was_shared
 from tests.chaos.clusters import FENCED_LEASE, Kind, Resource
 from tests.chaos.excuses import failure_during_restart, find_excuse
 from tests.chaos.expectations import (
     deadline,
-    is_alone,
     is_contested,
     is_out,
+    is_served,
+    may_have_quorum,
     reaches_voters,
     servers,
 )
@@ -23,7 +26,9 @@ from tests.chaos.timeline import (
     Verb,
     beginnings,
     between,
+    concerning,
     duration,
+    net_duration,
     periods,
     until,
 )
@@ -46,8 +51,9 @@ def judge(timeline: Timeline, resources: Sequence[Resource]) -> list[Breach]:
     """Return all breaches, in order of time."""
     breaches = list(daemons_keep_running(timeline, resources[0]))
     for resource in resources:
+        states = concerning(timeline, resource.name)
         for promise in (*COMMON_PROMISES, *PROMISES[resource.kind]):
-            breaches.extend(promise(timeline, resource))
+            breaches.extend(promise(states, resource))
     return sorted(breaches)
 
 
@@ -70,9 +76,38 @@ def served_in_time(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
         yield Breach(period[0].begin, "outage", resource, f"for {duration(period):.1f} s", excuse)
 
 
-def one_owner_after_repair(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+def interrupted_only_for_a_cause(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for history, gap in _episodes(timeline, lambda state: not is_served(state, resource)):
+        after = next((state for state in timeline if state.end > gap[-1].end), gap[-1])
+        if name := _judge_gap(history, gap, after, resource):
+            excuse = find_excuse(name, history, resource)
+            yield Breach(gap[0].begin, name, resource, f"for {duration(gap):.2f} s", excuse)
+
+
+def overlaps_only_for_a_cause(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    def is_shared(state: State) -> bool:
+        return len(state.hosts(Verb.HOLDS, resource.name)) > 1
+
+    for history, period in _episodes(timeline, is_shared):
+        if duration(period) > bounds.KERNEL_SKEW and not may_overlap(history, resource):
+            excuse = find_excuse("overlap", history, resource)
+            detail = f"for {duration(period):.2f} s"
+            yield Breach(period[0].begin, "overlap", resource, detail, excuse)
+
+
+def released_on_request(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    def is_vacating(state: State, host: str) -> bool:
+        return state.has(host, Verb.VACATING)
+
+    limit = bounds.DELAY + (0.0 if resource.is_vip else bounds.SERVICE_STOP)
+    for period, host in _kept(timeline, resource, is_vacating, limit):
+        detail = f"kept by {host} for {duration(period):.2f} s"
+        yield Breach(period[0].begin, "slow handover", resource, detail)
+
+
+def one_connected_owner(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
     for period in _overdue(timeline, resource, is_contested):
-        detail = f"for {duration(period):.1f} s without a fault"
+        detail = f"for {duration(period):.1f} s, although they are connected"
         yield Breach(period[0].begin, "two owners", resource, detail)
 
 
@@ -84,9 +119,9 @@ def daemons_keep_running(timeline: Timeline, resource: Resource) -> Iterator[Bre
 
 def acquired_only_with_quorum(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
     for at, host in _acquisitions(timeline, resource):
-        noticed = bounds.isolation(len(servers(timeline[-1]))) + bounds.ALLOWANCE
-        before = between(timeline, at - noticed, at)
-        if all(is_alone(state, host, resource) for state in before):
+        noticed = bounds.isolation(len(servers(timeline[-1])))
+        before = _before(timeline, at, noticed)
+        if not any(may_have_quorum(state, host, resource) for state in before):
             yield Breach(at, "acquired without quorum", resource, f"on {host}")
 
 
@@ -101,7 +136,7 @@ def expires_without_daemon(timeline: Timeline, resource: Resource) -> Iterator[B
 
 def acquired_only_by_the_primary(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
     for at, host in _acquisitions(timeline, resource):
-        before = between(timeline, at - bounds.DEMOTION - bounds.ALLOWANCE, at)
+        before = _before(timeline, at, bounds.DEMOTION)
         if not any(state.has(host, Verb.PRIMARY) for state in before):
             yield Breach(at, "not the primary", resource, f"acquired by {host}")
 
@@ -124,23 +159,67 @@ def no_needless_reset(timeline: Timeline, resource: Resource) -> Iterator[Breach
             yield Breach(state.begin, "needless reset", resource, f"of {fact.host}", excuse)
 
 
-COMMON_PROMISES = (served_in_time, acquired_only_with_quorum)
+COMMON_PROMISES = (
+    served_in_time,
+    interrupted_only_for_a_cause,
+    released_on_request,
+    acquired_only_with_quorum,
+)
 PROMISES = {
-    Kind.ORDINARY: (one_owner_after_repair, expires_without_daemon),
-    Kind.PAIR: (one_owner_after_repair, expires_without_daemon),
+    Kind.ORDINARY: (one_connected_owner, overlaps_only_for_a_cause, expires_without_daemon),
+    Kind.PAIR: (one_connected_owner, overlaps_only_for_a_cause, expires_without_daemon),
     Kind.EXCLUSIVE: (never_two_owners,),
+    Kind.HOLD: (never_two_owners,),
     Kind.FENCED: (never_two_owners, no_needless_reset),
     Kind.ROLE: (acquired_only_by_the_primary, released_by_a_standby, expires_without_daemon),
 }
 
 
+def _episodes(
+    timeline: Timeline, condition: Callable[[State], bool]
+) -> Iterator[tuple[Timeline, Timeline]]:
+    """Yield each period that begins in a started cluster, after the history that leads to it."""
+    started = [state for state in timeline if not state.hosts(Verb.BOOTING)]
+    for period in periods(started, condition):
+        *earlier, first = until(started, period[0])
+        if earlier := list(dropwhile(lambda state: not state.hosts(Verb.HOLDS), earlier)):
+            yield [*earlier, first._replace(end=first.begin)], period
+
+
+def _judge_gap(history: Timeline, gap: Timeline, after: State, resource: Resource) -> str:
+    """Return the name of the breach that a gap in service is, or an empty string."""
+    if was_shared(history, resource):
+        return ""
+    (owner,) = history[-2].hosts(Verb.HOLDS, resource.name)
+    cause = find_cause(history, owner, resource)
+    if cause is Cause.DISRUPTION:
+        return ""
+    is_kept = all(state.has(owner, Verb.HOLDS, resource.name) for state in gap)
+    if resource.is_vip and is_kept:  # only the answers were missing
+        return "interrupted" if net_duration(gap) > bounds.ALLOWANCE else ""
+    if cause is Cause.NONE:
+        return "interrupted"
+    unserved = list(periods(gap, lambda state: is_out(state, resource)))
+    if not unserved or not is_single_event(history, gap, resource):
+        return ""
+    if sum(map(net_duration, unserved)) > bounds.DELAY + bounds.ALLOWANCE:
+        return "slow handover"
+    return "interrupted" if after.has(owner, Verb.HOLDS, resource.name) else ""
+
+
+def _before(timeline: Timeline, at: float, seconds: float) -> Timeline:
+    """Return the states of the seconds before a time, and of the allowance for them."""
+    begin = at - seconds - bounds.ALLOWANCE
+    return between(timeline, begin - timeline[0].stalled(begin, at), at)
+
+
 def _overdue(
     timeline: Timeline, resource: Resource, is_wrong: Callable[[State, Resource], bool]
 ) -> Iterator[Timeline]:
-    """Yield the wrong periods that pass a deadline. A brief one is a handover, as in a failback."""
+    """Yield the wrong periods that pass a deadline. A brief one is judged by its cause."""
     for period in periods(timeline, lambda state: is_wrong(state, resource)):
         is_late = any(state.end > deadline(state, resource) for state in period)
-        if is_late and duration(period) > bounds.ALLOWANCE:
+        if is_late and net_duration(period) > bounds.DELAY + bounds.ALLOWANCE:
             yield period
 
 
@@ -160,7 +239,7 @@ def _kept(
 
     for host in {host for _, host in _acquisitions(timeline, resource)}:
         for period in periods(timeline, partial(keeps, host)):
-            if duration(period) > limit + bounds.ALLOWANCE:
+            if net_duration(period) > limit + bounds.ALLOWANCE:
                 yield period, host
 
 

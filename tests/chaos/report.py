@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import textwrap
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
@@ -12,8 +13,9 @@ from tests.chaos.clusters import Kind, Resource
 from tests.chaos.expectations import bound, is_out
 from tests.chaos.installation import OLD_RELEASE
 from tests.chaos.rounds import Result
-from tests.chaos.timeline import Verb, beginnings
+from tests.chaos.timeline import Verb, beginnings, between, duration, net_duration
 
+MOST_BREACHES = 8  # that are printed for a round
 ROW = "{:<17}{:>7}{:>7}{:>14}{:>17}{:>17}{:>8}"
 HEADINGS = ("", "rounds", "mixed", "acquisitions", "one event", "any faults", "broken")
 
@@ -38,10 +40,13 @@ def describe(result: Result) -> Iterator[str]:
     steps = ", ".join(f"{step} {host}" for step, host in result.steps)
     title = f"{result.cluster.name}{old}, {result.story.__name__}: {steps}".replace("_", " ")
     yield f"seed {result.seed}: {verdict(result)}: {title}"
-    for at, name, resource, detail, excuse in result.breaches + result.excused:
+    found = result.breaches + result.excused
+    for at, name, resource, detail, excuse in found[:MOST_BREACHES]:
         yield f"    {name} at {at - result.began:.1f} s: {resource.name} ({resource.kind}) {detail}"
         if excuse:
             yield f"        a stated exception: {excuse}"
+    if len(found) > MOST_BREACHES:
+        yield f"    and {len(found) - MOST_BREACHES} more"
     if result.problem:
         yield f"    incomplete: {result.problem}"
 
@@ -61,6 +66,7 @@ def summary(results: Sequence[Result]) -> Iterator[str]:
         yield _row(kind, results)
     yield ""
     yield f"Times are the longest wait for service / its bound; {bounds.ALLOWANCE:g} s more pass."
+    yield f"So do stalls of the machine, which took {_stalled_share(results):.0%} of the time."
     yield f"Mixed rounds have nodes of {OLD_RELEASE}."
     yield _tally("Steps", (step for result in results for step, _ in result.steps))
     commands = [command for result in results for command in result.commands]
@@ -105,6 +111,12 @@ def _waits(results: Iterable[Result], kind: Kind, alone: bool) -> Iterator[tuple
 def _longest(waits: Iterable[tuple[float, float]]) -> str:
     longest = max(waits, default=None)
     return "-" if longest is None else "{:.1f} / {:.1f} s".format(*longest)
+
+
+def _stalled_share(results: Iterable[Result]) -> float:
+    stories = [between(result.timeline, result.settled, math.inf) for result in results]
+    played = [story for story in stories if story]
+    return 1 - sum(map(net_duration, played)) / sum(map(duration, played)) if played else 0.0
 
 
 def _count(results: Iterable[Result], verb: Verb) -> int:

@@ -14,7 +14,7 @@ from tests.chaos.installation import Versions
 from tests.chaos.lab import STEADY, Lab, open_lab
 from tests.chaos.observers import NoVerdict
 from tests.chaos.promises import Breach, judge
-from tests.chaos.stories import PROGRAMME, Story
+from tests.chaos.stories import NEVER_MIXED, PROGRAMME, Story
 from tests.chaos.timeline import Timeline, Verb, between
 
 MIXED_SHARE = 0.25  # of the rounds have nodes of the previous release
@@ -58,7 +58,7 @@ def play(seed: int, versions: Versions, parent: Path) -> Result:
     result.directory.mkdir()
     code = dict.fromkeys(cluster.hosts, versions.new)
     old = _choose_old_hosts(cluster, random)
-    if versions.old is not None:
+    if versions.old is not None and story not in NEVER_MIXED:
         result.old = old
         code |= dict.fromkeys(old, versions.old)
     try:
@@ -87,6 +87,7 @@ def _choose_old_hosts(cluster: Cluster, random: Random) -> list[str]:
 
 def _boot(lab: Lab, old: list[str]) -> None:
     cluster = lab.cluster
+    lab.observers.begin(cluster.servers, Verb.BOOTING)
     for host in cluster.servers:
         lab.observers.begin(host, Verb.DOWN)
     for host in old:
@@ -100,6 +101,7 @@ def _boot(lab: Lab, old: list[str]) -> None:
     lab.start(*cluster.servers)
     lab.await_outcome(2 * STEADY)
     _require_service(lab, "before the first fault")
+    lab.observers.end(Verb.BOOTING)
 
 
 def _conclude(lab: Lab) -> None:

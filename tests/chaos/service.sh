@@ -1,5 +1,5 @@
 #!/bin/bash
-# The service of a host, as its hooks and its role check. It runs in the lab's directory.
+# The service of a host, as its hooks and its checks. It runs in the lab's directory.
 # It counts as running from the start of `alive` to the end of `down`.
 
 log() {
@@ -21,6 +21,10 @@ down)
     log - stopping
     ;;
 check)
+    if [ -z "$FLIP_SYSTEM" ]; then # the shared health check
+        [ ! -e "$FLIP_NODE.unhealthy" ]
+        exit
+    fi
     case $(<"$FLIP_NODE.role") in
     primary | stale) exit 0 ;;
     standby) exit 10 ;;

@@ -10,9 +10,9 @@ from collections.abc import Callable, Sequence
 from itertools import product
 
 from tests.chaos import bounds, commands, faults
-from tests.chaos.clusters import FENCED, FIVE, PAIR, REPLICAS, TRIO, Cluster, Kind
+from tests.chaos.clusters import FENCED, FIFTY, FIVE, HOLDING, PAIR, REPLICAS, TRIO, Cluster, Kind
 from tests.chaos.lab import STEADY, Lab, Step
-from tests.chaos.timeline import Verb
+from tests.chaos.timeline import Fact, Verb
 
 FAILURES = (faults.power_off, faults.kill, faults.stall, faults.unplug, faults.black_hole)
 INTERRUPTIONS = (faults.reboot, faults.crash, faults.stall_briefly, commands.restart)
@@ -32,9 +32,11 @@ SPECIAL_STEPS = {
     Kind.PAIR: (commands.move, faults.cut_witness),
     Kind.EXCLUSIVE: (commands.move, commands.shorten_lease, commands.toggle_voter),
     Kind.FENCED: (commands.move, commands.shorten_lease, commands.toggle_voter, faults.freeze),
+    Kind.HOLD: (commands.move,),
     Kind.ROLE: (),
 }
 PAUSES = (0, 0.3, 1, 1.5, 2.5, 4)  # seconds between two steps
+HELD_OUTAGE = 6.0  # seconds; without `hold`, an owner releases sooner
 
 
 def one_failure(lab: Lab) -> None:
@@ -42,6 +44,100 @@ def one_failure(lab: Lab) -> None:
     (owner,) = lab.owners()
     lab.do(lab.random.choice(FAILURES), owner)
     _time(lab, owner, "failure")
+
+
+def harmless_faults(lab: Lab) -> None:
+    """A link breaks. After its repair, as many standbys fail as the cluster can spare."""
+    (owner,) = lab.owners()
+    cuts = [faults.cut_link, faults.cut_one_way]
+    lab.do(faults.cut_witness if lab.cluster.kind is Kind.PAIR else lab.random.choice(cuts), owner)
+    lab.await_outcome()
+    faults.repair(lab)
+    lab.await_outcome(STEADY)
+    standbys = lab.peers(owner)
+    for standby in lab.random.sample(standbys, max(1, len(standbys) // 2)):
+        lab.do(lab.random.choice([*FAILURES, faults.stop]), standby)
+
+
+def planned_move(lab: Lab) -> None:
+    """The operator drains or stops the owner, or moves its resource, in a healthy cluster."""
+    (owner,) = lab.owners()
+    step = lab.random.choice([commands.drain, commands.drain, faults.stop, commands.move])
+    lab.do(step, owner)
+    if lab.commands:
+        commands.await_success(lab)
+    if step is not commands.move:
+        lab.observers.begin(owner, Verb.VACATING)
+    lab.await_outcome(STEADY)
+    lab.observers.end(Verb.VACATING)
+
+
+def minority(lab: Lab) -> None:
+    """Two of five nodes are cut off together, and must not take over from each other."""
+    (owner,) = lab.owners()
+    lab.do(faults.isolate_with_voter, owner)
+    lab.await_outcome()
+    lab.do(lab.random.choice([commands.drain, faults.stop]), owner)
+
+
+def held_outage(lab: Lab) -> None:
+    """An outage costs the owner its quorum, but fits `hold`. Then the owner fails."""
+    (owner,) = lab.owners()
+    lab.do(lab.random.choice([faults.isolate, faults.isolate_all]), owner)
+    lab.pause(HELD_OUTAGE)
+    faults.repair(lab)
+    lab.await_outcome()
+    lab.do(lab.random.choice([*FAILURES, faults.isolate]), owner)
+
+
+def removed_while_holding(lab: Lab) -> None:
+    """The owner and a voter are cut off and renew the lease, while the majority removes them."""
+    (owner,) = lab.owners()
+    lab.do(faults.isolate_with_voter, owner)
+    lab.await_outcome()
+    majority = [peer for peer in lab.peers(owner) if peer not in faults.neighbours(lab, owner)]
+    lab.do(commands.remove_unreachable, lab.random.choice(majority))
+    lab.pause(2 * bounds.lease_wait(Kind.HOLD))
+    faults.repair(lab)
+    lab.observers.end(Verb.VOTERS, host=lab.cluster.voters)  # the new ones must now suffice
+    held = Fact(owner, Verb.HOLDS, lab.cluster.resources[0].name)
+    lab.wait(lambda: held not in lab.observers.state().facts, "the removed owner to release")
+
+
+def former_owner_returns(lab: Lab) -> None:
+    """The owner's cable is out for a while. With manual failback, its return moves nothing.
+
+    TCP works again last, so that the peers hear the node before they can get its large record.
+    """
+    (owner,) = lab.owners()
+    lab.do(faults.block_tcp, owner)
+    lab.do(faults.unplug, owner)
+    _time(lab, owner, "failure")
+    lab.do(faults.plug, owner)
+
+
+def failed_check(lab: Lab) -> None:
+    """The shared check fails on the owner. It passes again, and then fails on the next owner."""
+    for _ in range(2):
+        owner = lab.owners()[0]
+        lab.do(faults.fail_check, owner)
+        _time(lab, owner, "check")
+        faults.repair(lab)
+        lab.await_outcome(2 * STEADY)
+
+
+def relayed_crash(lab: Lab) -> None:
+    """An owner that reaches only one peer crashes, and is back before it is voted down.
+
+    The other peers are frozen meanwhile, so that this does not depend on how fast it starts.
+    """
+    (owner,) = lab.owners()
+    lab.do(faults.cut_all_but_one, owner)
+    distant = [peer for peer in lab.peers(owner) if peer not in faults.neighbours(lab, owner)]
+    for peer in distant:
+        lab.do(faults.stall, peer)
+    lab.do(faults.crash, owner)
+    lab.start(*distant)
 
 
 def random_steps(lab: Lab) -> None:
@@ -133,7 +229,7 @@ def stale_primary(lab: Lab) -> None:
 
 Story = Callable[[Lab], None]
 
-# Seeds take these in turn, so that any 20 consecutive rounds play them all.
+# Seeds take these in turn, so that any 32 consecutive rounds play them all.
 PROGRAMME: tuple[tuple[Cluster, Story], ...] = (
     (TRIO, one_failure),
     (FENCED, stuck_owner),
@@ -154,8 +250,22 @@ PROGRAMME: tuple[tuple[Cluster, Story], ...] = (
     (TRIO, random_steps),
     (REPLICAS, random_steps),
     (FENCED, one_failure),
-    (PAIR, random_steps),
+    (PAIR, planned_move),
+    (HOLDING, removed_while_holding),
+    (FIFTY, former_owner_returns),
+    (FIVE, relayed_crash),
+    (TRIO, planned_move),
+    (HOLDING, held_outage),
+    (FIFTY, failed_check),
+    (FIVE, harmless_faults),
+    (FENCED, planned_move),
+    (PAIR, harmless_faults),
+    (FIVE, minority),
+    (FENCED, harmless_faults),
+    (HOLDING, random_steps),
 )
+# These can meet a defect of the previous release.
+NEVER_MIXED = (removed_while_holding, former_owner_returns, relayed_crash, partial_partition)
 
 
 def _strike(lab: Lab, steps: Sequence[Step], count: int) -> None:

@@ -1,52 +1,29 @@
 """The checker of `make chaos`, on timelines just inside and just outside each promise."""
 
-from hamcrest import assert_that, equal_to
-from twisted.trial.unittest import SynchronousTestCase
-
-from tests.chaos.clusters import DATABASE, EXCLUSIVE_VIP, JOB, PAIR_VIPS, PRIMARY_VIP, VIPS
-from tests.chaos.promises import judge
-from tests.chaos.timeline import Event, Fact, Verb, replay
-
-A_ISOLATED = "+a cut b, +b cut a, +a cut c, +c cut a"
-A_OFF = "+a down, +a off, -a holds R, -a answers R"
-A_RELEASES = "-a holds R, -a answers R"
-B_SERVES = "+b holds R, +b answers R"
-
-
-class TimelineCase(SynchronousTestCase):
-    """Host a serves the resource R from time 1, and the timeline ends at 200."""
-
-    resource = VIPS[0]
-    cluster = "+abc servers, +abc voters"
-
-    def expect(self, script, *breaches):
-        events = []
-        for at, changes in {0: self.cluster, 1: "+a holds R, +a answers R", **script}.items():
-            for change in changes.replace("R", self.resource.name).split(", "):
-                host, verb, *target = change[1:].split()
-                events.append(Event(at, change[0] == "+", Fact(host, Verb(verb), *target)))
-        found = judge(replay(events, 200), [self.resource])
-        assert_that(tuple(breach.excuse or breach.name for breach in found), equal_to(breaches))
+from tests.chaos.case import A_ISOLATED, A_OFF, A_RELEASES, B_SERVES, FIVE, TimelineCase
+from tests.chaos.clusters import (
+    DATABASE,
+    EXCLUSIVE_VIP,
+    JOB,
+    PAIR_VIPS,
+    PRIMARY_VIP,
+)
 
 
 class OrdinaryTests(TimelineCase):
     def test_single_failure_has_the_detection_time(self):
-        self.expect({10: f"{A_OFF}, +a only failure", 16: B_SERVES})
-        self.expect({10: f"{A_OFF}, +a only failure", 16.2: B_SERVES}, "outage")
+        self.expect({10: f"{A_OFF}, +a only failure", 14.5: B_SERVES})
+        self.expect({10: f"{A_OFF}, +a only failure", 14.7: B_SERVES}, "outage")
 
     def test_recovery_counts_from_the_last_fault(self):
-        self.expect({10: A_OFF, 20: "+b lossy c", 45: B_SERVES})
-        self.expect({10: A_OFF, 20: "+b lossy c", 45.5: B_SERVES}, "outage")
+        self.expect({10: A_OFF, 20: "+b lossy c", 43.6: B_SERVES})
+        self.expect({10: A_OFF, 20: "+b lossy c", 43.8: B_SERVES}, "outage")
 
     def test_later_fault_does_not_excuse_a_missed_deadline(self):
         self.expect({10: A_OFF, 50: "+b lossy c", 51: B_SERVES}, "outage")
 
     def test_vip_must_answer_the_client(self):
         self.expect({10: A_OFF, 12: "+b holds R"}, "outage")
-
-    def test_late_handover_must_be_brief(self):
-        self.expect({100: A_RELEASES, 101: B_SERVES})
-        self.expect({100: A_RELEASES, 103: B_SERVES}, "outage")
 
     def test_nothing_is_owed_without_a_connected_quorum(self):
         self.expect({10: f"{A_OFF}, +b cut c"})
@@ -57,8 +34,8 @@ class OrdinaryTests(TimelineCase):
         self.expect(partition, "two owners")
 
     def test_vip_of_a_dead_daemon_expires(self):
-        self.expect({10: "+a down", 12: B_SERVES, 16: A_RELEASES})
-        self.expect({10: "+a down", 12: B_SERVES, 17: A_RELEASES}, "not expired")
+        self.expect({10: "+a down", 12: B_SERVES, 14.6: A_RELEASES})
+        self.expect({10: "+a down", 12: B_SERVES, 14.8: A_RELEASES}, "not expired")
 
     def test_vip_may_expire_later_after_a_failure_during_flip_restart(self):
         failure = {9: "+a runs 1-restart", 10: "+a down", 12: B_SERVES}
@@ -106,13 +83,9 @@ class ExclusiveTests(TimelineCase):
         self.expect({5: "+ab voters", 10: A_OFF})
         self.expect({5: "+bc voters", 10: A_OFF}, "outage")
 
-    def test_partial_partition_is_excused_only_for_an_old_owner(self):
-        self.cluster = "+abcde servers, +abcde voters"
-        partition = {10: "+a cut b, +a cut c, +a cut d", 15: A_RELEASES}
-        self.expect({2: "+a old", **partition}, "old owner without voters")
-        self.expect({2: "+b old", **partition}, "outage")
-        self.expect({2: "+a old", **partition, 100: "+a cut e"}, "outage")
-        self.expect({2: "+a old", **partition, 100: "-a cut b"}, "outage")
+    def test_owner_without_most_voters_gives_way(self):
+        self.cluster = FIVE
+        self.expect({2: "+a old", 10: "+a cut b, +a cut c, +a cut d", 15: A_RELEASES}, "outage")
 
     def test_blocked_tcp_is_excused_only_within_the_quorum_and_after_a_change(self):
         self.expect({5: "+b no_tcp c, +a changed R", 10: A_OFF}, "change without tcp")
@@ -125,15 +98,16 @@ class ExclusiveTests(TimelineCase):
 
 class FencedTests(TimelineCase):
     resource = DATABASE
+    cluster = "+abc servers, +abc voters, +a runs 1-drain"
 
     def expect_at_reset(self, script, *breaches):
         self.expect({**script, 30: f"+a reset, {A_OFF}, -a stopping R", 32: B_SERVES}, *breaches)
 
     def test_next_owner_waits_for_a_slow_stop(self):
         stop = {10: "+a stopping R", 100: f"{A_RELEASES}, -a stopping R"}
-        self.expect({**stop, 101: B_SERVES})
+        self.expect({**stop, 100.5: B_SERVES})
         self.expect({**stop, 99: B_SERVES}, "two owners")
-        self.expect(stop, "outage")
+        self.expect(stop, "slow handover", "outage")
 
     def test_slow_stop_needs_a_reset_only_without_daemon_or_voters(self):
         self.expect_at_reset({10: "+a stopping R", 20: "+a down"})
@@ -160,14 +134,6 @@ class FencedTests(TimelineCase):
         self.expect_at_reset({**restart, 4: "+bc voters"}, "voters restarted")
         self.expect_at_reset({**restart, 8: "+bc voters"}, "needless reset")
 
-    def test_reset_is_excused_if_an_old_node_makes_one_of_two_changes(self):
-        change = {4: "+b old, +b changed R, +b runs 1-apply", 5: "+a stopping R"}
-        self.expect_at_reset({**change, 10: "+b runs 2-apply"}, "second change through old node")
-        self.expect_at_reset({**change, 10: "+c runs 2-apply"}, "second change through old node")
-        self.expect_at_reset(change, "needless reset")
-        by_new_nodes = {4: "+b old, +c changed R, +c runs 1-apply", 10: "+c runs 2-apply"}
-        self.expect_at_reset(change | by_new_nodes, "needless reset")
-
     def test_host_that_holds_nothing_is_never_reset(self):
         self.expect({27: "+c down, +c unguarded", 30: "+c reset"}, "needless reset")
 
@@ -184,8 +150,8 @@ class RoleTests(TimelineCase):
         self.expect({10: f"{A_OFF}, -b standby, +b stale", 20: B_SERVES}, "not the primary")
 
     def test_demoted_owner_releases(self):
-        self.expect({10: "-a primary, +a standby", 13.9: A_RELEASES})
-        self.expect({10: "-a primary, +a standby", 14.1: A_RELEASES}, "not the primary")
+        self.expect({10: "-a primary, +a standby", 12.4: A_RELEASES})
+        self.expect({10: "-a primary, +a standby", 12.6: A_RELEASES}, "not the primary")
 
     def test_silent_primary_keeps_the_vip(self):
-        self.expect({10: "+a silent", 15: A_RELEASES}, "outage")
+        self.expect({10: "+a silent", 15: A_RELEASES}, "interrupted", "outage")

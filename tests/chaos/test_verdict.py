@@ -4,17 +4,17 @@ import subprocess
 from pathlib import Path
 from pkgutil import resolve_name
 
-from hamcrest import assert_that, calling, contains_string, equal_to, raises
+from hamcrest import assert_that, calling, contains_string, equal_to, less_than, raises
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.chaos import bounds
-from tests.chaos.clusters import JOB, TRIO, Kind
+from tests.chaos.clusters import HELD_JOB, HELD_VIP, JOB, TRIO, Kind
 from tests.chaos.installation import DEFECTS
 from tests.chaos.observers import NoVerdict, Observers
 from tests.chaos.promises import Breach
 from tests.chaos.report import exit_status
 from tests.chaos.rounds import Result
-from tests.chaos.stories import one_failure
+from tests.chaos.stories import HELD_OUTAGE, one_failure
 from tests.end_to_end.releases import ROOT
 
 
@@ -39,12 +39,19 @@ class VerdictTests(SynchronousTestCase):
         for defect in DEFECTS.values():
             assert_that(callable(resolve_name(f"{defect.module}:{defect.method}")))
 
+    def test_outage_of_the_story_fits_hold(self):
+        for resource in (HELD_VIP, HELD_JOB):
+            assert_that(HELD_OUTAGE + bounds.ALLOWANCE, less_than(bounds.held_outage(resource)))
+
     def test_bounds_are_figures_of_the_page(self):
         page = (ROOT / "docs/guarantees.md").read_text()
         figures = (
             bounds.failover(Kind.ORDINARY, 3),
             bounds.failover(Kind.FENCED, 3),
             bounds.recovery(Kind.ORDINARY, 3),
+            bounds.isolation(3),
+            bounds.failed_check(Kind.ORDINARY, 3),
+            bounds.DELAY,
             bounds.KERNEL_EXPIRY,
             bounds.DEMOTION,
         )

@@ -21,6 +21,7 @@ class Verb(StrEnum):
     RESET = auto()  # its watchdog device has expired
     EXITED = auto()  # its daemon has ended unasked
     # Caused by the lab:
+    BOOTING = auto()  # the cluster has not settled for the first time
     OLD = auto()  # it runs the previous release
     STARTED = auto()  # a daemon, with this process ID
     OFF = auto()
@@ -33,7 +34,10 @@ class Verb(StrEnum):
     LOSSY = auto()
     RUNS = auto()  # an operator's command
     CHANGED = auto()  # the operator has tried there to change the `edits.terms` of a resource
+    MOVED = auto()  # the operator has tried there to change the placement of a resource
     REMOVED = auto()  # the operator has tried to remove its server
+    UNHEALTHY = auto()  # its shared health check fails
+    VACATING = auto()  # it has accepted a drain or a stop, in a healthy cluster
     PRIMARY = auto()
     STANDBY = auto()
     STALE = auto()  # its database claims to be the primary, but was replaced
@@ -65,16 +69,21 @@ class Event(NamedTuple):
     fact: Fact
 
 
+Stalls = Sequence[tuple[float, float]]
+
+
 class State(NamedTuple):
     """The facts between two events.
 
     :ivar disturbed: the time of the last fault, repair or command.
+    :ivar stalls: the beginning and end of each stall of the machine, in the whole round.
     """
 
     begin: float
     end: float
     facts: frozenset[Fact]
     disturbed: float
+    stalls: Stalls
 
     def has(self, host: str, verb: Verb, target: str = "") -> bool:
         return Fact(host, verb, target) in self.facts
@@ -85,11 +94,20 @@ class State(NamedTuple):
             fact.host for fact in self.facts if fact.verb is verb and target in (None, fact.target)
         }
 
+    def commanded(self, command: str) -> set[str]:
+        """Return the hosts on which a command, such as "drain", is running."""
+        runs = [fact for fact in self.facts if fact.verb is Verb.RUNS]
+        return {fact.host for fact in runs if fact.target.endswith(command)}
+
+    def stalled(self, begin: float, end: float) -> float:
+        """Return the seconds for which the machine stalled between two times."""
+        return sum(max(0.0, min(end, last) - max(begin, first)) for first, last in self.stalls)
+
 
 Timeline = Sequence[State]
 
 
-def replay(events: Iterable[Event], end: float) -> Timeline:
+def replay(events: Iterable[Event], end: float, stalls: Stalls = ()) -> Timeline:
     """Return the states from the first event until `end`. Repeated events change nothing."""
     states: list[State] = []
     facts: frozenset[Fact] = frozenset()
@@ -102,7 +120,18 @@ def replay(events: Iterable[Event], end: float) -> Timeline:
             disturbed = at
         if states:
             states[-1] = states[-1]._replace(end=at)
-        states.append(State(at, end, facts, disturbed))
+        states.append(State(at, end, facts, disturbed, stalls))
+    return states
+
+
+def concerning(timeline: Timeline, resource: str) -> Timeline:
+    """Return a timeline without the observations of other resources, which is faster to judge."""
+    observed = {fact for state in timeline for fact in state.facts}
+    others = {fact for fact in observed if not fact.disturbs and fact.target != resource}
+    states = []
+    for facts, group in groupby(timeline, lambda state: state.facts - others):
+        period = list(group)
+        states.append(period[0]._replace(end=period[-1].end, facts=facts))
     return states
 
 
@@ -115,6 +144,11 @@ def periods(timeline: Timeline, condition: Callable[[State], bool]) -> Iterator[
 
 def duration(period: Timeline) -> float:
     return period[-1].end - period[0].begin
+
+
+def net_duration(period: Timeline) -> float:
+    """Return the seconds of a period in which the machine did not stall."""
+    return duration(period) - period[0].stalled(period[0].begin, period[-1].end)
 
 
 def between(timeline: Timeline, begin: float, end: float) -> Timeline:
