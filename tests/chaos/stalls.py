@@ -1,8 +1,9 @@
 """Measures the time that a busy machine takes from a round, until standard input closes.
 
-A *stall* is time for which a daemon waited for a CPU, by the kernel's account, or this process for
-a CPU or the disk. A daemon that sleeps, or that the lab has frozen, causes none. The argument is a
-file that lists the daemons' process IDs. Each line of output has the beginning and end of a stall.
+A *stall* is time for which a daemon, its lease watchdog or a hook waited for a CPU, by the kernel's
+account, or this process for a CPU or the disk. A process that sleeps, or that the lab has frozen,
+causes none. The argument is a file that lists the daemons' process IDs. Each line of output has the
+beginning and the end of a stall.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import select
 import sys
 import tempfile
 import time
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -19,10 +21,31 @@ PERIOD = 0.2  # seconds, like the following
 SHORTEST = 0.02
 
 
-def cpu_waits(listing: Path) -> dict[str, float]:
-    """Return the seconds that each living daemon has spent in a run queue."""
+def read_parents(known: Mapping[str, str]) -> dict[str, str]:
+    """Return the parent that each process had when it was first seen."""
+    parents = {}
+    for pid in filter(str.isdigit, os.listdir("/proc")):
+        with suppress(FileNotFoundError, ProcessLookupError):
+            parents[pid] = known.get(pid) or _parent(pid)
+    return parents
+
+
+def _parent(pid: str) -> str:
+    _, _, after_name = Path(f"/proc/{pid}/stat").read_bytes().rpartition(b")")
+    return after_name.split()[1].decode()
+
+
+def with_descendants(pids: Iterable[str], parents: Mapping[str, str]) -> set[str]:
+    family = set(pids)
+    while children := {pid for pid, parent in parents.items() if parent in family} - family:
+        family |= children
+    return family
+
+
+def cpu_waits(pids: Iterable[str]) -> dict[str, float]:
+    """Return the seconds that each living process has spent in a run queue."""
     waits = {}
-    for pid in listing.read_text().split():
+    for pid in pids:
         with suppress(FileNotFoundError, ProcessLookupError):
             _, nanoseconds, _ = Path(f"/proc/{pid}/schedstat").read_text().split()
             waits[pid] = int(nanoseconds) / 1e9
@@ -31,14 +54,16 @@ def cpu_waits(listing: Path) -> dict[str, float]:
 
 def main(listing: Path) -> None:
     before: dict[str, float] = {}
+    parents: dict[str, str] = {}
     sampled = reported = time.monotonic()
     with tempfile.TemporaryFile(dir=listing.parent) as file:
         while not select.select([sys.stdin], [], [], PERIOD)[0]:
             os.pwrite(file.fileno(), b"0", 0)
             os.fsync(file)
-            waits = cpu_waits(listing)
+            parents = read_parents(parents)
+            waits = cpu_waits(with_descendants(listing.read_text().split(), parents))
             now = time.monotonic()
-            delays = [wait - before.get(pid, wait) for pid, wait in waits.items()]
+            delays = [wait - before.get(pid, 0.0) for pid, wait in waits.items()]
             lost = max([now - sampled - PERIOD, *delays])
             if lost >= SHORTEST:
                 print(f"{max(now - lost, reported):.6f} {now:.6f}", flush=True)

@@ -9,6 +9,7 @@ from tests.chaos.clusters import (
     HELD_VIP,
     JOB,
     PAIR_VIPS,
+    PRIMARY_VIP,
     VIPS,
 )
 
@@ -46,6 +47,9 @@ class HarmlessFaultTests(TimelineCase):
     def test_return_drain_and_stop_of_a_standby_are_harmless(self):
         for self.resource in RESOURCES:
             self.expect_harmless({10: "+c down", 15: "-c down"})
+            self.expect(
+                {10: "+b down", 15: "-b down", 20: A_RELEASES, 20.1: B_SERVES}, "interrupted"
+            )
             self.expect_harmless({10: "+c runs 1-drain"})
             self.expect_harmless({10: "+c leaving"})
 
@@ -82,6 +86,20 @@ class HarmlessFaultTests(TimelineCase):
     def test_old_fault_explains_nothing(self):
         past = {2: A_ISOLATED, 3: A_RECONNECTED}
         self.expect({**past, 50: A_RELEASES, 50.1: A_SERVES}, "interrupted")
+
+    def test_old_command_explains_nothing(self):
+        for command in ("+a moved R", "+a changed R"):
+            self.expect({2: command, 50: A_RELEASES, 50.1: B_SERVES}, "interrupted")
+
+    def test_fault_before_the_acquisition_explains_nothing(self):
+        failover = {5: "+b down", 9: "-b down", 10: A_OFF, 12: B_SERVES}
+        self.resource = JOB
+        self.expect({**failover, 20: B_RELEASES, 21: B_SERVES}, "interrupted")
+
+    def test_drain_leaves_the_vip_on_the_primary(self):
+        self.resource = PRIMARY_VIP
+        self.cluster = "+abc servers, +a primary"
+        self.expect({**DRAIN, 10: A_RELEASES, 12: A_SERVES}, "interrupted")
 
     def test_client_may_miss_a_probe(self):
         self.expect({10: "-a answers R", 10.1: "+a answers R"})

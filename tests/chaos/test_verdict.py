@@ -1,5 +1,6 @@
 """What keeps `make chaos` from passing without having tested the guarantees."""
 
+import os
 import subprocess
 from pathlib import Path
 from pkgutil import resolve_name
@@ -7,7 +8,7 @@ from pkgutil import resolve_name
 from hamcrest import assert_that, calling, contains_string, equal_to, less_than, raises
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.chaos import bounds
+from tests.chaos import bounds, stalls
 from tests.chaos.clusters import HELD_JOB, HELD_VIP, JOB, TRIO, Kind
 from tests.chaos.installation import DEFECTS
 from tests.chaos.observers import NoVerdict, Observers
@@ -34,6 +35,12 @@ class VerdictTests(SynchronousTestCase):
         observers.processes["a"] = subprocess.Popen(["true"])
         observers.processes["a"].wait()
         assert_that(calling(observers.finish), raises(NoVerdict))
+
+    def test_stalls_count_for_the_descendants_of_a_daemon_only(self):
+        with subprocess.Popen(["cat"], stdin=subprocess.PIPE) as child:
+            family = stalls.with_descendants([str(os.getpid())], stalls.read_parents({}))
+        assert_that(str(child.pid) in family)
+        assert_that(str(os.getppid()) not in family)
 
     def test_defects_replace_methods_that_exist(self):
         for defect in DEFECTS.values():
