@@ -154,6 +154,7 @@ class AlarmCode(enum.StrEnum):
     VOTERS_UNREACHABLE = "voters-unreachable", WARNING, "Start the voters, or restore the network"
     VOTER_HOLD_DOWN = "voter-hold-down", WARNING, "Wait for the hold-down period to end"
     FORMER_HOLDER_DOWN = "former-holder-down", WARNING, "Start that node, or confirm it down"
+    VOTERS_AWAITED = "voters-awaited", WARNING, "Reconnect those nodes, or confirm them down"
     GUARD_UNAVAILABLE = "guard-unavailable", WARNING, "Check the memory and load of this host"
     NO_WATCHDOG = "no-watchdog", WARNING, "Provide a watchdog device, and a lease that suits it"
     LEASE_TOO_SHORT = "lease-too-short", CRITICAL, "Raise the system's 'lease'"

@@ -3,11 +3,15 @@
 A *barrier* is a revision's record that a change has ended some leases, which may still be in use;
 see `flip.consensus.successors`. It is *prolonged* in a system with a watchdog device, whose voters
 renew those leases until they are released (E13 in docs/internals/leases.md).
+
+A voter is *unaware* of a barrier until it is known to have applied the barrier's revision. A failure
+verdict says nothing about it: behind a partition, unaware voters renew the lease of an owner with
+`"on_isolation": "hold"` indefinitely (E16).
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 
 from flip.config.build import layout
 from flip.consensus.acceptor_set import AcceptorSet
@@ -27,9 +31,9 @@ class BarrierWatch:
       the time for which they keep a grant has passed since. With a watchdog device, voters prolong
       a lease until it is released (E13), so too few must be left that may still do that.
 
-    A voter that is no longer a member is not counted. For a prolonged barrier, neither is one that
-    is confirmed down. The time then starts again, because that voter's last promise still binds.
-    So it does when a different number of voters can prolong the lease.
+    A voter that is confirmed down is not counted, nor is one that is no longer a member; see
+    `is_awaited`. The time then starts again, because that voter's last promise still binds. So it
+    does when a different number of voters can prolong the lease.
 
     :param poll: asks nodes for their state.
     """
@@ -56,8 +60,10 @@ class BarrierWatch:
         self._unrenewable = {}
         expired = []
         for barrier in revision.fences:
-            key = barrier, self._voters(barrier, revision), _smallest_quorum(barrier, revision)
-            if key in earlier or not self._renewable(barrier, revision):
+            voters = _voters(barrier, revision, self._acceptor_set)
+            unaware = _unaware_voters(barrier, revision, self._acceptor_set)
+            key = barrier, voters, _smallest_quorum(barrier, revision)
+            if key in earlier or not _may_renew(unaware, barrier):
                 since = earlier.get(key, now)
                 self._unrenewable[key] = since
                 if now >= since + kept(barrier.lease):
@@ -67,7 +73,7 @@ class BarrierWatch:
     async def ended(self, expired: list[Barrier], revision: Revision) -> list[Barrier]:
         """Return the `expired` barriers whose old leases too few voters may be prolonging (E13)."""
         # Taken before the poll: a voter that is confirmed down meanwhile must restart the time.
-        counted = {barrier: self._voters(barrier, revision) for barrier in expired}
+        counted = {barrier: _voters(barrier, revision, self._acceptor_set) for barrier in expired}
         voters = sorted({id for barrier in expired if barrier.prolonged for id in barrier.voters})
         answers = await self._poll(filter(self._acceptor_set.present, voters)) if voters else {}
 
@@ -80,19 +86,6 @@ class BarrierWatch:
             for barrier in expired
             if not barrier.prolonged or prolonging(barrier) < _smallest_quorum(barrier, revision)
         ]
-
-    def _voters(self, barrier: Barrier, revision: Revision) -> frozenset[str]:
-        """Return those of the old voters that may still grant a lease."""
-        voters = frozenset(barrier.voters).intersection(revision.members)
-        if barrier.prolonged:
-            return voters - self._acceptor_set.confirmed_down
-        return voters
-
-    def _renewable(self, barrier: Barrier, revision: Revision) -> bool:
-        """Return whether a majority of the old voters may still run an earlier revision."""
-        voters = self._voters(barrier, revision)
-        behind = [id for id in voters if not self._acceptor_set.has_applied(id, barrier.since)]
-        return len(behind) >= majority(len(barrier.voters))
 
     async def released(self, revision: Revision) -> list[Barrier]:
         """Return the barriers whose resources every possible owner reports as released."""
@@ -107,6 +100,44 @@ class BarrierWatch:
             for barrier in barriers
             if all(_has_cleared(answers.get(id), barrier) for id in barrier.owners)
         ]
+
+
+def is_awaited(id: str, revision: Revision, acceptor_set: AcceptorSet) -> bool:
+    """Return whether a member must stay one, because a barrier has to count it as unaware."""
+    return any(
+        id in _unaware_voters(barrier, revision, acceptor_set) for barrier in revision.fences
+    )
+
+
+def blocking_voters(revision: Revision, acceptor_set: AcceptorSet) -> dict[str, list[str]]:
+    """Return, by former system, the absent voters without which a barrier cannot be lifted."""
+    blocking: dict[str, set[str]] = {}
+    for barrier in revision.fences:
+        unaware = _unaware_voters(barrier, revision, acceptor_set)
+        absent = [id for id in unaware if not acceptor_set.present(id)]
+        if _may_renew(absent, barrier):
+            blocking.setdefault(barrier.system, set()).update(absent)
+    return {system: sorted(ids) for system, ids in blocking.items()}
+
+
+def _voters(barrier: Barrier, revision: Revision, acceptor_set: AcceptorSet) -> frozenset[str]:
+    """Return those of the old voters that may still grant a lease."""
+    return frozenset(barrier.voters).intersection(revision.members) - acceptor_set.confirmed_down
+
+
+def _unaware_voters(barrier: Barrier, revision: Revision, acceptor_set: AcceptorSet) -> set[str]:
+    voters = _voters(barrier, revision, acceptor_set)
+    return {id for id in voters if not acceptor_set.has_applied(id, barrier.since)}
+
+
+def _may_renew(unaware: Collection[str], barrier: Barrier) -> bool:
+    """Return whether these voters may be enough to renew an old lease.
+
+    Exactly half may be: if they have also missed the last change of voters, they can be a majority
+    of the list before it.
+    """
+    count = len(barrier.voters)
+    return count - len(unaware) < majority(count)
 
 
 def _has_cleared(answer: ConsensusResponse | None, barrier: Barrier) -> bool:

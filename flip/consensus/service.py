@@ -32,7 +32,7 @@ from flip.consensus.acceptor import log_write_failure, new_request
 from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
 from flip.consensus.applier import Configurable, RevisionApplier
-from flip.consensus.barriers import BarrierWatch
+from flip.consensus.barriers import BarrierWatch, is_awaited
 from flip.consensus.base import base_of, carried_over, describe_divergence, has_diverged, reflected
 from flip.consensus.bootstrap import Founders, diagnose, first_acceptors, first_revision
 from flip.consensus.catch_up import RevisionCatchUp
@@ -98,7 +98,8 @@ def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step
         give newcomers a share, or else encrypt with the new key  the coordinator
         remove a leaving member that is absent or holds nothing   the coordinator
 
-    A server neither joins nor leaves if that would disturb the stop of a fenced resource (E15).
+    A server neither joins nor leaves if that would disturb the stop of a fenced resource (E15). A
+    lease voter does not leave while it may be renewing a lease that a barrier awaits (E16).
 
     :param now: the predecessor.
     :param document: the encoding of `now`.
@@ -119,6 +120,8 @@ def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step
     if not _members_may_leave(now, acceptor_set):
         return None
     for id in filter(acceptor_set.empty, now.leaving):
+        if is_awaited(id, now, acceptor_set):
+            continue
         others = {member: disk for member, disk in now.members.items() if member != id}
         if _may_have_members(now, others, acceptor_set):
             return partial(without, now, document, id)

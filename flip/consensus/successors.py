@@ -49,7 +49,7 @@ def fences_after(before: Revision, now: Revision) -> tuple[Barrier, ...]:
     old = exclusive_slots(former_systems)
     new = exclusive_slots(layout(now.file).systems)
     vacated: dict[str, list[ResourceSlot]] = {}  # by system
-    for slot in sorted(old - new):
+    for slot in sorted(old - _running(new, now)):
         vacated.setdefault(slot.system, []).append(slot)
     barriers = [*before.fences]
     if vacated:
@@ -79,6 +79,18 @@ def fences_after(before: Revision, now: Revision) -> tuple[Barrier, ...]:
         barriers += [barrier for barrier in stops if barrier.system not in vacated]
     barriers.sort(key=lambda barrier: (barrier.since, barrier.system))
     return tuple(_blocking(barrier, new - old) for barrier in barriers)
+
+
+def _running(slots: set[ResourceSlot], revision: Revision) -> set[ResourceSlot]:
+    """Return those of the file's slots whose system the members run.
+
+    A system whose servers have all yet to join is not among them. It can return with any voters,
+    so it needs a barrier as if it had been removed.
+    """
+    if not slots or revision.wanted.keys() <= revision.members.keys():
+        return slots
+    systems = revision.cluster_settings()["cluster"]["system"]
+    return {slot for slot in slots if slot.system in systems}
 
 
 def _stop_barriers(before: Revision, now: Revision) -> list[Barrier]:

@@ -365,15 +365,19 @@ class Voter:
         """Keep renewing the `outgoing` claims of the previous run; `switch` must be called next."""
         self._outgoing.resume(memory, now)
 
-    def keeps_former_grant(self, systems: Container[str], now: float) -> bool:
+    def keeps_former_grant(
+        self, systems: Container[str], now: float, ignored: Container[str] = ()
+    ) -> bool:
         """Return whether a data point of `systems` that cannot be granted still has a promise.
 
         Unlike `outgoing`, this includes what a previous run may have renewed just before it ended.
+
+        :param ignored: the nodes whose grants do not count.
         """
-        for point in self._ledger.grants():
+        for point, grant in self._ledger.grants().items():
             system, _ = point
             is_former = system in systems and not is_grantable(self._systems, point)
-            if is_former and not self._ledger.is_free(point, now):
+            if is_former and grant.node not in ignored and not self._ledger.is_free(point, now):
                 return True
         return False
 

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Iterator, Mapping
 
 from flip.alarms import Alarm, AlarmCode
+from flip.consensus.acceptor_set import AcceptorSet
+from flip.consensus.barriers import blocking_voters
+from flip.consensus.revision import Revision
 from flip.exclusive.lease_permit import LeasePermit
 from flip.log import few
 from flip.monitoring.parts import NodeParts
@@ -118,6 +122,22 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
                 f" {terms.quorum} required"
             )
             yield Alarm(AlarmCode.VOTERS_UNREACHABLE, message, name, name, _remedy(node, silent))
+    if node.consensus is not None and (revision := node.consensus.revision) is not None:
+        yield from awaited_voters(revision, node.consensus.acceptor_set)
+
+
+def awaited_voters(revision: Revision, acceptor_set: AcceptorSet) -> Iterator[Alarm]:
+    """Yield an alarm for each system whose absent voters keep a change from being completed."""
+    for name, ids in blocking_voters(revision, acceptor_set).items():
+        message = (
+            f"the change of {name} stays unfinished, because {few(ids)} may still be renewing its"
+            " old lease behind a network partition"
+        )
+        action = (
+            "Reconnect or start those nodes. If they are lost, power their hosts off and run"
+            f" 'flip confirm-down {shlex.join(ids)}'"
+        )
+        yield Alarm(AlarmCode.VOTERS_AWAITED, message, name, action=action)
 
 
 def _remedy(node: NodeParts, silent: Iterable[str]) -> str | None:

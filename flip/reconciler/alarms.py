@@ -37,12 +37,14 @@ class MismatchMemory(Memory, frozen=True):
 
     :ivar since: since when the configurations agree; None during a mismatch.
     :ivar due: when the time for a rollout ends.
+    :ivar lagging: see `MismatchWatch`.
     """
 
     digest: bytes = b""
     alarm: str = ""
     since: float | None = None
     due: float | None = None
+    lagging: tuple[str, ...] = ()
 
 
 class NoHealthyNodeMemory(Memory, frozen=True):
@@ -97,14 +99,20 @@ class ConfigMismatchAlarm:
     def memory(self) -> MismatchMemory:
         """Return the current state, including that of the watch."""
         since = None if self.since == math.inf else self.since
-        return MismatchMemory(self._watch.digest, self.alarm, since, self._watch.due)
+        lagging = tuple(sorted(self._watch.lagging))
+        return MismatchMemory(self._watch.digest, self.alarm, since, self._watch.due, lagging)
 
     def resume(self, memory: MismatchMemory) -> None:
         """Continue where the previous run has stopped, if it had the same configuration."""
         if memory.digest == self._watch.digest:
             self.alarm = memory.alarm
             since = math.inf if memory.since is None else memory.since
-            self._watch.resume(persists=bool(memory.alarm), agreed_since=since, due=memory.due)
+            self._watch.resume(
+                persists=bool(memory.alarm),
+                agreed_since=since,
+                due=memory.due,
+                lagging=memory.lagging,
+            )
 
     def _report(self) -> None:
         """Log and record any change of the alarm."""

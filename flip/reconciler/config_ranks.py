@@ -130,6 +130,11 @@ class ConfigRanks:
         """Return the rank of a node's configuration, or None if it is unknown."""
         return rank_if_known(self._roster[id].record)
 
+    def follows(self, id: str) -> bool:
+        """Return whether a member's last known configuration has this node's digest."""
+        record = self._roster[id].record if id in self._roster else None
+        return record is not None and record.config_digest == self._config.digest
+
     def revision_of(self, id: str) -> int:
         """Return the number of a node's active revision; 0 if it runs a file, or is unknown."""
         if id == self._roster.me:

@@ -7,7 +7,7 @@ supplies the inputs of `flip.reconciler.mismatch_states`, and runs its timers.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -34,6 +34,7 @@ class MismatchWatch:
 
     :param persisted: called when a mismatch begins to persist, which changes the placement.
     :ivar observers: called after each comparison.
+    :ivar lagging: the peers, present or not, that have not been seen to run this configuration.
     """
 
     def __init__(
@@ -45,6 +46,7 @@ class MismatchWatch:
         persisted: Callable[[], None],
     ) -> None:
         self.observers: list[Callable[[], None]] = []
+        self.lagging = config.servers.keys() - {config.id}
         self._config = config
         self._clock = clock
         self._cluster_view = cluster_view
@@ -70,6 +72,7 @@ class MismatchWatch:
         """Apply a new configuration."""
         if config.digest != self._config.digest:
             self._ranks.apply(Activated(self._clock.seconds()))
+            self.lagging = config.servers.keys() - {config.id}
             data_before = {name: system.data for name, system in self._config.systems.items()}
             self._added = {
                 name: set(system.data).difference(data_before.get(name, ()))
@@ -77,8 +80,11 @@ class MismatchWatch:
             }
         self._config = config
 
-    def resume(self, *, persists: bool, agreed_since: float, due: float | None) -> None:
+    def resume(
+        self, *, persists: bool, agreed_since: float, due: float | None, lagging: Iterable[str] = ()
+    ) -> None:
         """Continue where a previous run with the same configuration has stopped."""
+        self.lagging.intersection_update(lagging)
         stage = MismatchStage.AGREED
         if persists:
             stage = MismatchStage.PERSISTING
@@ -95,11 +101,14 @@ class MismatchWatch:
         """Compare the configurations."""
         ranks = self._ranks
         before = ranks.mismatch.stage
+        caught_up = set(filter(ranks.follows, self.lagging))
+        self.lagging -= caught_up
         compared = Compared(
             now=self._clock.seconds(),
             differs=bool(ranks.differing()),
             converging=ranks.is_converging(),
             all_known=not self._cluster_view.unknown(),
+            caught_up=bool(caught_up),
         )
         # Each step below reads the stage that the previous one has left.
         ranks.apply(compared)

@@ -29,8 +29,8 @@ ROLLOUT_STAGES = (MismatchStage.ACTIVATING, MismatchStage.ROLLING_OUT)
 class MismatchState(msgspec.Struct, frozen=True):
     """A stage, and what this node remembers of the mismatch.
 
-    :ivar agreed_since: when the configurations last converged, or when this node activated its own
-        if that was later; infinite during a mismatch.
+    :ivar agreed_since: when the configurations last converged, or when any node was first known to
+        run this one if that was later; infinite during a mismatch.
     :ivar separated: whether peers that are ahead may hold what this node holds, because either side
         has acted while it took the other to be down.
     :ivar resumed: whether the stage is the previous run's, and some peer is not known yet.
@@ -63,12 +63,15 @@ class Compared(msgspec.Struct, frozen=True):
 
     :ivar converging: whether there is a rollout to wait for, rather than files that differ.
     :ivar all_known: whether the claims of every present peer are known.
+    :ivar caught_up: whether a peer has just become known to run this node's configuration. Until
+        then, it may have granted leases under an earlier one, even while it was voted down (E16).
     """
 
     now: float
     differs: bool
     converging: bool
     all_known: bool
+    caught_up: bool = False
 
 
 class Resumed(msgspec.Struct, frozen=True):
@@ -113,7 +116,8 @@ def _after_comparison(state: MismatchState, compared: Compared) -> MismatchState
         return replace(state, stage=stage, agreed_since=math.inf)
     if state.resumed:
         return state  # the peer that differed may be among those that are not known yet
-    since = compared.now if state.agreed_since == math.inf else state.agreed_since
+    has_just_converged = compared.caught_up or state.agreed_since == math.inf
+    since = compared.now if has_just_converged else state.agreed_since
     return replace(state, stage=MismatchStage.AGREED, agreed_since=since)
 
 

@@ -50,6 +50,7 @@ from flip.consensus.successors import (
 from flip.consensus.voters import awaits_leases
 from flip.errors import BadRequest, CannotAgree, ConfigError, LeasesPending, StopInProgress
 from flip.exclusive.lease import majority
+from flip.monitoring.lease_status import awaited_voters
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.reconfiguration import effects
 from flip.reconfiguration.peer_files import vouches_for
@@ -340,6 +341,7 @@ class ConfigCommands:
         refusals = review_refusals(parts, consensus, change, now, wanted, outages)
         warnings = review_warnings(roster, change, prediction, now, file)
         warnings += key_warnings(now, wanted)
+        warnings += map(str, awaited_voters(wanted, consensus.acceptor_set))
         # This node's active configuration may still have the lost servers.
         lost = now.lost.keys() - now.members.keys()
         changed = changes(before, after, {*wanted.leaving, *lost})

@@ -75,6 +75,12 @@ def missing_voters(change: Proposal, system: System) -> list[str]:
     return absent if running < majority(len(system.voters)) else []
 
 
+def is_held_without_quorum(change: Proposal, system: System) -> bool:
+    """Return whether the owners keep a system without quorum; a lease needs only its voters."""
+    loses_leases = system.exclusive and missing_voters(change, system)
+    return system.on_isolation == "hold" and not loses_leases
+
+
 def untested(change: Proposal, name: str) -> list[str]:
     """Return the older or objecting nodes of a system, which do not try its new checks."""
     if name not in change.settled.systems:

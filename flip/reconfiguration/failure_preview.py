@@ -12,7 +12,7 @@ from flip.allocation import Plan
 from flip.config import System
 from flip.membership.quorum import can_vote_down, has_quorum
 from flip.reconfiguration.assumptions import forecast_of
-from flip.reconfiguration.effects import Proposal
+from flip.reconfiguration.effects import Proposal, is_held_without_quorum
 from flip.reconfiguration.predicted_placement import PredictedPlacement, predict_placement
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, eligibility_state, exclusion_cause, penalties
@@ -114,8 +114,7 @@ def _impairment(record: Record | None, system: str) -> str:
 def _without_quorum(cluster: Proposal, system: System) -> PredictedPlacement:
     """Return what the surviving owners keep while no node may acquire anything (R1)."""
     owners = {}
-    keeps_resources = system.on_isolation == "hold" and not system.exclusive
-    if keeps_resources:
+    if is_held_without_quorum(cluster, system):
         for datum in system.data:
             holders = cluster.holders(system.name, datum)
             owners[datum] = tuple(id for id in holders if id in cluster.present)

@@ -40,7 +40,14 @@ from flip.reconciler.candidates import (
     replicates,
     stay,
 )
-from flip.reconfiguration.effects import LISTED, Proposal, loses_quorum, missing_voters, untested
+from flip.reconfiguration.effects import (
+    LISTED,
+    Proposal,
+    is_held_without_quorum,
+    loses_quorum,
+    missing_voters,
+    untested,
+)
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, eligibility_state, penalties, setting_penalty
 from flip.wire.forecast import Forecast, Outlook
@@ -314,8 +321,7 @@ class _Predictor:
             reason = "there would be no quorum"
         else:
             return None
-        holds = system.on_isolation == "hold" and not system.exclusive
-        owners = self._kept if holds else {}
+        owners = self._kept if is_held_without_quorum(self._change, system) else {}
         return PredictedPlacement(
             owners,
             transient_moves=frozenset(),

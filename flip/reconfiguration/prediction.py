@@ -290,7 +290,7 @@ def _fence_warning(change: Proposal, system: System) -> Iterator[str]:
             f"{system.name}: {few(sorted(system.fenced), LISTED)} is unserved until its former"
             f" lease has expired, because flip is not running on {few(absent)}. That takes up to"
             f" {wait:.0f} s if most of that lease's voters run. Otherwise it lasts until they"
-            " return, or you confirm them down and remove them"
+            " return, or you confirm them down"
         )
 
 

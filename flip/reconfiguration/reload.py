@@ -198,7 +198,10 @@ class Reload:
             # Without its journal a node does not know what it held before the start. It then has
             # to wait for as long as a voter keeps the grant of such a lease.
             knows_leases = parts.journal.clean or now - parts.started > kept(barrier.lease)
-            keeps_grant = barrier.prolonged and voter.keeps_former_grant({barrier.system}, now)
+            # The barrier's owners report their own releases. Only the voters know of the lease of a
+            # server that was removed earlier (E16), and of one that they prolong (E13).
+            reporting = () if barrier.prolonged else barrier.owners
+            keeps_grant = voter.keeps_former_grant({barrier.system}, now, ignored=reporting)
             if keeps_grant or not knows_leases:
                 names.add(barrier.system)
         return names

@@ -307,7 +307,7 @@ class MostVotersLostTests(StoppingCase):
 
     def test_preview_of_a_rename_says_that_lost_voters_prolong_the_outage(self):
         warnings = "\n".join(self.attempt(rename, dry=True)["doubts"])
-        assert_that(warnings, contains_string("confirm them down and remove them"))
+        assert_that(warnings, contains_string("confirm them down"))
 
     def test_one_new_host_restores_the_service(self):
         self.world[ARBITER].lose_disk()
