@@ -20,6 +20,7 @@ from typing import Protocol
 from twisted.python.failure import Failure
 
 from flip.consensus.acceptor_store import NO_BALLOT, AcceptorState, AcceptorStore
+from flip.consensus.objections import with_objections
 from flip.consensus.revision import digest
 from flip.log import Logger
 from flip.wire.messages import Ballot, ConsensusRequest, ConsensusResponse, RequestType
@@ -146,7 +147,7 @@ class Acceptor:
     ) -> ConsensusResponse:
         """Build a response from this acceptor's current state."""
         state = self._acceptor_store.state
-        return ConsensusResponse(
+        answer = ConsensusResponse(
             incarnation=0,  # the transport fills it in
             nonce=question.nonce,
             disk=state.disk,
@@ -154,8 +155,8 @@ class Acceptor:
             promised=promised,
             accepted=accepted,
             document=document,
-            complaints=complaints,
         )
+        return with_objections(answer, complaints)
 
     def learn(self, answer: ConsensusResponse) -> None:
         """Adopt a peer's committed revision if it is later than this node's."""

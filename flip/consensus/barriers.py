@@ -4,9 +4,9 @@ A *barrier* is a revision's record that a change has ended some leases, which ma
 see `flip.consensus.successors`. It is *prolonged* in a system with a watchdog device, whose voters
 renew those leases until they are released (E13 in docs/internals/leases.md).
 
-A voter is *unaware* of a barrier until it is known to have applied the barrier's revision. A failure
-verdict says nothing about it: behind a partition, unaware voters renew the lease of an owner with
-`"on_isolation": "hold"` indefinitely (E16).
+A voter is *unaware* of a barrier until it is known to have applied the barrier's revision. A
+failure verdict says nothing about it: behind a partition, unaware voters renew the lease of an
+owner with `"on_isolation": "hold"` indefinitely (E16).
 """
 
 from __future__ import annotations

@@ -36,6 +36,7 @@ from flip.consensus.barriers import BarrierWatch, is_awaited
 from flip.consensus.base import base_of, carried_over, describe_divergence, has_diverged, reflected
 from flip.consensus.bootstrap import Founders, diagnose, first_acceptors, first_revision
 from flip.consensus.catch_up import RevisionCatchUp
+from flip.consensus.objections import objections_in, with_objections
 from flip.consensus.paxos import Paxos
 from flip.consensus.proposer import Decision, Members, Outcome, ignore_no_response
 from flip.consensus.revision import (
@@ -456,12 +457,12 @@ class ConsensusService:
         self, question: ConsensusRequest, answer: ConsensusResponse
     ) -> ConsensusResponse:
         """Add facts about this node to its response to TELL or EXAMINE; for `Paxos`."""
-        is_usable = all(map(awaits_leases, answer.complaints))  # at once, or after a wait
+        is_usable = all(map(awaits_leases, objections_in(answer)))  # at once, or after a wait
         if question.matter is RequestType.EXAMINE and is_usable:
             try:
                 unservable, forecast = await self._host.foresee(decode(question.document))
             except ConfigError as error:
-                answer = replace(answer, complaints=(*answer.complaints, *map(str, error.problems)))
+                answer = with_objections(answer, map(str, error.problems))
             else:
                 answer = replace(answer, unservable=unservable, forecast=forecast)
         return self._host.annotate(replace(answer, founded=bool(self.founders.disks)))
@@ -617,4 +618,4 @@ def _amended(amend: Amend, predecessor: bytes) -> Revision | None:
 
 def complaints(answers: Mapping[str, ConsensusResponse]) -> list[str]:
     """Return the objections in some responses, each prefixed with its node's ID."""
-    return [f"{id}: {text}" for id, answer in answers.items() for text in answer.complaints]
+    return [reason for id, answer in answers.items() for reason in objections_in(answer, f"{id}: ")]

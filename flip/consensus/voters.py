@@ -14,6 +14,7 @@ from flip.config import Config, System
 from flip.config.changes.rules import split_voters
 from flip.config.locations import ValidationIssue
 from flip.config.resources import exclusive_slots
+from flip.consensus.objections import LeaseWait, Objection, ObjectionCode
 from flip.exclusive.lease import kept, majority
 from flip.exclusive.voter import Voter
 from flip.membership.roster import Roster
@@ -22,8 +23,10 @@ from flip.membership.roster import Roster
 def awaits_leases(reason: str) -> bool:
     """Return whether an objection says that earlier leases have to end first.
 
-    Peers send their objections as text. The releases word these, and no others, in this way.
+    Nodes up to 0.2.0 send no code, and word these objections, and no others, in one of two ways.
     """
+    if isinstance(reason, Objection):
+        return reason.code == ObjectionCode.LEASES_PENDING
     return "cannot change yet; try again" in reason or "still be valid; try again" in reason
 
 
@@ -59,7 +62,7 @@ def blockers(
             wait = math.inf
         if wait > 0:
             when = "once all nodes run the last change" if wait == math.inf else f"in {wait:.0f} s"
-            yield ValidationIssue(
+            yield LeaseWait(
                 path, f"leases granted by earlier voters may still be valid; try again {when}"
             )
 
@@ -78,14 +81,14 @@ def longer_leases(
             continue
         wait = voter.longer_lease_left(former, now) if former.exclusive else 0.0
         if wait > 0 and _ends_grants(former, after.systems.get(name)):
-            yield ValidationIssue(
+            yield LeaseWait(
                 ("cluster", "system", name),
                 f"a node may still hold the earlier, longer lease of {name}, so its voters and"
                 f" resources cannot change yet; try again in {math.ceil(wait)} s",
             )
         outlives_device = former.exclusive and former.fence is None and name in prolonged
         if outlives_device and _ends_grants(former, after.systems.get(name)):
-            yield ValidationIssue(
+            yield LeaseWait(
                 ("cluster", "system", name),
                 f"a node is still releasing {name} after the removal of its fence, so its voters"
                 " and resources cannot change yet; try again when that stop has ended",

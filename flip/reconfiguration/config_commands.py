@@ -25,6 +25,7 @@ from flip.config.locations import ValidationIssue
 from flip.config.values import ManualFailback
 from flip.consensus import older_nodes, stopping
 from flip.consensus.active_config import configure
+from flip.consensus.objections import Objection
 from flip.consensus.proposer import Decision, Outcome
 from flip.consensus.revision import (
     OWN,
@@ -337,7 +338,7 @@ class ConfigCommands:
         prediction = await in_thread(predict, change)
         vanished = roster.absent - roster.left - roster.confirmed
         doubled = await in_thread(_double_owners, change, vanished)
-        outages = [*prediction.outages, *doubled]
+        outages: list[str] = [Objection(reason) for reason in (*prediction.outages, *doubled)]
         refusals = review_refusals(parts, consensus, change, now, wanted, outages)
         warnings = review_warnings(roster, change, prediction, now, file)
         warnings += key_warnings(now, wanted)
@@ -460,7 +461,7 @@ class ConfigCommands:
             return {"outcome": NOT_ASKED, "revision": consensus.number, "away": away}
         if away and not force:
             successor = without_old_key(reviewed, document=b"")  # never committed
-            raise refusal([*effects.lockouts(reviewed, successor, away)])
+            raise refusal([*map(Objection, effects.lockouts(reviewed, successor, away))])
 
         def amend(now: Revision, document: bytes) -> Revision | None:
             if now.keys == reviewed.keys[:1]:  # a concurrent command has revoked the others
@@ -484,7 +485,7 @@ class ConfigCommands:
         answers = await _survey(parts, self.consensus, revision)
         running = responsive_peers(parts, revision.wanted)
         if reasons := [*effects.stragglers(running, answers, len(revision.members))]:
-            raise refusal(reasons)
+            raise refusal([*map(Objection, reasons)])
 
     def _is_rotating(self) -> bool:
         """Return whether a present node does not encrypt with the newest key yet."""

@@ -51,6 +51,7 @@ from flip.consensus.active_config import (
     with_programs,
 )
 from flip.consensus.host import HostAccess, LocalHost
+from flip.consensus.objections import Objection
 from flip.consensus.revision import Barrier, Revision, Values, decode, fingerprint, local
 from flip.consensus.voters import blockers, follows, longer_leases
 from flip.errors import ConfigError, FlipError
@@ -222,12 +223,12 @@ class Reload:
                 after = (await self.in_thread(load, file, revision)).config
                 for inspect in (connectivity, unusable_routes, unusable_units):
                     reasons += await self.in_thread(inspect, self.host, self.loaded.config, after)
-                reasons += [str(issue.problem) for issue in await self._unsafe_fences(after)]
-                reasons += [str(issue.problem) for issue in self._longer_leases(after)]
+                reasons += map(Objection.of, await self._unsafe_fences(after))
+                reasons += map(Objection.of, self._longer_leases(after))
                 unrenewable = unrenewable_leases(
                     self.loaded.config, after, revision.wanted, self._node.parts
                 )
-                reasons += [str(issue.problem) for issue in unrenewable]
+                reasons += map(Objection.of, unrenewable)
         except ConfigError as error:
             return tuple(map(str, error.problems))
         return tuple(reasons)
@@ -252,9 +253,7 @@ class Reload:
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters or resources of exclusive systems cannot change yet."""
-        return tuple(
-            str(issue.problem) for issue in self._lease_blockers(await self.view(revision))
-        )
+        return tuple(map(Objection.of, self._lease_blockers(await self.view(revision))))
 
     async def follow(self, revision: Revision) -> None:
         """Apply a revision, then notify the observers; see `Configurable.follow`."""

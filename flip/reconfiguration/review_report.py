@@ -11,6 +11,7 @@ from collections.abc import Mapping
 
 from flip.config.changes.description import describe
 from flip.consensus import older_nodes
+from flip.consensus.objections import Objection
 from flip.consensus.revision import Revision, Values
 from flip.consensus.service import ConsensusService, complaints
 from flip.consensus.voters import awaits_leases
@@ -42,14 +43,14 @@ def review_refusals(
     behind = [id for id in consensus.behind() if id not in informed]
     staying = [id for id in change.present if id in change.final.servers]
     voters = len(change.before.servers)
-    return [
-        *complaints(considered),
+    own_reasons = [
         *outages,
         *effects.partitions(change),
         *effects.stragglers(responsive_peers(parts, staying), answers, voters),
         *effects.unfenced(wanted, answers),
         *effects.lockouts(current, wanted, behind),
     ]
+    return [*complaints(considered), *map(Objection, own_reasons)]
 
 
 def risks_old_leases(

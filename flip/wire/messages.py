@@ -486,6 +486,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     :ivar features: as in its `Record`.
     :ivar cleared: the system and the revision of each lease barrier whose leases it neither holds
         nor grants any more, even if `released` still waits for a different system.
+    :ivar complaint_codes: the code of each of `complaints`; see `flip.consensus.objections`.
     """
 
     incarnation: Incarnation
@@ -505,6 +506,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     founded: bool = False
     features: Count = 0
     cleared: tuple[tuple[Name, Count], ...] = ()
+    complaint_codes: tuple[str, ...] = ()
 
 
 class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):
