@@ -147,6 +147,12 @@ def _barrier(
     return Check("barrier", meaning, expected, defines, often)
 
 
+def _held(
+    meaning: str, *defines: str, expected: Outcome = Outcome.BROKEN, often: bool = True
+) -> Check:
+    return Check("barrier_hold", meaning, expected, defines, often)
+
+
 BARRIER = (
     _barrier("all rules", expected=Outcome.HOLDS),
     _barrier("a restarted voter reports its grant as ended", "NO_STORED", often=False),
@@ -161,6 +167,13 @@ BARRIER = (
     _barrier("no E15: a change replaces a shorter list", "NO_E15", "REPLACE_SHORTER", often=False),
     _barrier("reaches: the barrier is lifted", "SEEK=1", often=False),
     _barrier("reaches: a renewal after the barrier's wait", "SEEK=2", often=False),
+    _held("all rules", expected=Outcome.HOLDS),
+    _held("E16: a removed voter no longer counts", "NO_AWAITED"),
+    _held("E16: half of the voters start the wait", "NO_HALF"),
+    _held("E16: the lease of a removed owner is ignored", "NO_REMOVED"),
+    _held("E16: the voters change as soon as one returns", "NO_RETURN"),
+    _held("reaches: the barrier is lifted without the owner", "SEEK=1", often=False),
+    _held("reaches: a removed owner has a whole lease", "SEEK=2", often=False),
 )
 
 

@@ -20,7 +20,7 @@ from flip.config.declarations import MAX_VOTERS
 from flip.errors import FlipError
 from flip.plurals import quantity
 from flip.simulation.schedules.campaign import Generator, Progress, campaign, keep
-from flip.simulation.schedules.generator import FENCED_CHANGES, generate
+from flip.simulation.schedules.generator import FENCED_CHANGES, HOLD_CHANGES, generate
 from flip.simulation.schedules.play import play
 
 INTERRUPTED = 130  # the shell's exit status for a command ended by Ctrl-C
@@ -117,7 +117,7 @@ def _report(progress: Progress) -> None:
         f" {tally.recovery(0.5)} s, 99 % {tally.recovery(0.99)} s, max {tally.recovery(1)} s;"
         f" longest overlap of two connected owners: {tally.overlap:.3f} s"
     )
-    if tally.in_window or progress.next > FENCED_CHANGES:
+    if tally.in_window or FENCED_CHANGES < progress.next <= HOLD_CHANGES:
         print(
             f"{tally.in_window} of {quantity(tally.count, 'schedule')} reached the window in which"
             " a change stops a fenced resource"

@@ -32,6 +32,7 @@ from flip.simulation.schedules.clusters import (
     share_lease,
 )
 from flip.simulation.schedules.fenced_changes import with_fenced_changes
+from flip.simulation.schedules.hold_changes import with_hold_changes
 from flip.simulation.schedules.lease_faults import (
     alone,
     blackout,
@@ -74,6 +75,7 @@ SILENCE = 6_000_000  # primaries that are silent or slow to boot
 HUNG_DISKS = 7_000_000  # disks that hang
 OUTDATED = 8_000_000  # nodes that stay on an older configuration
 FENCED_CHANGES = 9_000_000  # changes and faults while a change stops a fenced resource
+HOLD_CHANGES = 10_000_000  # changes and removals while an owner with `hold` is cut off
 
 
 def generate(seed: int, servers: int | None = None) -> Schedule:
@@ -85,10 +87,13 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     checks. From seed `SERVICES` on, it has a service instead, and from seed `SILENCE` on a primary.
     From seed `HUNG_DISKS` on, disks hang in a schedule of any earlier kind. From seed `OUTDATED`
     on, nodes stay on an older configuration for minutes. From seed `FENCED_CHANGES` on, a change
-    slowly stops a fenced resource.
+    slowly stops a fenced resource, and from seed `HOLD_CHANGES` on, changes meet an owner that is
+    cut off and keeps its lease.
 
     :param servers: the cluster size; by default, two to five at random.
     """
+    if seed >= HOLD_CHANGES:
+        return with_hold_changes(seed, servers)
     if seed >= FENCED_CHANGES:
         return with_fenced_changes(seed, servers)
     if seed >= OUTDATED:
