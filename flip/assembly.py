@@ -161,6 +161,7 @@ class ReconfigurableNode(Node):
             crash_source=env.crash_source,
             unit_query=env.unit_query,
             route_lookup=env.route_lookup,
+            watch_expiry=self._watch_expiry,
         )
 
     @property
@@ -236,20 +237,24 @@ class ReconfigurableNode(Node):
         if self.parts.addresses is None and with_addresses(config, config.me.systems):
             import_provider()
             env.kernel()
-        if self.guard is None and any(system.guarded for system in systems):
+        if self.guard is None and any(system.exclusive for system in systems):
             env.guard(config, 0.0)  # discarded, so its hook timeout does not matter
         if config.witness:
             env.echo()
         return prober
 
+    def _watch_expiry(self, begin: float | None, end: float) -> None:
+        assert self.guard is not None  # it precedes the first exclusive system, and is kept
+        self.guard.watch_expiry(begin, end)
+
     def _provide_guard(self, config: Config) -> None:
         """Create the lease watchdog if necessary, and give it the new settings.
 
-        It is necessary for a guarded system, and for a watchdog device that an earlier run has left
-        armed.
+        It is necessary for an exclusive system, and for a watchdog device that an earlier run has
+        left armed.
         """
         systems = [config.systems[name] for name in config.me.systems]
-        needed = any(system.guarded for system in systems)
+        needed = any(system.exclusive for system in systems)
         if self.guard is None and not needed and not self._env.left_armed(config):
             return
         from flip.guard.daemon import longest_hook  # slow to import

@@ -89,6 +89,7 @@ class Node(OrderedService):
     :param crash_source: makes the listener for units that systemd restarts after a failure.
     :param unit_query: asks systemd which units are active.
     :param route_lookup: returns the host's route to a witness.
+    :param watch_expiry: tells the lease watchdog when exclusive VIPs may expire.
     :ivar restart: prepares a graceful restart; available once the node has started.
     :ivar shutdown: takes the node out of the cluster; available once the node has started.
     :ivar next_ticket: set after the node has stopped for a restart.
@@ -118,6 +119,7 @@ class Node(OrderedService):
         crash_source: CrashSourceFactory | None = None,
         unit_query: UnitQuery | None = None,
         route_lookup: RouteLookup | None = None,
+        watch_expiry: Callable[[float | None, float], None] = lambda begin, end: None,
     ) -> None:
         super().__init__()
         self.setName("flip")
@@ -138,6 +140,7 @@ class Node(OrderedService):
         self._crash_source = crash_source
         self._unit_query = unit_query
         self._route_lookup = route_lookup
+        self._watch_expiry = watch_expiry
         self._kernel = kernel
         self._has_address = is_local
         self._is_local = is_local or (lambda ip: False)
@@ -417,7 +420,14 @@ class Node(OrderedService):
             unleased=lambda point: reconciler.former_holders.awaited(*point),
         )
         self._addresses = addresses = OnDemandAddresses(
-            reactor, self._kernel, rng, journal, self._runner, events=log, alarm=self._alarms.set
+            reactor,
+            self._kernel,
+            rng,
+            journal,
+            self._runner,
+            events=log,
+            alarm=self._alarms.set,
+            watch_expiry=self._watch_expiry,
         )
         addresses.dispatcher.prober = lambda: self._prober
         guards = guards_of(config, self._guard, addresses.prepare(config, self._hooks))

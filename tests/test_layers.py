@@ -84,7 +84,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.process": set(),
     "flip.programs": {"flip.config"},
     "flip.journal": {"flip.wire"},
-    "flip.guard": {"flip.config", "flip.process", "flip.programs"},
+    "flip.guard": {"flip.config", "flip.kernel", "flip.process", "flip.programs"},
     "flip.exclusive": CLUSTER | HOST | {"flip.guard"},
     "flip.reconciler": CLUSTER | HOST | {"flip.exclusive", "flip.guard"},
     "flip.checks": CLUSTER | HOST | {"flip.reconciler"},

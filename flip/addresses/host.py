@@ -16,6 +16,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.detection import InterfaceDetector
+from flip.addresses.expiry_window import ExpiryWindow
 from flip.addresses.lifetimes import Lifetimes
 from flip.addresses.maintainer import AddressMaintainer, PointObserver
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
@@ -35,13 +36,20 @@ class KernelGuard:
 
     It never reports a forced release: while the daemon runs, the reconciler releases in time, and
     otherwise there is no daemon to report to.
+
+    :param window: lets the lease watchdog, if it runs, keep the kernel from being late.
     """
 
     fencing = None  # it has no watchdog device
 
     def __init__(
-        self, provider: AddressProvider, lifetimes: Lifetimes, renewals: RenewalScheduler
+        self,
+        provider: AddressProvider,
+        lifetimes: Lifetimes,
+        renewals: RenewalScheduler,
+        window: ExpiryWindow | None = None,
     ) -> None:
+        self._window = window
         self._provider = provider
         self._lifetimes = lifetimes
         self._renewals = renewals
@@ -61,16 +69,27 @@ class KernelGuard:
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
         """Set the deadlines that bound these data points' lifetimes; restore expired addresses."""
         if isinstance(deadlines, CommonDeadline):  # the keys of `downs` are its data points
-            self._lifetimes.arm(deadlines.system, deadlines.downs, deadlines.at)
+            self._arm(deadlines.system, deadlines.downs, deadlines.at)
         else:
             for (system, datum), deadline in deadlines.items():
-                self._lifetimes.arm(system, (datum,), deadline.at)
+                self._arm(system, (datum,), deadline.at)
         self._renewals.extend(deadlines)
+
+    def _arm(self, system: str, data: Iterable[str], deadline: float) -> None:
+        self._lifetimes.arm(system, data, deadline)
+        if self._window is not None:
+            self._window.cover(deadline)
 
     def disarm(self, points: Iterable[Point]) -> None:
         """Drop the deadlines of released data points."""
         for point in points:
             self._lifetimes.disarm(point)
+        if self._window is not None:
+            self._window.close_if_unused()
+
+    def armed_by_system(self) -> dict[str, int]:
+        """Return the number of data points with a deadline, for each system that has any."""
+        return self._lifetimes.armed_by_system()
 
     def kill(self, point: Point) -> None:
         """Fail a queued `alive`; a request already sent to the kernel cannot be cancelled."""
@@ -123,6 +142,7 @@ class HostAddresses:
     :param systems: this node's systems that use the provider, by name.
     :param recorded: the data points that the previous run held, according to the journal.
     :param batch: returns a context in which the journal writes of many results become one.
+    :param watch_expiry: tells the lease watchdog when exclusive VIPs may expire.
     :ivar guard: the guard for the exclusive systems.
     """
 
@@ -136,6 +156,7 @@ class HostAddresses:
         rng: random.Random,
         batch: Callable[[], AbstractContextManager[None]],
         alarm: ReportAlarm,
+        watch_expiry: Callable[[float | None, float], None] = lambda begin, end: None,
     ) -> None:
         self.kernel = kernel
         self.systems = systems
@@ -160,7 +181,8 @@ class HostAddresses:
             clock, kernel, managed, lifetimes, observer=observers, alarm=not_renewed
         )
         self.renewals = RenewalScheduler(clock, systems, managed, lifetimes, self.maintainer)
-        self.guard = KernelGuard(self.provider, lifetimes, self.renewals)
+        self._window = ExpiryWindow(clock, managed, lifetimes, watch_expiry)
+        self.guard = KernelGuard(self.provider, lifetimes, self.renewals, self._window)
 
     def observe(self, observer: HostObserver) -> None:
         """Register an observer for all later changes."""
@@ -179,6 +201,7 @@ class HostAddresses:
         self.detector.stop()
         self.renewals.stop()
         self.maintainer.stop()
+        self._window.stop()
 
 
 def set_address_alarm(alarm: ReportAlarm, code: AlarmCode, problem: str | None) -> None:

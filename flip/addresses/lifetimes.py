@@ -145,6 +145,10 @@ class Lifetimes:
         """The number of data points that have a deadline."""
         return sum(map(len, self._deadlines.values()))
 
+    def armed_by_system(self) -> dict[str, int]:
+        """Return that number for each system that has such data points."""
+        return {system: len(data) for system, data in self._deadlines.items() if data}
+
     def update_sharing(self, now: float) -> None:
         """Decide which systems can share a lifetime; call before sending lifetimes to the kernel.
 

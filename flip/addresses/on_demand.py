@@ -50,6 +50,7 @@ class OnDemandAddresses:
 
     :param kernel: connects to the host's network stack; None if this node cannot manage addresses.
     :param processes: runs the hooks that are programs.
+    :param watch_expiry: tells the lease watchdog when exclusive VIPs may expire.
     :ivar dispatcher: runs all hooks, for the reconciler.
     :ivar service: None until a configuration has needed the provider.
     :ivar conflicts_changed: called shortly after a probe has found an address conflict.
@@ -65,6 +66,7 @@ class OnDemandAddresses:
         *,
         events: ConditionLog,
         alarm: ReportAlarm,
+        watch_expiry: Callable[[float | None, float], None] = lambda begin, end: None,
     ) -> None:
         self.dispatcher = HookDispatcher(processes)
         self.service: AddressService | None = None
@@ -75,6 +77,7 @@ class OnDemandAddresses:
         self._journal = journal
         self._events = events
         self._alarm = alarm
+        self._watch_expiry = watch_expiry
         self._host: HostAddresses | None = None
         # The JSON configs of the VIPs that the previous run held; `prepare` reads them for `start`.
         self._configs: set[str] = set()
@@ -104,6 +107,7 @@ class OnDemandAddresses:
             rng=self._rng,
             batch=self._journal.batch,
             alarm=self._alarm,
+            watch_expiry=self._watch_expiry,
         )
         self.dispatcher.provider = self._host.provider
         return self._host.guard

@@ -126,7 +126,7 @@ def _log_spool() -> Spool[str]:
     """Start the thread that writes the log, on first use.
 
     A thread that hangs on a disk keeps a killed process from exiting, and so from freeing its lock
-    for a replacement. While the daemon runs, the guard logs through it, and starts no thread.
+    for a replacement. While the daemon runs, the guard logs through it instead.
     """
     from threading import Event
 

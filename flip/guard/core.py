@@ -10,6 +10,7 @@ The rules (E10 to E12 in docs/internals/leases.md) are:
 - No hook starts before this guard holds the takeover lock, because an earlier guard may still be
   releasing.
 - The `alive` of a fenced data point also requires an armed watchdog device (`DeviceKeeper`).
+- The guard stays until the lifetimes of exclusive VIPs have ended (`ExpiryWatch`).
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from collections.abc import Callable, Iterable
 from typing import assert_never
 
 from flip.guard.device_keeper import DeviceKeeper
+from flip.guard.expiry import ExpiryWatch, Scan
 from flip.guard.fence import WatchdogDevice
 from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.guard.messages import (
@@ -36,6 +38,7 @@ from flip.guard.messages import (
     Run,
     Started,
     UseDevice,
+    WatchExpiry,
 )
 from flip.guard.running import PASSED, SLACK, GuardedPoint, HookStarter, RunningCall, extended
 from flip.guard.takeover import LockWaiter
@@ -66,6 +69,7 @@ class GuardCore:
     :param lock: acquires the lock that permits running hooks.
     :param report: sends a report to the daemon.
     :param device: is not used before the daemon names one.
+    :param scan: has the kernel remove expired addresses.
     """
 
     def __init__(
@@ -75,7 +79,9 @@ class GuardCore:
         lock: LockWaiter,
         report: Callable[[Report], None],
         device: WatchdogDevice | None = None,
+        scan: Scan = lambda: None,
     ) -> None:
+        self._expiry = ExpiryWatch(scan, self._note)
         self._keeper = DeviceKeeper(clock, device, report, self._note)
         self._clock = clock
         self._hooks = hooks
@@ -108,24 +114,23 @@ class GuardCore:
             # At the end of a shutdown, systemd would open the freed device and postpone the reset.
             return False
         only_retries_left = self._daemon_exited and not self._running
-        return not self.armed or (self._host_stopping and only_retries_left)
+        is_idle = not self.armed and self._expiry.due is None
+        return is_idle or (self._host_stopping and only_retries_left)
 
     @property
     def finished(self) -> bool:
-        """True if the daemon has exited and nothing is left to release."""
-        return self._daemon_exited and not self.armed and not self._keeper.needs_lock
+        """True if the daemon has exited and nothing is left to release or to expire."""
+        if not self._daemon_exited or self._expiry.due is not None:
+            return False
+        return not self.armed and not self._keeper.needs_lock
 
     def receive(self, order: Order) -> None:
         """Handle an order from the daemon. Hooks are only queued here, and start in `act`."""
         match order:
             case Begin():
                 self._lock.longest = order.longest  # the longest hook timeout
-            case Arm():
+            case Arm() | ArmFenced():
                 self._arm(order)
-            case ArmFenced():
-                # The ends come first: the keeper ignores the deadline of a lease without one.
-                self._keeper.extend(dict(order.ends))
-                self._arm(order.arm)
             case UseDevice():
                 self._keeper.extend(dict(order.ends))
                 self._keeper.use(order.path, order.timeout)
@@ -136,6 +141,8 @@ class GuardCore:
                 self._run(order)
             case Kill():
                 self._kill(order.point)
+            case WatchExpiry():
+                self._expiry.watch(order.begin, order.end)
             case HostStopping():
                 self._host_stopping = True
                 self._keeper.keep_open = True
@@ -186,6 +193,7 @@ class GuardCore:
             self._pending[point] = None
         self._start_hooks_and_tend_device(now)
         self._unlock_if_idle()
+        self._expiry.act(now)
 
     def _start_hooks_and_tend_device(self, now: float) -> None:
         """Take the lock if there is work, and do what is possible with or without it."""
@@ -221,10 +229,16 @@ class GuardCore:
         device_due = self._keeper.due(locked=self._lock.held)
         if device_due is not None:
             times.append(device_due)
+        if self._expiry.due is not None:
+            times.append(self._expiry.due)
         return min(times, default=None)
 
-    def _arm(self, order: Arm) -> None:
+    def _arm(self, order: Arm | ArmFenced) -> None:
         """Set deadlines. After a forced release, they are ignored until the daemon disarms."""
+        if isinstance(order, ArmFenced):
+            # The ends come first: the keeper ignores the deadline of a lease without one.
+            self._keeper.extend(dict(order.ends))
+            order = order.arm
         self._keeper.serve_until(order.deadlines)
         for call in order.downs:
             self._state((call.system, call.datum)).down = call

@@ -193,6 +193,7 @@ class _Monitor:
             self._keep_device_fed()
         if self.absence.seconds >= ABSENCE:
             self._refuse_alives()
+            self._processes.report_absence()
         has_worked = active is not None and active.ready  # so it may only be starved of CPU
         longest_wait_for_downs = ABSENCE if has_worked else PATIENCE
         if self.absence.seconds >= longest_wait_for_downs:
@@ -265,6 +266,7 @@ class RemoteGuard:
     ) -> None:
         self.fencing = None if device is None else Fencing(clock.seconds, device)
         self._host_stopping = False
+        self._expiry: messages.WatchExpiry | None = None
         self._release_observers: list[Callable[[ForcedRelease], None]] = []
         self._problem_observers: list[Callable[[str | None], None]] = []
         self._deadlines = ArmedDeadlines(self.fencing)
@@ -336,6 +338,13 @@ class RemoteGuard:
                     self._ordered.refuse(ordered, "cancelled")
         self._send_to_active(Kill(point))
 
+    def watch_expiry(self, begin: float | None, end: float) -> None:
+        """Name the window in which exclusive VIPs may expire; see `messages.WatchExpiry`."""
+        self._expiry = messages.WatchExpiry(begin, end)
+        for handle in self._processes.handles():
+            self._send_expiry(handle)
+        self._monitor.watch()
+
     def host_stopping(self) -> None:
         """Let the guard exit at the end of the host's shutdown, even if a `down` still fails."""
         self._host_stopping = True
@@ -388,6 +397,12 @@ class RemoteGuard:
             handle.link.send(messages.HostStopping())
         self._send_device_settings(handle)
         handle.arm(self._deadlines.armed)
+        self._send_expiry(handle)
+
+    def _send_expiry(self, handle: GuardHandle) -> None:
+        if self._expiry is not None:
+            handle.send(self._expiry)
+            handle.link.flush()  # the daemon may add a VIP and stall before its next I/O
 
     def _send_device_settings(self, handle: GuardHandle) -> None:
         """Send the watchdog device's settings, and the ends of all fenced leases."""

@@ -22,6 +22,9 @@ class GuardLink(Protocol):
     def send(self, order: Order) -> None:
         """Send an order without blocking."""
 
+    def flush(self) -> None:
+        """Pass on buffered orders now, as far as that is possible without blocking."""
+
     def close(self) -> Deferred[None]:
         """Close the connection; fires when all buffered orders have been sent."""
 

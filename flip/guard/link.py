@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any, cast
 
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IAddress, ITCPTransport
+from twisted.internet.interfaces import IAddress, ITCPTransport, IWriteDescriptor
 from twisted.internet.process import registerReapProcessHandler, unregisterReapProcessHandler
 from twisted.internet.protocol import Factory, connectionDone
 from twisted.protocols.basic import LineOnlyReceiver
@@ -74,6 +74,10 @@ class ProcessLink(LineOnlyReceiver):
     def send(self, order: Order) -> None:
         """Send an order; Twisted buffers it if the guard is not reading."""
         self.sendLine(encode(order))
+
+    def flush(self) -> None:
+        """Write without waiting for the reactor, which still notices a closed connection."""
+        cast(IWriteDescriptor, self.transport).doWrite()
 
     def close(self) -> Deferred[None]:
         """Close the connection; fires when it is closed."""

@@ -1,4 +1,4 @@
-"""The guard's single-threaded event loop for orders, hooks, signals and timers.
+"""The guard's event loop for orders, hooks, signals and timers.
 
 The guard (lease watchdog) is a process of its own. This module does its I/O, and `GuardCore` makes
 its decisions.
@@ -30,6 +30,7 @@ from flip.guard.messages import (
 )
 from flip.guard.notes import CRITICAL, without_severity
 from flip.guard.takeover import LockWaiter
+from flip.kernel.expiry_scan import BackgroundScan
 
 # Kernel timers stop while the host is suspended, but deadlines keep running.
 LONGEST_SLEEP = 0.25  # seconds
@@ -168,7 +169,10 @@ class Loop:
         self._hooks = ForkedHooks(clock, self._selector, environ, self._report, prepare)
         guard_lock = GuardLock(lock, self.note, os.getppid())
         device = LinuxWatchdog(os.path.dirname(lock))
-        self._core = GuardCore(clock, self._hooks, LockWaiter(guard_lock), self._report, device)
+        scan = BackgroundScan(clock).start
+        self._core = GuardCore(
+            clock, self._hooks, LockWaiter(guard_lock), self._report, device, scan
+        )
         self._channel = Channel(connection, self._selector, self._received, self._core.lost)
         self._stop_requested = False
         self._listen_to_signals()

@@ -73,6 +73,16 @@ class Kill(NamedTuple):
     point: Point
 
 
+class WatchExpiry(NamedTuple):
+    """The window in which the lifetimes of exclusive VIPs may end; it replaces the previous one.
+
+    :ivar begin: None if this node has no such VIP any more.
+    """
+
+    begin: float | None
+    end: float
+
+
 class HostStopping(NamedTuple):
     """A notice that the host is shutting down, which a failing `down` must not prevent."""
 
@@ -124,7 +134,18 @@ class Note(NamedTuple):
     text: str
 
 
-Order = Begin | Arm | ArmFenced | UseDevice | Disarm | Run | Kill | HostStopping | GuardPing
+Order = (
+    Begin
+    | Arm
+    | ArmFenced
+    | UseDevice
+    | Disarm
+    | Run
+    | Kill
+    | WatchExpiry
+    | HostStopping
+    | GuardPing
+)
 Report = Started | OutputLine | Ended | ForcedRelease | GuardPong | Note | DeviceState
 
 # After an upgrade, a daemon of an earlier version may start this version's guard.
@@ -133,6 +154,13 @@ WIRE_NAMES: dict[type, str] = {
     GuardPong: "Pong",
     ForcedRelease: "LetGo",
     OutputLine: "Said",
+}
+# The orders whose fields need no conversion.
+_FLAT_ORDERS: dict[str, type[Order]] = {
+    "Begin": Begin,
+    "Ping": GuardPing,
+    "WatchExpiry": WatchExpiry,
+    "HostStopping": HostStopping,
 }
 
 
@@ -146,8 +174,8 @@ def decode_order(line: bytes) -> Order:
     """Decode a line sent by the daemon."""
     kind, *fields = json.loads(line)
     match kind, fields:
-        case "Begin", [longest]:
-            return Begin(longest)
+        case ("Begin" | "Ping", [_]) | ("WatchExpiry", [_, _]) | ("HostStopping", []):
+            return _FLAT_ORDERS[kind](*fields)
         case "Arm", [deadlines, downs]:
             return Arm(_times(deadlines), tuple(map(_call, downs)))
         case "ArmFenced", [[deadlines, downs], ends]:
@@ -160,10 +188,6 @@ def decode_order(line: bytes) -> Order:
             return Run(number, _call(call))
         case "Kill", [point]:
             return Kill(_point(point))
-        case "HostStopping", []:
-            return HostStopping()
-        case "Ping", [number]:
-            return GuardPing(number)
     raise ValueError(f"invalid order: {line[:80]!r}")
 
 

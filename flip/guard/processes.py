@@ -111,6 +111,11 @@ class GuardProcesses:
         self._set_problem(problem)
         self.standby = self._spawn()
 
+    def report_absence(self) -> None:
+        """Report a long absence that has no known cause: that of a guard that is still starting."""
+        if self.problem is None:
+            self._set_problem("has not responded since its start")
+
     def dismiss(self, active: GuardHandle, problem: str) -> None:
         """Report a problem of the active guard, and kill it. It is replaced once it has died."""
         self._set_problem(problem)

@@ -252,10 +252,13 @@ def _guard(node: NodeParts) -> GuardStatus | None:
     if node.guard is None:
         return None
     health = node.guard.condition
+    vips = {} if node.addresses is None else node.addresses.guard.armed_by_system()
+    # `health` already counts the data points of guarded systems.
+    unguarded = (name for name, system in node.config.systems.items() if not system.guarded)
     return {
         "pid": health.pid,
         "ready": health.ready,
-        "armed": health.armed,
+        "armed": health.armed + sum(vips.get(name, 0) for name in unguarded),
         "restarts": health.restarts,
         "trouble": health.trouble,
         "device": _device(node),

@@ -1,11 +1,11 @@
 """Starts and stops a node's guard, and yields the guarded systems while it is not running.
 
 The *guard*, or lease watchdog, is the process that runs the hooks of exclusive systems, and
-releases their resources when the daemon cannot. Without it, this node is ineligible for them.
+releases their resources when the daemon cannot.
 
-An exclusive system is *guarded* if it runs programs or has a fence. One that has only VIPs needs no
-process, because the kernel expires its addresses. The guard's *trouble* raises an alarm, and its
-*absence* makes this node ineligible.
+An exclusive system is *guarded* if it runs programs or has a fence. One of VIPs alone also runs
+without the guard, which only keeps the kernel from expiring them late. The guard's *trouble* raises
+an alarm, and its *absence* makes this node ineligible for the guarded systems.
 """
 
 from __future__ import annotations
@@ -48,13 +48,20 @@ class GuardSupervisor:
 
     def _failed(self, reason: str | None) -> None:
         """Raise the alarm, or end it if there is no reason."""
-        message = reason and f"lease watchdog: {reason}; no alive hook starts until it runs"
+        if self._guarded_systems():
+            consequence = "no alive hook starts until it runs"
+        else:
+            consequence = "until it runs, exclusive VIPs may expire late if flip dies or stalls"
+        message = reason and f"lease watchdog: {reason}; {consequence}"
         self._alarm(AlarmCode.GUARD_UNAVAILABLE, message)
 
-    def _absence_changed(self, absent: bool) -> None:
+    def _guarded_systems(self) -> list[str]:
         config = self._config.current
         systems = (config.systems[name] for name in config.me.systems)
-        guarded = [system.name for system in systems if system.guarded]
+        return [system.name for system in systems if system.guarded]
+
+    def _absence_changed(self, absent: bool) -> None:
+        guarded = self._guarded_systems()
         self._absent = absent
         self._eligibility.remove(ExclusionCause.UNGUARDED)
         if absent and guarded:

@@ -77,13 +77,23 @@ class GuardProcess:
         self._hooks = GuardedHooks(machine, self)
         lock = LockWaiter(SimulatedGuardLock(machine, self.name))
         device = WatchdogHandle(machine.watchdog, self.reactor.at_end)
-        self._core = GuardCore(self.reactor.seconds, self._hooks, lock, self._send_report, device)
+        self._core = GuardCore(
+            self.reactor.seconds,
+            self._hooks,
+            lock,
+            self._send_report,
+            device,
+            machine.stack.remove_expired,
+        )
         self.reactor.at_end.append(self._exited)
         daemon.at_end.append(self._daemon_ended)
 
     def send(self, order: Order) -> None:
         """Send an order from the daemon to the guard."""
         self.deliver(lambda: self._core.receive(order))
+
+    def flush(self) -> None:
+        """Do nothing, because orders are not buffered."""
 
     def close(self) -> Deferred[None]:
         """Close the daemon's end of the connection."""

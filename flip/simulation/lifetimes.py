@@ -66,6 +66,12 @@ class SimulatedLifetimes:
         """Stop tracking an address, without cancelling the scheduled check."""
         self._ends.pop(address, None)
 
+    def check_if_expired(self) -> None:
+        """Trigger an expiry check if a lifetime has ended."""
+        now = self._clock.seconds()
+        if any(end <= now for end in self._ends.values()):
+            self._plan(now)
+
     def replan(self) -> None:
         """Reschedule the pending check after the machine's clock rate has changed."""
         if self._check_at < math.inf:

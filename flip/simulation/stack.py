@@ -297,6 +297,11 @@ class Stack:
             self.remove(address)
         self.remove_empty_macvlans()
 
+    def remove_expired(self) -> None:
+        """Force the checks that would remove an address, like `flip.kernel.expiry_scan`."""
+        for lifetimes in self._lifetimes.values():
+            lifetimes.check_if_expired()
+
     def replan(self) -> None:
         """Reschedule lifetime checks after the machine's clock rate has changed."""
         for lifetimes in self._lifetimes.values():

@@ -94,5 +94,8 @@ class FakeLink:
         assert not self.killed
         self.killed = True
 
+    def flush(self) -> None:
+        """Do nothing, because orders are not buffered."""
+
     def kill_group(self, pid: int) -> None:
         self.groups.append(pid)

@@ -29,6 +29,7 @@ from flip.guard.messages import (
     Report,
     Run,
     Started,
+    WatchExpiry,
 )
 from flip.guard.takeover import OrphanedHook
 from flip.programs.call import HookCall, HookResult
@@ -94,6 +95,13 @@ class RemoteGuardTests(RemoteGuardTestCase):
         self.links[0].take_orders()
         assert_that(self.guard.condition, equal_to((7, True, 0, 0, None)))
         assert_that(self.problems, empty())
+
+    def test_expiry_window_is_sent_before_the_daemon_can_stall(self) -> None:
+        link = self.start()
+        flushed = []
+        link.flush = lambda: flushed.extend(link.orders)
+        self.guard.watch_expiry(1.0, 5.0)
+        assert_that(flushed, equal_to([WatchExpiry(1.0, 5.0)]))
 
     def test_hook_result_fires_its_deferred(self) -> None:
         link = self.start()

@@ -129,7 +129,7 @@ class KernelLeaseTests(AddressTestCase):
 
 
 class ExclusiveTests(AddressTestCase):
-    """The kernel lease alone, without a guard, prevents two owners."""
+    """The kernel lease prevents two owners."""
 
     shared = False
 

@@ -11,6 +11,7 @@ TIMING = (
     "tests.network.test_ip_hooks.IpHooksTests.test_hook_uses_little_cpu_and_does_not_wait",
     # The shortest leases and watchdog timeouts.
     "tests.end_to_end.test_fence",
+    "tests.network.test_expiry",
     "tests.network.test_provider.ExclusiveTests",
     "tests.network.test_provider.KernelLeaseTests",
     "tests.network.test_provider.SharedLeaseTests",

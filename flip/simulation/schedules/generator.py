@@ -550,7 +550,7 @@ ADDRESSES: Kinds = {
     _Draw.conflict: 1,
     _Draw.refuse: 3,
 }
-# The kinds that have no effect on a system without hooks, and on one without a guard.
+# The kinds that have no effect on a system without hooks, and little on one of VIPs alone.
 BY_HOOKS = {_Draw.slow_hook, _Draw.slow_down, _Draw.fail_hook, _Draw.fail_alive}
 OF_GUARD = {_Draw.kill_guard, _Draw.freeze_guard}
 WITNESS: Kinds = {_Draw.no_witness: 4}
