@@ -55,7 +55,7 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     if not names and not claimed:
         return DrainProgress("served", "this node has no systems")
     if not node.membership.ready:
-        return DrainProgress("unknown", "this node has no quorum or is not ready")
+        return DrainProgress("unknown", _describe_unready(claimed))
     roster = node.membership.roster
     configured = [(name, datum) for name in names for datum in node.config.systems[name].data]
     points = list(dict.fromkeys(claimed + configured))
@@ -79,6 +79,17 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     if awaited := next(_awaited(node, names, handover), None):
         return DrainProgress("moving", f"waiting for {awaited}", steps, longest)
     return DrainProgress("served", _describe_result(node, names))
+
+
+def _describe_unready(claimed: Sequence[Point]) -> str:
+    """Say what a node that cannot judge its peers knows of its own part in a drain."""
+    own_part = "claims nothing"
+    if claimed:
+        own_part = f"has not released {few(data_of(claimed), NAMED)} yet"
+    return (
+        f"this node has no quorum or is not ready, and {own_part}. Run 'flip status' on a peer to"
+        " see which node serves"
+    )
 
 
 def _describe_result(node: NodeParts, names: Sequence[str]) -> str:

@@ -235,13 +235,14 @@ class MoveTracker:
     def _known_claims(self, change: Change) -> tuple[Claims | None, Claims | None]:
         """Return a member's claims before and after a change; the last known replace unknown ones.
 
+        Claims from before an absence replace nothing, because those resources have failed over.
         This also updates `last_claims`.
         """
         before = change.claims_before
         after = change.claims
         if before is None:
             before = self.last_claims.pop(change.member, None)
-        if after is None:
+        if after is None and change.state_before.present:
             after = before
             if before is not None:
                 self.last_claims[change.member] = before

@@ -285,7 +285,7 @@ def _no_quorum(status: NodeStatus) -> Alarm:
     needed = status.get("needed", status["quorum"])
     if not missing or reached >= needed:
         text = "no quorum: this node acquires no resources until it has fresh responses from peers"
-        remedy = "If this persists, repair the network, or run 'flip drain' here"
+        remedy = "If this persists, repair this node's direct links to its peers"
         return Alarm(AlarmCode.NO_QUORUM, text, action=remedy)
     witness = status.get("witness")
     lacking = few(missing, NAMED)
@@ -428,7 +428,7 @@ def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
 
 
 def _unready_remedy(status: NodeStatus, system: str) -> str | None:
-    """Return the remedy for peers that keep their assignment, but may lack the quorum for it."""
+    """Return the remedy for peers that may lack quorum, and have not given way yet."""
     omitted = {status["id"], *_absent(status)}
     unready = [
         id
@@ -437,7 +437,7 @@ def _unready_remedy(status: NodeStatus, system: str) -> str | None:
     ]
     if not unready:
         return None
-    return f"If this persists, repair the network, or run 'flip drain' on {few(unready, NAMED)}"
+    return f"If this persists, repair the network, and see 'flip status' on {few(unready, NAMED)}"
 
 
 def _unserved_remedy(*, blocked: list[str], hindered: list[str], starting: list[str]) -> str | None:

@@ -514,6 +514,8 @@ def _waits_for_peers(
     if obstacle is not None:
         return obstacle
     if not wanted and holding.phase is not None:
+        if node.reconciler.cluster_view.awaits_record(name):
+            return "a peer's current state has not arrived; if this persists, check TCP to it"
         next_owner = reconciler.owners.get(datum, "its next owner")
         return lease_status.why_kept(node, name) or f"{next_owner} is not ready to acquire it"
     if wanted and holding.phase is Phase.TAKING:

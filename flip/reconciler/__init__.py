@@ -17,7 +17,7 @@ tests/test_layers.py reads this list and enforces it, so a new module must be ad
        release_pacing, situations, slow_releases, starts, system, system_gates, verification
 5. All systems: the reconciler itself, and what concerns several systems or configurations.
        alarms, former_holders, lease_barriers, mismatch, orphaned, outgoing_systems, overlap,
-       reannouncer, reconciler, succession, summary_exchange
+       reannouncer, reconciler, relay_watch, succession, summary_exchange
 6. Users of the reconciler: the parts of a node that follow it or direct it.
        fence_supervisor, guard_supervisor, hook_retries, notify_scripts, restart, service_guard,
        shutdown, state_hooks, voter_watch

@@ -557,6 +557,16 @@ class ClusterView:
             return holds  # the placement is about to change
         return record.status == Status.ACTIVE or holds
 
+    def awaits_record(self, system: str) -> bool:
+        """Return whether this node keeps what it serves until a server's new record arrives.
+
+        The placement rests on the outdated record, and no third node may acquire without the new
+        one (R2). A broken owner has nothing to keep.
+        """
+        if not any(self._roster[id].outdated for id in self.unknown_claims(system)):
+            return False
+        return self.eligibility_state(self._config.id, system) < EligibilityState.FAILING
+
     def _has_better_rival(self, id: str, system: str, state: EligibilityState) -> bool:
         """Return whether a peer is drained, returned or demoted, and a better node can serve."""
         is_first_choice = state is EligibilityState.FIT and not self.penalty(id, system)

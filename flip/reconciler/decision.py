@@ -41,7 +41,8 @@ class Situation(msgspec.Struct, frozen=True, gc=False):
     :param planning: no present peer runs a configuration that outranks this node's, or this node
         may acquire the data point nevertheless (R7).
     :param ending: this node is releasing everything, because it is leaving or has been isolated for
-        too long in a system that releases on isolation; or it has yielded this data point (R12).
+        too long in a system that releases on isolation; or it has yielded this data point (R12),
+        or hands it over without quorum (R1).
     :param contested: a present peer claims the data point in any phase, or may claim it.
     :param blocked: a peer's claim is more than an intention to acquire; or it may be, while this
         node has not started and no lease decides.

@@ -384,6 +384,10 @@ class Failback:
         if change.record.status == Status.ACTIVE or serves:
             self._senior.add(change.member)
 
+    def fell_behind(self) -> None:
+        """Treat all peers as active before this node, which started but could not join them."""
+        self._senior.update(self._membership.roster.others)
+
     def voted_down(self) -> None:
         """Apply the failback policy after this node was voted down."""
         starting = self._node is FailbackStage.STARTING  # the votes are against the previous run

@@ -47,6 +47,8 @@ class Reannouncer:
         # The conflicts, ordered so that hook order is deterministic. False: a peer was
         # seen to hold it, and must still do so. True: it may have released; this replaces False.
         self._conflicts: dict[Point, bool] = {}
+        # By returned peer whose new claims have yet to arrive: what it claimed before its absence.
+        self._former_claims: dict[str, list[Point]] = {}
         self.switch(config)
 
     def switch(self, config: Config) -> None:
@@ -75,7 +77,10 @@ class Reannouncer:
             self._suspect_conflicts(change.member, returned=returned)
         claims = change.claims
         if claims is None:
+            if returned:
+                self._former_claims.setdefault(change.member, []).extend(touched)
             return
+        touched = [*touched, *self._former_claims.pop(change.member, ())]
         if returned:
             # A returning peer may have held its claimed data points throughout its absence.
             touched = [*touched, *((name, datum) for name in claims for datum in claims[name])]

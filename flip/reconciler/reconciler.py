@@ -57,6 +57,7 @@ from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.quarantine import Quarantine, QuarantineHistory, inheritances
 from flip.reconciler.readiness import Readiness
 from flip.reconciler.reannouncer import Reannouncer
+from flip.reconciler.relay_watch import RelayWatch
 from flip.reconciler.replacements import Hooks, Replacements
 from flip.reconciler.resource_table import ResourceTable
 from flip.reconciler.restart_ticket import RestartTicket
@@ -65,7 +66,7 @@ from flip.reconciler.succession import Succession
 from flip.reconciler.system import SystemReconciler
 from flip.timers import Timers
 from flip.wire.claims import Phase
-from flip.wire.messages import Status
+from flip.wire.messages import Record, Status
 
 PASS_SCALE = 30  # servers; beyond this, the pause between passes grows with their cost
 
@@ -149,6 +150,9 @@ class Reconciler:
         self.systems = {
             system.name: self._create_system(system, hooks[system.name]) for system in listed
         }
+        self.relay_watch = RelayWatch(
+            config, clock, membership, self._scheduler, self.eligibility, self.systems
+        )
         self.pauses = Pauses(config.id, {system.name: system for system in listed}, clock, journal)
         self.pauses.on_change(self._pauses_changed)
         self.orphaned = OrphanedResources(
@@ -253,6 +257,7 @@ class Reconciler:
         self.roles.switch(config)
         self._overlap.switch(hooks)
         self._succession.switch(config)
+        self.relay_watch.switch(config)
         self._reannouncer.switch(config)
         for name, datum in abandoned:  # a removed node may have served these too (R6)
             if name in self.systems and self.systems[name].single_owner:
@@ -304,12 +309,14 @@ class Reconciler:
         if self.voter_poll is not None:
             self.voter_poll.observers.append(self._poll_changed)
         self.readiness.update()  # the quorum may have been reached before the subscription
+        self.relay_watch.quorum_changed()
 
     def remembering(self) -> Parts:
         """Return the parts whose state survives a restart; they resume before `start`."""
         return {
             "eligibility": self.eligibility,
             "readiness": self.readiness,
+            "relay watch": self.relay_watch,
             "failback": self.failback,
             "pauses": self.pauses,
             "roles": self.roles,
@@ -338,6 +345,7 @@ class Reconciler:
         self._scheduler.stop()
         self._claim_batcher.stop()
         self.readiness.stop()
+        self.relay_watch.stop()
         self.eligibility.stop()
         self.pauses.stop()
         self.roles.stop()
@@ -482,6 +490,7 @@ class Reconciler:
             if ticket is None or ticket.reannounce or not ticket.valid(self._clock.seconds()):
                 self._reannouncer.repeat()
         self.readiness.update()
+        self.relay_watch.quorum_changed()
         self.roles.update()
 
     def _reached(self, member: str) -> None:
@@ -542,7 +551,7 @@ class Reconciler:
                 system.consider()
         self.roles.update()  # a new claim begins a term
         self._publish()
-        if self.readiness.open or self.readiness.leaving:
+        if self.readiness.open or self.readiness.leaving or self.relay_watch.relayed:
             self.orphaned.act()
         for system in self.systems.values():
             system.run_hooks()  # it applies R1 itself, with the readiness of this pass
@@ -571,6 +580,8 @@ class Reconciler:
         for system in self.systems.values():
             system.quarantine.update()
         self.roles.update()
+        if self.relay_watch.relayed:
+            self.failback.fell_behind()
         self.failback.update()
         self.eligibility.declare()
         comparisons = self.cluster_view.newest.comparisons()
@@ -580,7 +591,8 @@ class Reconciler:
     def _update_placements(self) -> None:
         """Update each system's placement, announce after conflicts, and mark what is unblocked."""
         for name, system in self.systems.items():
-            system.update(self.readiness, self.eligibility.state(name))
+            giving_way = self.relay_watch.giving_way(name)
+            system.update(self.readiness, self.eligibility.state(name), giving_way)
         self._reannouncer.announce_conflicts()
         self._overlap.mark()
         if self.readiness.open:
@@ -618,7 +630,15 @@ def _affects_all_decisions(change: Change) -> bool:
         decision_fields(change.record) != decision_fields(change.record_before)
         or change.state is not change.state_before
         or (change.claims is None) != (change.claims_before is None)
+        or (
+            change.claims is None
+            and _incarnation(change.record) != _incarnation(change.record_before)
+        )
     )
+
+
+def _incarnation(record: Record | None) -> int:
+    return 0 if record is None else record.incarnation
 
 
 def readiness_timing(config: Config, systems: Iterable[System]) -> dict[str, Any]:

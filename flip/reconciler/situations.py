@@ -36,6 +36,7 @@ from flip.reconciler.decision import Situation, Step, decide
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.precedence import HiddenRival
 from flip.reconciler.resource_table import Holding, ResourceTable
+from flip.reconciler.system_gates import GivingWay
 from flip.wire.claims import Phase
 
 
@@ -52,6 +53,7 @@ class Situations:
     :param _steps: the cached decisions, by the key that the module's docstring describes.
     :param _summaries: the cached `RivalClaims`, by the peers' claims that they summarize.
     :param voter_poll: confirms that the next owner of an exclusive data point can get a lease.
+    :param giving_way: what this node hands over although it is not acting.
     """
 
     system: System
@@ -67,6 +69,7 @@ class Situations:
     excluded: bool = field(default=False, kw_only=True)
     ready: bool = field(default=False, kw_only=True)
     voter_poll: VoterPoll | None = field(default=None, kw_only=True)
+    giving_way: GivingWay = field(default=GivingWay.NOTHING, kw_only=True)
 
     def step(self, datum: str, holding: Holding) -> Step:
         """Return the next step for a data point."""
@@ -147,7 +150,7 @@ class Situations:
         shortcut: `decide` also rests on a permitted unsure claim while the node is neither acting
         nor ending, and no peer serves the data point.
         """
-        if self.acting or self.ending or self.excluded:
+        if self.acting or self.ending or self.excluded or self.giving_way is not GivingWay.NOTHING:
             return False
         claims = self.cluster_view.claimants(self.system.name, datum)
         return holding.error is None and set(claims.values()).isdisjoint(SERVING)
@@ -190,6 +193,9 @@ class Situations:
         hidden_rival = cluster_view.precedence.hidden_rival(name, datum, holding.phase)
         # A peer without gossip has proved that it serves this VIP (R12).
         has_given_way = (name, datum) in cluster_view.yielded
+        heir_ready = self._is_heir_ready(datum, holding, assigned=assigned)
+        # A node that a relay keeps in the cluster hands over without quorum (R1).
+        hands_over = heir_ready and not assigned and self.giving_way.covers(holding.phase)
         return Situation(
             phase=holding.phase,
             started=holding.started,
@@ -199,13 +205,13 @@ class Situations:
             wanted=assigned and can_serve,
             acting=self.acting or (rivals.served and self._yields(holding)),
             planning=cluster_view.caretaking.may_acquire(name, datum),
-            ending=self.ending or self.excluded or has_given_way,
+            ending=self.ending or self.excluded or has_given_way or hands_over,
             contested=rivals.contested,
             blocked=rivals.blocked or (may_conflict and rivals.contested),
             served_elsewhere=rivals.served or hidden_rival is not HiddenRival.NONE,
             outranked=rivals.outranked or hidden_rival is HiddenRival.PREVAILING or loses_tie,
             outranking=rivals.outranking,
-            heir_ready=self._is_heir_ready(datum, holding, assigned=assigned),
+            heir_ready=heir_ready,
             permitted=permitted and (checked or not may_conflict),
         )
 
@@ -220,7 +226,15 @@ class Situations:
         precedence = self.cluster_view.precedence
         if hands_over and precedence.delays_handover(self.system.name, datum, next_owner):
             return False
+        if hands_over and self._awaits_record(datum, next_owner):
+            return False
         return not hands_over or self._voters_allow_handover
+
+    def _awaits_record(self, datum: str, next_owner: str) -> bool:
+        """Return whether an outdated record delays a handover; it prolongs no known overlap."""
+        name = self.system.name
+        has_two_owners = self.cluster_view.claimants(name, datum).get(next_owner) is Phase.HELD
+        return not has_two_owners and self.cluster_view.awaits_record(name)
 
     @cached_property
     def _voters_allow_handover(self) -> bool:
@@ -240,10 +254,11 @@ class Situations:
         """Return whether a leftover yields to an owner, although this node is not acting (R4).
 
         It does not wait for a slow first health check. If it is claimed only because the journal
-        was missing or incomplete, it does not wait for quorum either.
+        was missing or incomplete, or this node is relayed, it does not wait for quorum either.
         """
         is_leftover = holding.phase in (Phase.UNSURE, Phase.RELEASING)
-        return is_leftover and (self.ready or not holding.recorded)
+        is_relayed = self.giving_way is not GivingWay.NOTHING
+        return is_leftover and (self.ready or is_relayed or not holding.recorded)
 
 
 def _is_idle(holding: Holding) -> bool:

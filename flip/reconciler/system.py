@@ -60,7 +60,7 @@ from flip.reconciler.readiness import Readiness
 from flip.reconciler.release_pacing import ReleasePacing
 from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.reconciler.situations import Situations, checks_conflicts
-from flip.reconciler.system_gates import SystemGates
+from flip.reconciler.system_gates import GivingWay, SystemGates
 from flip.reconciler.verification import CHECK, Verification
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
@@ -297,14 +297,19 @@ class SystemReconciler:
         self.mark(self._resource_table.remember(recorded, complete=complete, adopt=adopt))
         self._verifier.start()
 
-    def update(self, readiness: Readiness, state: EligibilityState) -> None:
+    def update(
+        self,
+        readiness: Readiness,
+        state: EligibilityState,
+        giving_way: GivingWay = GivingWay.NOTHING,
+    ) -> None:
         """Update the placement, and whether this node may act on it (R1).
 
         :param state: this node's eligibility state for the system.
         """
         self._mark_own(self.placement.update())
         self._conflict_check.observe(self.system.name, self.placement)
-        gates_changed = self._gates.update(self.system, readiness, state)
+        gates_changed = self._gates.update(self.system, readiness, state, giving_way)
         if readiness.leaves(self.system.name):
             self._handover.hurry()
         if gates_changed:
@@ -563,6 +568,7 @@ class SystemReconciler:
             equipped=self._resource_table.equipped,
             excluded=gates.excluded,
             ready=gates.ready,
+            giving_way=gates.giving_way,
             voter_poll=self._voter_poll,
         )
 

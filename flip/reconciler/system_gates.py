@@ -11,10 +11,13 @@ flag          true if this node                           effect
 `ending`      is leaving, or releases because isolated    it releases everything
 `excluded`    must not serve, even without a next owner   the same
 `releases`    must release due to the placement or R7     the same, but only while acting
+`giving_way`  has no quorum, but is relayed               it hands over without acting
 ============  ==========================================  ================================
 """
 
 from __future__ import annotations
+
+import enum
 
 from flip.config import System
 from flip.journal.journal import EventDetails, Journal
@@ -23,9 +26,24 @@ from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.readiness import Readiness
 from flip.reconciler.whole_systems import SERVING
+from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
 _log = Logger("flip.reconciler.system")  # JSON logs show this name as `module`
+
+
+class GivingWay(enum.Enum):
+    """What a node hands over although it has no quorum; see `flip.reconciler.relay_watch`."""
+
+    NOTHING = "nothing"
+    UNSERVED = "unserved"  # what it claims, but does not hold
+    EVERYTHING = "everything"
+
+    def covers(self, phase: Phase | None) -> bool:
+        """Return whether that includes a claim in `phase`."""
+        if self is GivingWay.UNSERVED:
+            return phase is not Phase.HELD
+        return self is GivingWay.EVERYTHING
 
 
 class SystemGates:
@@ -40,24 +58,32 @@ class SystemGates:
         self.ending = False
         self.excluded = False
         self.releases = False
+        self.giving_way = GivingWay.NOTHING
         self._cluster_view = cluster_view
         self._placement = placement
         self._journal = journal
 
-    def update(self, system: System, readiness: Readiness, state: EligibilityState) -> bool:
+    def update(
+        self,
+        system: System,
+        readiness: Readiness,
+        state: EligibilityState,
+        giving_way: GivingWay = GivingWay.NOTHING,
+    ) -> bool:
         """Derive the flags from the updated placement.
 
         :param state: this node's eligibility state for the system.
         :returns: whether every data point needs a new decision.
         """
         before = self._decision_inputs()
+        self.giving_way = giving_way
         self._update_permission(system.name, readiness, state)
         self._update_releases(system.name, state)
         self._update_ending(system, readiness)
         return self._decision_inputs() != before
 
-    def _decision_inputs(self) -> tuple[bool, ...]:
-        return self.ready, self.acting, self.ending, self.releases, self.excluded
+    def _decision_inputs(self) -> tuple[object, ...]:
+        return self.ready, self.acting, self.ending, self.releases, self.excluded, self.giving_way
 
     def _update_permission(self, name: str, readiness: Readiness, state: EligibilityState) -> None:
         """Update whether this node may change anything (R1)."""

@@ -18,14 +18,13 @@ class PartitionTests(VerdictCase):
         world.run(8)
         return world
 
-    def test_node_that_cannot_regain_quorum_is_reported_with_a_remedy_that_works(self):
+    def test_node_that_cannot_regain_quorum_is_reported_until_it_gives_way(self):
         world = self.isolated(4, on_isolation="release")
         world.heal()
         world.cut(["n0"], ["n2", "n3"])
-        world.run(SETTLING)
-        assert_that(report(world, "n1", "unserved"), contains_string("'flip drain' on n0"))
-        assert_that(report(world, "n0", "no-quorum"), contains_string("'flip drain' here"))
-        world["n0"].node.parts.reconciler.failback.drain()
+        world.run(3)
+        assert_that(report(world, "n1", "unserved"), contains_string("'flip status' on n0"))
+        assert_that(report(world, "n0", "no-quorum"), contains_string("direct links"))
         world.await_served("n1", {"d0"}, SETTLING)
 
     def test_refused_restart_of_an_isolated_owner_blames_the_network(self):

@@ -324,6 +324,7 @@ class FlappingTests(ReconcilerTestCase):
         assert_that(self.find_down(), empty())
 
     def test_repeated_failures_cause_growing_exclusions(self) -> None:
+        self.membership.quorum_tracker.reachable.clear()  # or this node would count as relayed
         self.find_down()
         for seconds in (1, 2, 4, 8, 16, 32, 60, 60):
             assert_that(self.find_down(), equal_to(("ip",)))

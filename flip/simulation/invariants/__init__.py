@@ -35,6 +35,7 @@ from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
 from flip.simulation.invariants.lost_voters import GivesWay
 from flip.simulation.invariants.outdated import OnlyUnchanged
 from flip.simulation.invariants.owners import Exclusive, LeaseStability, Neighbours, Overlaps
+from flip.simulation.invariants.relayed import RelayedGivesWay
 from flip.simulation.invariants.reports import OutagesReported
 from flip.simulation.invariants.roles import FollowsPrimary
 from flip.simulation.invariants.served import Served
@@ -85,6 +86,7 @@ class Invariants:
             LeaseStability(world, truth),
             Served(world, truth),
             GivesWay(world, truth),
+            RelayedGivesWay(world, truth),
             LeaseExpiry(world, truth),
             WaitForLease(world, truth),
             AddressRestored(world, truth),

@@ -39,7 +39,7 @@ class GivesWay(Invariant):
             for name in machine.config.me.systems:
                 system = machine.config.systems[name]
                 problem = self._problem(machine, system) if system.exclusive else None
-                if problem is None or self._is_disturbed():
+                if problem is None or self.truth.is_disturbed():
                     continue
                 key = machine.id, name, self.truth.epoch
                 since = self._since[key] = before.get(key, now)
@@ -54,12 +54,6 @@ class GivesWay(Invariant):
             could_return = _is_ready(machine) and self._has_voters(machine, system)
             return "needlessly avoided" if could_return else None
         return "blocked" if not self.world.network.whole and self._blocks(machine, system) else None
-
-    def _is_disturbed(self) -> bool:
-        machines = list(self.truth.running())
-        differ = len({machine.config.digest for machine in machines}) > 1
-        is_impaired = any(machine.slow or machine.blind for machine in machines)
-        return self.truth.lossy or differ or is_impaired
 
     def _blocks(self, machine: Machine, system: System) -> bool:
         neighbours = self._neighbours(machine)

@@ -235,6 +235,13 @@ class GroundTruth(WorldObserver):
         """Return the machines whose process is running and not frozen."""
         return (machine for machine in self.world.machines.values() if machine.running)
 
+    def is_disturbed(self) -> bool:
+        """Return whether packets are lost, configurations differ, or a machine is slow or blind."""
+        machines = list(self.running())
+        differ = len({machine.config.digest for machine in machines}) > 1
+        is_impaired = any(machine.slow or machine.blind for machine in machines)
+        return self.lossy or differ or is_impaired
+
     def neighbours(self, id: str) -> int:
         """Return the mask of a machine and the running machines that it reaches directly."""
         if self._masks_epoch != self.epoch:
