@@ -47,7 +47,7 @@ def is_single_event(history: Timeline, gap: Timeline, resource: Resource) -> boo
     known_down = set.intersection(*(state.hosts(Verb.DOWN) for state in recent))
     for state in gap:
         absent = servers(state) - working(state) - state.hosts(Verb.LEAVING)
-        if absent - known_down or any(map(state.hosts, NETWORK_FAULTS)):
+        if absent - known_down or _hides_return(state) or any(map(state.hosts, NETWORK_FAULTS)):
             return False
     plans = (Verb.RUNS, Verb.LEAVING)
     requests = {fact for state in (*recent, *gap) for fact in state.facts if fact.verb in plans}
@@ -98,10 +98,17 @@ def _may_fail_back(history: Timeline, owner: str, resource: Resource) -> bool:
     if not resource.fails_back or history[0].has(owner, Verb.HOLDS, resource.name):
         return False
     recent = _recent(history, resource)
+    if any(map(_hides_return, recent)):
+        return True
     able = [_able(state, resource) - {owner} for state in recent]
     if resource.is_sharded and (_drained(recent) or any(peers != able[0] for peers in able)):
         return True
     return any(after - before for before, after in pairwise(able))
+
+
+def _hides_return(state: State) -> bool:
+    """Return whether a node may become ready at a time that the lab cannot see."""
+    return bool(state.hosts(Verb.WAKING) or state.commanded("restart") or state.hosts(Verb.NO_TCP))
 
 
 def _drained(states: Timeline) -> set[str]:

@@ -153,6 +153,12 @@ class HandoverTests(TimelineCase):
         self.resource = CUSTOMER_VIPS[0]
         self.expect({**failback, 52.1: A_SERVES}, "interrupted")
 
+    def test_failback_may_begin_before_the_lab_sees_the_return(self):
+        self.resource = JOB
+        failback = {12: B_SERVES, 92: B_RELEASES, 92.1: A_SERVES}
+        self.expect({10: f"+a runs 1-restart, {A_RELEASES}", **failback, 93: "-a runs 1-restart"})
+        self.expect({10: A_OFF, 90: "+a waking", **failback, 93: "-a down, -a waking"})
+
     def test_failed_check_has_its_own_bound(self):
         self.resource = CUSTOMER_VIPS[0]
         failure = {10: "+a unhealthy, +a only check", 14: A_RELEASES}
