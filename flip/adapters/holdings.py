@@ -295,7 +295,9 @@ class Difference(ConfigMismatchAlarm):
     """A `ConfigMismatchAlarm` without a grace period for rollouts, which needs no clock."""
 
     def __init__(self, me: str, outlook: ClusterView, journal: Journal) -> None:
-        config = collaborator(id=me, digest=outlook.ranks.own[1], revision=0, systems={})
+        config = collaborator(
+            id=me, digest=outlook.ranks.own[1], revision=0, systems={}, servers={}
+        )
         super().__init__(config, Clock(), outlook, journal)
 
 

@@ -163,7 +163,9 @@ class BarrierTests(HoldChangeCase):
         self.await_owner(HEIR)
 
     def test_rename_in_a_healthy_cluster_waits_for_no_lease(self):
+        """The owner's own report is enough, even if a voter has missed its release."""
         self.serve()
+        self.patch(self.node(HEIR).parts.lease_server.voter, "release", lambda *arguments: [])
         answer = self.commit(renamed(self.file, voters=[*MINORITY, HEIR]))
         assert_that(answer["doubts"], empty())
         self.world.run_until(lambda: self.world[OWNER].whole(("web", VIP)), LEASE / 4)

@@ -5,8 +5,9 @@ These tests run without E15, because an older node may propose the changes.
 
 import copy
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entries
+from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, instance_of
 
+from flip.errors import LeasesPending
 from flip.simulation.distributions import Uniform
 from flip.simulation.machine import HOOK_TIME
 from tests.cluster.case import ONE, TWO, system
@@ -136,6 +137,7 @@ class SlowStopTests(FenceTestCase):
         self.owner.hook_time = HOOK_TIME
         refusal = changes.apply(self.world, HEIR, renamed(unfenced))
         assert_that(str(refusal), contains_string("still releasing"))
+        assert_that(refusal, instance_of(LeasesPending))
         self.world.run(60)
         self.change(renamed(unfenced))
 
