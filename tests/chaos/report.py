@@ -6,14 +6,13 @@ import math
 import textwrap
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from itertools import product
 
 from tests.chaos import bounds
 from tests.chaos.clusters import Kind, Resource
 from tests.chaos.expectations import bound, is_out
 from tests.chaos.installation import OLD_RELEASE
 from tests.chaos.rounds import Result
-from tests.chaos.timeline import Verb, beginnings, between, duration, net_duration
+from tests.chaos.timeline import Verb, beginnings, between, concerning, duration, net_duration
 
 MOST_BREACHES = 8  # that are printed for a round
 ROW = "{:<17}{:>7}{:>7}{:>14}{:>17}{:>17}{:>8}"
@@ -102,10 +101,11 @@ def _waits(results: Iterable[Result], kind: Kind, alone: bool) -> Iterator[tuple
     """Yield each wait for service with its bound: those after single events, or the others."""
     for result in results:
         excused = {breach.resource for breach in result.excused}
-        for state, resource in product(result.timeline, set(_resources(result, kind)) - excused):
-            counts = state.begin > result.settled and bool(state.hosts(Verb.ONLY)) == alone
-            if counts and is_out(state, resource):
-                yield state.end - state.disturbed, bound(state, resource)
+        for resource in set(_resources(result, kind)) - excused:
+            for state in concerning(result.timeline, resource.name):
+                counts = state.begin > result.settled and bool(state.hosts(Verb.ONLY)) == alone
+                if counts and is_out(state, resource):
+                    yield state.end - state.disturbed, bound(state, resource)
 
 
 def _longest(waits: Iterable[tuple[float, float]]) -> str:
