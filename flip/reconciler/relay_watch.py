@@ -6,7 +6,7 @@ active peer has answered it for too long to be a healing partition or a common o
 ready again, it then:
 
 - is ineligible for each system in which it holds nothing, or less than it is assigned;
-- releases what it claims but does not hold, once a peer can take over;
+- releases what it claims but does not hold, once a healthy peer can take over;
 - also hands over what it holds, if it is drained or unhealthy.
 
 An owner of its whole share stays eligible, so that `failback` moves nothing after the repair.

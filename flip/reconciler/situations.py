@@ -195,7 +195,7 @@ class Situations:
         has_given_way = (name, datum) in cluster_view.yielded
         heir_ready = self._is_heir_ready(datum, holding, assigned=assigned)
         # A node that a relay keeps in the cluster hands over without quorum (R1).
-        hands_over = heir_ready and not assigned and self.giving_way.covers(holding.phase)
+        hands_over = heir_ready and not assigned and self._gives_way(datum, holding)
         return Situation(
             phase=holding.phase,
             started=holding.started,
@@ -214,6 +214,14 @@ class Situations:
             heir_ready=heir_ready,
             permitted=permitted and (checked or not may_conflict),
         )
+
+    def _gives_way(self, datum: str, holding: Holding) -> bool:
+        """Return whether a relayed node gives a data point up; even a leftover may still work."""
+        if not self.giving_way.covers(holding.phase):
+            return False
+        if self.system.type not in ONE_OWNER:
+            return True
+        return not self.cluster_view.candidates(self.system.name).nobody_fit
 
     def _is_heir_ready(self, datum: str, holding: Holding, *, assigned: bool) -> bool:
         """Return whether the next owner is ready, so that this node may release a data point."""

@@ -187,6 +187,16 @@ class StayingTests(RelayedCase):
         self.expect_no_move()
         self.expect_claim("n0", Phase.UNSURE)
 
+    def test_leftover_stays_until_a_peer_is_healthy(self):
+        for all_unfit in "stay", "divide", "release":
+            self.serving(check=CHECK, all_unfit=all_unfit)
+            for id in self.world.others("n0"):
+                self.fault(f"fail-check {id}")
+            self.crash()
+            self.expect_no_move()
+            self.lift("fail-check n2")
+            self.await_owner("n2")
+
     def test_drained_owner_stays_once_it_is_fully_cut_off(self):
         self.serving()
         self.outage()
