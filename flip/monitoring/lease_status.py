@@ -134,7 +134,7 @@ def awaited_voters(revision: Revision, acceptor_set: AcceptorSet) -> Iterator[Al
             " old lease behind a network partition"
         )
         action = (
-            "Reconnect or start those nodes. If they are lost, power their hosts off and run"
+            f"Reconnect or start {few(ids)}. Or power off the hosts that are lost, and run"
             f" 'flip confirm-down {shlex.join(ids)}'"
         )
         yield Alarm(AlarmCode.VOTERS_AWAITED, message, name, action=action)

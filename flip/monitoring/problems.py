@@ -423,8 +423,18 @@ def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
     text = with_shortages(f"{name}: {'; '.join(parts)}", system)
     alarm = Alarm(AlarmCode.UNSERVED, text, name, name)
     action = _unserved_remedy(blocked=list(blocked), hindered=list(held), starting=list(starting))
-    action = action or _unready_remedy(status, name)
+    action = action or _barrier_remedy(status, system) or _unready_remedy(status, name)
     return alarm if action is None else alarm._replace(action=action)
+
+
+def _barrier_remedy(status: NodeStatus, system: DataStatus) -> str | None:
+    """Return the remedy for a lease barrier that waits for absent voters."""
+    if not system.get("behind_barrier"):
+        return None
+    for alarm in status.get("active_alarms", ()):
+        if alarm["code"] == AlarmCode.VOTERS_AWAITED.value:
+            return alarm["remedy"]
+    return None
 
 
 def _unready_remedy(status: NodeStatus, system: str) -> str | None:

@@ -222,6 +222,7 @@ class DataStatus(TypedDict):
     starting: NotRequired[dict[str, list[str]]]  # by node: `unserved` until its start succeeds
     failing: NotRequired[dict[str, list[str]]]  # by owner: held, but its health check fails
     shortages: NotRequired[list[str]]  # during an outage: the servers and voters that are lacking
+    behind_barrier: NotRequired[list[str]]  # unserved until a lease from before a change has ended
 
 
 class TroubleFields(TypedDict):

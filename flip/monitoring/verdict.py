@@ -248,6 +248,7 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         "starting": _starting_by_node(cluster, system, unserved),
         "failing": failing,
         "shortages": _shortages(cluster, system, unserved, [*failing]),
+        "behind_barrier": [datum for datum in unserved if datum in system.fenced],
     }
 
 

@@ -35,8 +35,8 @@ class LeaseBarriers:
         if datum not in self._barred(system) or self._newest.is_fence_lifted(system, datum):
             return None
         return (
-            "a lease from an earlier configuration may not have expired yet, or too few nodes"
-            " answer over TCP to record that it has"
+            "a lease from an earlier configuration may not have expired yet, too few of its voters"
+            " have the change, or too few nodes answer over TCP to record its end"
         )
 
     def _barred(self, system: str) -> frozenset[str]:

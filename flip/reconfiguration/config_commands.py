@@ -25,6 +25,7 @@ from flip.config.locations import ValidationIssue
 from flip.config.values import ManualFailback
 from flip.consensus import older_nodes, stopping
 from flip.consensus.active_config import configure
+from flip.consensus.barriers import blocking_voters
 from flip.consensus.objections import Objection
 from flip.consensus.proposer import Decision, Outcome
 from flip.consensus.revision import (
@@ -338,6 +339,8 @@ class ConfigCommands:
         prediction = await in_thread(predict, change)
         vanished = roster.absent - roster.left - roster.confirmed
         doubled = await in_thread(_double_owners, change, vanished)
+        awaited = blocking_voters(wanted, consensus.acceptor_set)
+        doubled += effects.replaced_voters(change, vanished, awaited)
         outages: list[str] = [Objection(reason) for reason in (*prediction.outages, *doubled)]
         refusals = review_refusals(parts, consensus, change, now, wanted, outages)
         warnings = review_warnings(roster, change, prediction, now, file)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from ipaddress import ip_address, ip_network
 from itertools import product
 from types import MappingProxyType
@@ -119,14 +119,20 @@ def partitions(change: Proposal) -> Iterator[str]:
         yield f"quorum: {change.settled.quorum} cannot be reached with the nodes that are running"
 
 
+def _readdressed(change: Proposal) -> list[str]:
+    """Return the members that get a different address or port."""
+    after = change.after.servers
+    return [
+        id
+        for id, server in change.before.servers.items()
+        if id in after and (server.ip, server.port) != (after[id].ip, after[id].port)
+    ]
+
+
 def _simultaneous_readdressing(change: Proposal) -> Iterator[str]:
     """Yield a reason if several servers change their address, and too few others keep theirs."""
-    before = change.before.servers
-    after = change.after.servers
-    common = [id for id in before if id in after]
-    moved = [
-        id for id in common if (before[id].ip, before[id].port) != (after[id].ip, after[id].port)
-    ]
+    common = [id for id in change.before.servers if id in change.after.servers]
+    moved = _readdressed(change)
     anchors = [id for id in common if id not in moved and id in change.present]
     # A node learns of the change at its old address, or by asking a peer at that peer's old one.
     if len(moved) > 1 and len(anchors) < majority(len(common)):
@@ -204,6 +210,29 @@ def unseen_owners(change: Proposal, vanished: Collection[str]) -> Iterator[str]:
                 f"{name}: {few([*data], LISTED)} would be exclusive, but {few(ids)} may still serve"
                 f" it without a lease; wait for its return, or run 'flip confirm-down"
                 f" {' '.join(ids)}' if its host is off"
+            )
+
+
+def replaced_voters(
+    change: Proposal, vanished: Set[str], awaited: Mapping[str, Collection[str]]
+) -> Iterator[str]:
+    """Yield each voter that gets a new address while its old host may be renewing a lease (E16).
+
+    A host at the new address would answer in its name, without knowing of that lease.
+
+    :param vanished: as for `unseen_owners`.
+    :param awaited: by former system, the voters that keep a barrier from being lifted.
+    """
+    renewing = {id for ids in awaited.values() for id in ids if id in vanished}
+    for system in change.before.systems.values():
+        absent = vanished & set(system.voters)
+        if system.on_isolation == "hold" and 2 * len(absent) >= len(system.voters):
+            renewing |= absent
+    for id in _readdressed(change):
+        if id in renewing:
+            yield (
+                f"servers: {id} may still be renewing a lease at its old address; wait for its"
+                f" return, or run 'flip confirm-down {id}' if its host is off"
             )
 
 

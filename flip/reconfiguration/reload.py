@@ -202,7 +202,7 @@ class Reload:
             # The barrier's owners report their own releases. Only the voters know of the lease of a
             # server that was removed earlier (E16), and of one that they prolong (E13).
             reporting = () if barrier.prolonged else barrier.owners
-            keeps_grant = voter.keeps_former_grant({barrier.system}, now, ignored=reporting)
+            keeps_grant = voter.keeps_former_grant({barrier.system}, now, reporting)
             if keeps_grant or not knows_leases:
                 names.add(barrier.system)
         return names

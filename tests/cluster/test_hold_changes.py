@@ -18,6 +18,7 @@ from hamcrest import (
 
 from flip.errors import LeasesPending
 from flip.exclusive.lease import kept
+from flip.monitoring.status import status
 from flip.simulation.faults import read
 from tests.cluster.case import confirm
 from tests.reconfiguration.case import (
@@ -35,6 +36,7 @@ VERDICT = 5  # seconds until the nodes that are cut off have been voted down
 OWNER, NEIGHBOUR, HEIR = "n0", "n1", "n2"
 MINORITY = [OWNER, NEIGHBOUR]
 MAJORITY = [HEIR, "n3", "n4"]
+NEW_HOST = {"ip": "10.0.0.9", "port": 2200}
 
 
 def holding(voters):
@@ -92,6 +94,13 @@ class HoldChangeCase(ReconfigurationCase):
             self.world[id].reboot()
         confirm(self.world, HEIR, *ids)
 
+    def expect_refusal_until_confirmed(self, file):
+        refusals = has_item(contains_string("flip confirm-down n1"))
+        preview = self.apply(file, HEIR, dry=True)
+        assert_that(preview, has_entries(refusals=refusals, risks_two_owners=True))
+        self.power_off_and_confirm([NEIGHBOUR])
+        assert_that(self.apply(file, HEIR, dry=True)["refusals"], empty())
+
 
 class RemovedVoterTests(HoldChangeCase):
     """The owner and a second voter are cut off, and are removed as the system is renamed."""
@@ -126,6 +135,29 @@ class RemovedVoterTests(HoldChangeCase):
         for id in MAJORITY:
             assert_that(self.alarms(id), has_entries({"voters-awaited": contains_string("n0, n1")}))
 
+    def test_outage_has_the_remedy_of_that_alarm(self):
+        self.world.run(VERDICT)
+        troubles = status(self.node(HEIR).parts)["troubles"]
+        remedy = contains_string("flip confirm-down n0 n1")
+        assert_that(troubles, has_item(has_entries(code="unserved", cure=remedy)))
+
+    def test_new_host_may_not_answer_for_one_of_them(self):
+        invited = with_servers(self.committed(HEIR), n1=NEW_HOST)
+        self.expect_refusal_until_confirmed(invited)
+
+
+class NewAddressTests(HoldChangeCase):
+    def test_new_host_may_not_answer_for_a_voter_that_may_be_renewing(self):
+        self.serve()
+        self.cut_off(MINORITY)
+        self.expect_refusal_until_confirmed(with_servers(self.file, n1=NEW_HOST))
+
+    def test_single_absent_voter_may_get_a_new_address(self):
+        self.serve()
+        self.cut_off([NEIGHBOUR])
+        preview = self.apply(with_servers(self.file, n1=NEW_HOST), HEIR, dry=True)
+        assert_that(preview["refusals"], empty())
+
 
 class BarrierTests(HoldChangeCase):
     def test_removed_owner_keeps_its_lease_through_a_later_rename(self):
@@ -144,7 +176,7 @@ class BarrierTests(HoldChangeCase):
         """The members run no such system until a new server joins, so no voters are compared."""
         self.serve(with_servers(holding([*MINORITY, HEIR]), n2={"systems": []}))
         self.cut_off(MINORITY)
-        newcomer = {"ip": "10.0.0.9", "port": 2200, "systems": ["ip"]}
+        newcomer = NEW_HOST | {"systems": ["ip"]}
         file = with_system(with_servers(self.file, n0=None, n1=None, n5=newcomer), voters=MAJORITY)
         self.commit(file)
         self.world.install("n5", self.world.configure(file))
