@@ -87,6 +87,7 @@ def makeService(options: Mapping[str, Any]) -> IService:
         from flip.checks.resolver import ThreadedResolver
         from flip.consensus.active_config import start
         from flip.daemon import Daemon
+        from flip.process.reaper import reap
         from flip.reconfiguration.file_watch import summary
         from flip.reconfiguration.restart_command import decode_ticket
 
@@ -113,6 +114,8 @@ def makeService(options: Mapping[str, Any]) -> IService:
     if ticket is not None and ticket.keeps and not ticket.state_dir:
         # The ticket of an older version lacks the state directory, which is known only now.
         fallback.arguments = (*RELEASE, str(loaded.config.state_dir), loaded.config.id)
+    if ticket is not None and hasattr(os, "waitid"):  # macOS lacks it before Python 3.13
+        reap()  # the previous run's lease watchdog usually exits only after the `exec`
     log.set_level(loaded.config.log_level)
     output = Output()
     output.json = loaded.config.log_format == "json"

@@ -1,4 +1,4 @@
-"""Reaping of orphaned processes when flip runs as PID 1 in a container.
+"""Reaping of orphaned processes: as PID 1 in a container, and once after `flip restart`.
 
 A hook's background processes are reparented to PID 1 when the hook exits. Unless they are reaped,
 they remain zombies and use up PIDs.

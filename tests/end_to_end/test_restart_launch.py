@@ -37,6 +37,15 @@ def terminate(event, arguments):
         time.sleep(0.2)  # lets any thread that accepts the signal take it
 sys.addaudithook(terminate)
 """
+ZOMBIE_AT_EXEC = """
+import os, pathlib, sys
+def leave_zombie(event, arguments):
+    if event == "os.exec":
+        pid = os.posix_spawnp("true", ["true"], os.environ)
+        os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
+        pathlib.Path("zombie").write_text(str(pid))
+sys.addaudithook(leave_zombie)
+"""
 DETACH = """
 import os, sys
 if "FLIP_RESTART" in os.environ and os.fork():
@@ -152,6 +161,12 @@ class LaunchTests(SynchronousTestCase):
         self.start(TWISTD, *FOREGROUND, *PLUGIN)
         request(self.control, "restart", timeout=LIMIT)
         wait_until(lambda: self.runs()[-1] == "down", "the resource is released")
+
+    def test_child_that_exits_as_the_process_is_replaced_is_reaped(self):
+        self.write("sitecustomize.py", ZOMBIE_AT_EXEC)
+        self.start(TWISTD, *FOREGROUND, *PLUGIN)
+        self.check_kept()
+        self.assertRaises(ProcessLookupError, os.kill, int((self.root / "zombie").read_text()), 0)
 
     def check_unchanged(self, *flags):
         self.write("sitecustomize.py", "")
