@@ -431,10 +431,11 @@ def _barrier_remedy(status: NodeStatus, system: DataStatus) -> str | None:
     """Return the remedy for a lease barrier that waits for absent voters."""
     if not system.get("behind_barrier"):
         return None
-    for alarm in status.get("active_alarms", ()):
-        if alarm["code"] == AlarmCode.VOTERS_AWAITED.value:
-            return alarm["remedy"]
-    return None
+    code = AlarmCode.VOTERS_AWAITED.value
+    awaited = [alarm for alarm in status.get("active_alarms", ()) if alarm["code"] == code]
+    if len(awaited) > 1:  # they name the former systems, so any of them may be the cause
+        return f"Follow the remedy of each '{code}' in 'flip status'"
+    return awaited[0]["remedy"] if awaited else None
 
 
 def _unready_remedy(status: NodeStatus, system: str) -> str | None:

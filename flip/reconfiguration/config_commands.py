@@ -340,7 +340,7 @@ class ConfigCommands:
         vanished = roster.absent - roster.left - roster.confirmed
         doubled = await in_thread(_double_owners, change, vanished)
         awaited = blocking_voters(wanted, consensus.acceptor_set)
-        doubled += effects.replaced_voters(change, vanished, awaited)
+        doubled += effects.replaced_voters(change, roster.absent - roster.confirmed, awaited)
         outages: list[str] = [Objection(reason) for reason in (*prediction.outages, *doubled)]
         refusals = review_refusals(parts, consensus, change, now, wanted, outages)
         warnings = review_warnings(roster, change, prediction, now, file)

@@ -214,18 +214,19 @@ def unseen_owners(change: Proposal, vanished: Collection[str]) -> Iterator[str]:
 
 
 def replaced_voters(
-    change: Proposal, vanished: Set[str], awaited: Mapping[str, Collection[str]]
+    change: Proposal, unconfirmed: Set[str], awaited: Mapping[str, Collection[str]]
 ) -> Iterator[str]:
     """Yield each voter that gets a new address while its old host may be renewing a lease (E16).
 
     A host at the new address would answer in its name, without knowing of that lease.
 
-    :param vanished: as for `unseen_owners`.
+    :param unconfirmed: the absent members that are not confirmed down. One that has left may have
+        started again behind a partition.
     :param awaited: by former system, the voters that keep a barrier from being lifted.
     """
-    renewing = {id for ids in awaited.values() for id in ids if id in vanished}
+    renewing = {id for ids in awaited.values() for id in ids}
     for system in change.before.systems.values():
-        absent = vanished & set(system.voters)
+        absent = unconfirmed & set(system.voters)
         if system.on_isolation == "hold" and 2 * len(absent) >= len(system.voters):
             renewing |= absent
     for id in _readdressed(change):

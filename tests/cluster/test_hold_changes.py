@@ -152,6 +152,14 @@ class NewAddressTests(HoldChangeCase):
         self.cut_off(MINORITY)
         self.expect_refusal_until_confirmed(with_servers(self.file, n1=NEW_HOST))
 
+    def test_voter_that_has_stopped_may_have_started_again_behind_the_partition(self):
+        self.serve()
+        self.world[NEIGHBOUR].leave()
+        self.world.await_end(self.world[NEIGHBOUR], VERDICT)
+        self.cut_off(MINORITY)
+        self.world[NEIGHBOUR].start()
+        self.expect_refusal_until_confirmed(with_servers(self.file, n1=NEW_HOST))
+
     def test_single_absent_voter_may_get_a_new_address(self):
         self.serve()
         self.cut_off([NEIGHBOUR])
@@ -193,6 +201,16 @@ class BarrierTests(HoldChangeCase):
         self.commit(renamed(self.file))
         self.power_off_and_confirm(MINORITY)
         self.await_owner(HEIR)
+
+    def test_outage_names_no_voter_if_several_changes_wait(self):
+        self.serve()
+        self.cut_off(MINORITY)
+        self.commit(renamed(self.file, voters=[NEIGHBOUR]))
+        self.commit(with_system(self.file, voters=MAJORITY))
+        self.world.run(VERDICT)
+        troubles = status(self.node(HEIR).parts)["troubles"]
+        remedy = contains_string("each 'voters-awaited'")
+        assert_that(troubles, has_item(has_entries(code="unserved", cure=remedy)))
 
     def test_rename_in_a_healthy_cluster_waits_for_no_lease(self):
         """The owner's own report is enough, even if a voter has missed its release."""
