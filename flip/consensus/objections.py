@@ -19,7 +19,7 @@ class ObjectionCode(enum.StrEnum):
     LEASES_PENDING = "leases-pending"  # it ends by itself, when earlier leases have ended
 
 
-class LeaseWait(ValidationIssue):
+class PendingLease(ValidationIssue):
     """An issue that ends by itself, when earlier leases have ended."""
 
 
@@ -39,7 +39,9 @@ class Objection(str):
     @classmethod
     def of(cls, issue: ValidationIssue) -> Self:
         """Return the objection that reports an issue."""
-        code = ObjectionCode.LEASES_PENDING if isinstance(issue, LeaseWait) else ObjectionCode.OTHER
+        code = (
+            ObjectionCode.LEASES_PENDING if isinstance(issue, PendingLease) else ObjectionCode.OTHER
+        )
         return cls(str(issue.problem), code)
 
 

@@ -14,7 +14,7 @@ from flip.config import Config, System
 from flip.config.changes.rules import split_voters
 from flip.config.locations import ValidationIssue
 from flip.config.resources import exclusive_slots
-from flip.consensus.objections import LeaseWait, Objection, ObjectionCode
+from flip.consensus.objections import Objection, ObjectionCode, PendingLease
 from flip.exclusive.lease import kept, majority
 from flip.exclusive.voter import Voter
 from flip.membership.roster import Roster
@@ -62,7 +62,7 @@ def blockers(
             wait = math.inf
         if wait > 0:
             when = "once all nodes run the last change" if wait == math.inf else f"in {wait:.0f} s"
-            yield LeaseWait(
+            yield PendingLease(
                 path, f"leases granted by earlier voters may still be valid; try again {when}"
             )
 
@@ -81,14 +81,14 @@ def longer_leases(
             continue
         wait = voter.longer_lease_left(former, now) if former.exclusive else 0.0
         if wait > 0 and _ends_grants(former, after.systems.get(name)):
-            yield LeaseWait(
+            yield PendingLease(
                 ("cluster", "system", name),
                 f"a node may still hold the earlier, longer lease of {name}, so its voters and"
                 f" resources cannot change yet; try again in {math.ceil(wait)} s",
             )
         outlives_device = former.exclusive and former.fence is None and name in prolonged
         if outlives_device and _ends_grants(former, after.systems.get(name)):
-            yield LeaseWait(
+            yield PendingLease(
                 ("cluster", "system", name),
                 f"a node is still releasing {name} after the removal of its fence, so its voters"
                 " and resources cannot change yet; try again when that stop has ended",

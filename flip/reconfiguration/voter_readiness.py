@@ -12,7 +12,7 @@ from collections.abc import Container, Iterator
 
 from flip.config import Config
 from flip.config.locations import ValidationIssue
-from flip.consensus.objections import LeaseWait
+from flip.consensus.objections import PendingLease
 from flip.membership.roster import NO_CLAIMS, Roster
 from flip.monitoring.parts import NodeParts
 from flip.wire.claims import Phase
@@ -32,7 +32,7 @@ def unrenewable_leases(
             continue
         stays = before.id in former.voters and before.id in voters
         if stays and (wait := _seconds_until_ready(name, parts)) > 0:
-            yield LeaseWait(
+            yield PendingLease(
                 ("cluster", "system", name, "voters"),
                 f"{before.id} cannot renew the owner's lease until an earlier one has expired, so"
                 f" the voters cannot change yet; try again in {math.ceil(wait)} s",

@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.locations import ValidationIssue
 from flip.consensus.acceptor_store import NO_BALLOT
-from flip.consensus.objections import LeaseWait, Objection, with_objections
+from flip.consensus.objections import Objection, PendingLease, with_objections
 from flip.consensus.service import complaints
 from flip.consensus.voters import awaits_leases
 from flip.wire.messages import ConsensusResponse, decode_sync, encode
@@ -22,7 +22,7 @@ def waits(payload):
 
 class ObjectionTests(SynchronousTestCase):
     def test_wait_is_recognized_in_any_wording(self):
-        answer = with_objections(ANSWER, [Objection.of(LeaseWait(("voters",), "not now"))])
+        answer = with_objections(ANSWER, [Objection.of(PendingLease(("voters",), "not now"))])
         assert_that(waits(encode(answer)), equal_to([True]))
         assert_that(complaints({"a": answer}), equal_to(["a: voters: not now"]))
 
@@ -32,7 +32,7 @@ class ObjectionTests(SynchronousTestCase):
         assert_that(waits(encode(answer)), equal_to([False, False, False]))
 
     def test_further_objections_keep_the_codes_in_step(self):
-        answer = with_objections(ANSWER, [Objection.of(LeaseWait((), "not now"))])
+        answer = with_objections(ANSWER, [Objection.of(PendingLease((), "not now"))])
         assert_that(waits(encode(with_objections(answer, ["no hook"]))), equal_to([True, False]))
 
     def test_words_decide_for_an_older_node(self):
