@@ -92,6 +92,8 @@ class EventDetails(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar unserved: the seconds without an owner, as far as this node knows.
     :ivar members: the members of `data`, where they differ from the IDs.
     :ivar code: the alarm code; `severity` and `subject` also describe alarms. See `flip.alarms`.
+    :ivar routine: whether planned work explains an event whose kind can also report an incident.
+    :ivar repeated: whether the event only repeats what an earlier one has reported.
     """
 
     system: str | None = None
@@ -104,6 +106,8 @@ class EventDetails(msgspec.Struct, frozen=True, omit_defaults=True):
     severity: str | None = None
     subject: str | None = None
     members: tuple[str, ...] = ()
+    routine: bool = False
+    repeated: bool = False
 
 
 NOTHING = EventDetails()

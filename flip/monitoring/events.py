@@ -175,6 +175,8 @@ def plain(event: Event) -> dict[str, Any]:
         "code": about.code,
         "severity": about.severity,
         "subject": about.subject,
+        "routine": about.routine or None,
+        "repeated": about.repeated or None,
     }
     applicable = {name: value for name, value in fields.items() if value is not None}
     return {

@@ -335,6 +335,8 @@ def variables(event: Event, node: str, missed: int) -> dict[str, str]:
         "FLIP_CODE": about.code or "",
         "FLIP_SEVERITY": about.severity or "",
         "FLIP_SUBJECT": about.subject or "",
+        "FLIP_ROUTINE": "1" if about.routine else "",
+        "FLIP_REPEATED": "1" if about.repeated else "",
         "FLIP_TEXT": event.text,
         "FLIP_TIME": f"{event.time:.3f}",
         "FLIP_MISSED": str(missed),
