@@ -12,7 +12,7 @@ from threading import Thread
 from hamcrest import assert_that, contains_exactly, contains_string, equal_to, starts_with
 from twisted.trial.unittest import SynchronousTestCase
 
-EXAMPLE = Path(__file__).resolve().parents[2] / "etc" / "notify" / "mail"
+from tests.mail_filter import SCRIPT, is_mailed
 
 
 class Session(StreamRequestHandler):
@@ -58,7 +58,7 @@ class MailExampleTests(SynchronousTestCase):
         self.addCleanup(self.server.shutdown)
 
     def send(self, text="two\nlines", to="root", event="alarm"):
-        script = EXAMPLE.read_text().replace("\nto=root", f"\nto='{to}'")
+        script = SCRIPT.read_text().replace("\nto=root", f"\nto='{to}'")
         assert_that(script, contains_string("\nport=25"))
         script = script.replace("\nport=25", f"\nport={self.server.server_address[1]}")
         return subprocess.run(
@@ -111,3 +111,27 @@ class MailExampleTests(SynchronousTestCase):
     def test_unrelated_event_is_ignored(self):
         done = self.send(event="seen")
         assert_that((done.returncode, done.stdout), equal_to((0, "")))
+
+
+class FilterTests(SynchronousTestCase):
+    def test_beginning_and_end_of_an_incident_are_mailed(self):
+        incidents = (
+            ("alarm", "alarm-ended"),
+            ("down", "alive"),
+            ("out-of-touch", "in-touch"),
+            ("failed", "unserved", "taken"),
+            ("unfit", "fit"),
+            ("demoted", "check-passed"),
+            ("repeating", "persists", "repeating-ended"),
+        )
+        for kinds in incidents:
+            for kind in kinds:
+                assert_that(is_mailed({"kind": kind}), kind)
+
+    def test_routine_and_repeated_events_are_skipped(self):
+        for mark in ("routine", "repeated"):
+            assert_that(not is_mailed({"kind": "taken", mark: True}), mark)
+
+    def test_events_that_an_alarm_accompanies_are_skipped(self):
+        for kind in ("double", "gave-up", "nobody-fit"):
+            assert_that(not is_mailed({"kind": kind}), kind)

@@ -23,6 +23,7 @@ from tests.monitoring.fakes import FakePrograms
 from tests.reconciler.fakes import open_journal
 
 MAIL, ROUTE = Hook("mail", ("/bin/mail",)), Hook("route", ("/bin/route",))
+ROUTINE, REPEATED = EventDetails(routine=True), EventDetails(repeated=True)
 
 
 class NotifierTests(SynchronousTestCase):
@@ -277,6 +278,15 @@ class NotifierTests(SynchronousTestCase):
         assert_that(call.variables, has_entries(expected))
         fields = {"kind": "kind", "data": ["192.0.2.1", "x y"], "to": "flip1", "node": "flip1"}
         assert_that(json.loads(call.given), has_entries(fields))
+
+    def test_marks_are_passed_in_the_environment(self) -> None:
+        self.start(all=MAIL)
+        for about, routine, repeated in (NOTHING, "", ""), (ROUTINE, "1", ""), (REPEATED, "", "1"):
+            self.note("a", about=about)
+            self.delivered()
+            self.programs.end()
+            expected = has_entries(FLIP_ROUTINE=routine, FLIP_REPEATED=repeated)
+            assert_that(self.programs.calls[-1].variables, expected)
 
     def test_long_data_list_is_passed_only_on_standard_input(self) -> None:
         data = tuple(f"{number:099}" for number in range(1000))
