@@ -174,6 +174,7 @@ class Node(OrderedService):
         if self._ticket is not None and not self._ticket.valid(self.reactor.seconds()):
             self._ticket = None
         self.parts = parts = self._assemble()
+        parts.alarms.is_expected = partial(is_expected, parts)
         self._supervisor = GuardSupervisor(
             self._config, parts.reconciler.eligibility, parts.alarms.set
         )
@@ -400,12 +401,7 @@ class Node(OrderedService):
         numbers = ClaimNumberSource(birth, rng, journal.remember_incarnation)
         membership = self._make_membership(birth, boot, numbers)
         log = MembershipLogger(self._config, membership, journal)
-        self._alarms = AlarmRegistry(
-            reactor,
-            journal,
-            lambda: derived_alarms(self.parts),
-            lambda alarm: is_expected(self.parts, alarm),
-        )
+        self._alarms = AlarmRegistry(reactor, journal, lambda: derived_alarms(self.parts))
         consensus = self._make_consensus(boot, membership, log)
         was_known = consensus.acceptor_set.was_known if consensus else lambda revision: False
         hold_down = VoterHoldDown(config, reactor, journal, was_known)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Container, Iterable
+from collections.abc import Callable, Iterable
 from typing import ClassVar
 
 from twisted.internet.interfaces import IReactorTime
@@ -17,6 +17,7 @@ from flip.timers import Timers
 
 DELAY = 1.0  # seconds from an event to the evaluation that it triggers
 REDISCOVERY = 10.0  # seconds for a new run to find the cause of an alarm of the previous one
+OTHERS = "*"  # the subject of the alarm that counts those that are not listed
 
 # These alarms also have an event kind of their own, which predates the codes.
 EVENT_KINDS = {
@@ -39,11 +40,16 @@ _log = Logger()
 
 
 class AlarmsMemory(Memory, frozen=True):
-    """The code, message, subject and system of each alarm whose end has not been recorded."""
+    """The alarms whose end has not been recorded.
+
+    :ivar alarms: the code, message, subject and system of each.
+    :ivar expected: the code, subject and beginning of those that have only been routine so far.
+    """
 
     lasting: ClassVar[bool] = True
 
     alarms: tuple[tuple[str, str, str, str | None], ...] = ()
+    expected: tuple[tuple[str, str, float], ...] = ()
 
 
 class AlarmRegistry:
@@ -52,8 +58,9 @@ class AlarmRegistry:
     Each alarm is logged once at the level of its severity, so components do not log it themselves.
 
     :param alarms: returns the derived alarms.
-    :param is_expected: returns whether ordinary operation explains a derived alarm. As long as it
-        does, the alarm is logged only as information.
+    :ivar is_expected: returns whether planned work explains an alarm. As long as it does, the
+        alarm is logged as information, and its events are routine. If the alarm outlasts the
+        explanation, it is logged and recorded a second time.
     """
 
     def __init__(
@@ -66,8 +73,8 @@ class AlarmRegistry:
         self._clock = clock
         self._journal = journal
         self._derived = alarms
-        self._is_expected = is_expected
-        self._expected: frozenset[_Key] = frozenset()  # published, and expected ever since
+        self.is_expected = is_expected
+        self._expected: dict[_Key, float] = {}  # when each was raised, if expected ever since
         self._reported: dict[_Key, Alarm] = {}  # raised with `set`
         self._published: dict[_Key, Alarm] = {}  # active at the last `publish`
         self._inherited: dict[_Key, Alarm] = {}  # from the previous run, and not raised again yet
@@ -93,7 +100,10 @@ class AlarmRegistry:
         else:
             alarm = self._reported[code, subject] = Alarm(code, message, subject, action=action)
             inherited = self._inherited.get((code, subject))
-            _log_alarm(alarm, is_news=before is None and inherited is None)
+            is_new = before is None and inherited is None
+            if is_new and (code, subject) not in self._published:
+                self._classify(alarm)
+            _log_alarm(alarm, is_news=is_new and (code, subject) not in self._expected)
             already_recorded = inherited is not None and inherited.message == message
             if kind is not None and not already_recorded:
                 self._note(kind, message, alarm)
@@ -108,16 +118,25 @@ class AlarmRegistry:
         raised = self._inherited | self._published
         return [alarm.subject for alarm in raised.values() if alarm.code is code]
 
+    def expected_for(self, alarm: Alarm) -> float:
+        """Return the seconds for which an alarm has been expected; 0 if it is new."""
+        now = self._clock.seconds()
+        return now - self._expected.get((alarm.code, alarm.subject), now)
+
     def active(self) -> list[Alarm]:
         """Return the active alarms; more than `LISTED` with one code are summarized as a count."""
-        by_code = defaultdict[AlarmCode, list[Alarm]](list)
-        for alarm in (*self._reported.values(), *self._derived()):
-            by_code[alarm.code].append(alarm)
+        by_code = self._by_code()
         for code, alarms in by_code.items():
             if len(alarms) > LISTED:
                 summary = quantity(len(alarms) - LISTED, f"more {code} alarm")
-                alarms[LISTED:] = [Alarm(code, summary, subject="*")]
+                alarms[LISTED:] = [Alarm(code, summary, subject=OTHERS)]
         return [alarm for alarms in by_code.values() for alarm in alarms]
+
+    def _by_code(self) -> dict[AlarmCode, list[Alarm]]:
+        by_code = defaultdict[AlarmCode, list[Alarm]](list)
+        for alarm in (*self._reported.values(), *self._derived()):
+            by_code[alarm.code].append(alarm)
+        return by_code
 
     def publish(self) -> None:
         """Record an event for each alarm that was raised or cleared since the last call.
@@ -126,10 +145,8 @@ class AlarmRegistry:
         """
         before = self._inherited | self._published
         self._published = {(alarm.code, alarm.subject): alarm for alarm in self.active()}
-        self._log_derived(before)
         for key, alarm in self._published.items():
-            if key not in before:
-                self._note("alarm", f"ALARM: {alarm} [{alarm.code}]", alarm)
+            self._announce(alarm, is_new=key not in before)
         rediscovering = self._clock.seconds() < self._inherited_until
         self._inherited = {
             key: alarm
@@ -140,28 +157,40 @@ class AlarmRegistry:
             if key not in self._published and key not in self._inherited:
                 _log_end(alarm)
                 self._note("alarm-ended", f"alarm cleared: {alarm.message} [{alarm.code}]", alarm)
+        raised = self._inherited | self._published
+        self._expected = {key: since for key, since in self._expected.items() if key in raised}
 
-    def _log_derived(self, before: Container[_Key]) -> None:
-        """Log the derived alarms that are new, or that are no longer expected."""
-        expected = []
-        for key, alarm in self._published.items():
-            if key in self._reported:
-                continue  # `set` has logged it
-            is_new = key not in before
-            is_unlogged = is_new or key in self._expected
-            if (is_unlogged or key in self._inherited) and self._is_expected(alarm):
-                expected.append(key)
-                if is_new:
-                    _log_alarm(alarm, is_news=False)
-            elif is_unlogged:
-                _log_alarm(alarm, is_news=True)
-        self._expected = frozenset(expected)
+    def _announce(self, alarm: Alarm, *, is_new: bool) -> None:
+        """Log and record an active alarm if it is new, or no longer expected."""
+        key = alarm.code, alarm.subject
+        is_overdue = key in self._expected and not self._is_explained(alarm)
+        if is_overdue:
+            del self._expected[key]
+            _log_alarm(alarm, is_news=True)
+        elif is_new and key not in self._reported:  # otherwise `set` has done this
+            self._classify(alarm)
+            _log_alarm(alarm, is_news=key not in self._expected)
+        if is_new or is_overdue:
+            self._note("alarm", f"ALARM: {alarm} [{alarm.code}]", alarm)
+
+    def _classify(self, alarm: Alarm) -> None:
+        """Decide whether a new alarm is expected."""
+        if self._is_explained(alarm):
+            self._expected[alarm.code, alarm.subject] = self._clock.seconds()
+
+    def _is_explained(self, alarm: Alarm) -> bool:
+        """Return whether an alarm is expected or, for a count, all that it stands for are."""
+        if alarm.subject != OTHERS:
+            return self.is_expected(alarm)
+        counted = self._by_code()[alarm.code][LISTED:]
+        return all(map(self.is_expected, counted))
 
     def memory(self) -> AlarmsMemory:
         """Return the alarms that the event history shows as raised."""
         raised = (self._inherited | self._published).values()
         return AlarmsMemory(
-            tuple((alarm.code, alarm.message, alarm.subject, alarm.system) for alarm in raised)
+            tuple((alarm.code, alarm.message, alarm.subject, alarm.system) for alarm in raised),
+            tuple((code, subject, since) for (code, subject), since in self._expected.items()),
         )
 
     def resume(self, memory: AlarmsMemory) -> None:
@@ -173,6 +202,11 @@ class AlarmRegistry:
             if code in codes  # the previous run may have been a newer version
         )
         self._inherited = {(alarm.code, alarm.subject): alarm for alarm in alarms}
+        self._expected |= {
+            (codes[code], subject): since
+            for code, subject, since in memory.expected
+            if code in codes
+        }
         self._inherited_until = self._clock.seconds() + REDISCOVERY
 
     def stop(self) -> None:
@@ -188,6 +222,7 @@ class AlarmRegistry:
             code=alarm.code.value,
             severity=alarm.code.severity.name.lower(),
             subject=alarm.subject or None,
+            routine=(alarm.code, alarm.subject) in self._expected,
         )
         self._journal.note_event(kind, text, about)
 

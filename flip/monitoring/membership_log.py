@@ -14,13 +14,19 @@ from flip.membership.roster import Change, State
 from flip.membership.service import Membership
 from flip.plurals import portion
 from flip.wire.claims import Phase
-from flip.wire.eligibility import displayed_standing, penalty_changes
+from flip.wire.eligibility import (
+    ExclusionCause,
+    displayed_standing,
+    exclusion_cause,
+    penalty_changes,
+)
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 SMALL_QUORUM = 8  # the largest quorum for which every vote and every new peer is logged
 STARTUP = 300.0  # seconds after this node's start within which its peers are expected to start
 # The words that messages use for some eligibility states.
 LABELS = {"fit": "healthy", "unfit": "unhealthy", "second": "second primary"}
+PLANNED_EXCLUSIONS = (ExclusionCause.DRAINED, ExclusionCause.RESTARTING, ExclusionCause.RETURNED)
 
 _log = Logger()
 
@@ -96,10 +102,13 @@ class MembershipLogger:
         text: str,
         level: NamedConstant = LogLevel.info,
         system: str | None = None,
+        *,
+        routine: bool = False,
     ) -> None:
         """Log and record an event about a member; the pass that reacts to it writes it to disk."""
         _log.emit(level, "{text}", text=text)
-        self._journal.note_event(kind, text, EventDetails(system, source=member), defer=True)
+        about = EventDetails(system, source=member, routine=routine)
+        self._journal.note_event(kind, text, about, defer=True)
 
     def _changed(self, change: Change) -> None:
         if change.source == PREVIOUS_RUN:
@@ -154,7 +163,8 @@ class MembershipLogger:
             if change.record is None:
                 level = LogLevel.info
                 text += "; it may not have started yet"
-            self._note_member(change.member, "down", f"{change.member} is down: {text}", level)
+            text = f"{change.member} is down: {text}"
+            self._note_member(change.member, "down", text, level, routine=level is LogLevel.info)
 
     def _report_confirmation(self, member: str) -> None:
         text = f"an operator confirmed that {member} is down; this applies until {member} rejoins"
@@ -193,7 +203,9 @@ class MembershipLogger:
                 now = LABELS.get(state, state)
                 then = LABELS.get(was, was)
                 text = f"{system}: eligibility of {after.member} changed from {then} to {now}"
-                self._note_member(after.member, "standing", text, system=system)
+                ineligible = after if system in after.ineligible else before
+                routine = exclusion_cause(ineligible, system) in PLANNED_EXCLUSIONS
+                self._note_member(after.member, "standing", text, system=system, routine=routine)
         for system, old, new in penalty_changes(before, after):
             text = f"{system}: the penalty of {after.member} changed from {old} to {new}"
             self._note_member(after.member, "penalty", text, system=system)
@@ -241,7 +253,7 @@ class MembershipLogger:
             )
         text = f"quorum lost: {reason}; this node acquires no resources until quorum is restored"
         _log.emit(level, "{text}", text=text)
-        self._journal.note_event("out-of-touch", text)
+        self._journal.note_event("out-of-touch", text, EventDetails(routine=level is LogLevel.info))
 
     def _silent_witnesses(self) -> str:
         witness = self._config.current.witness

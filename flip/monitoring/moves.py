@@ -43,6 +43,7 @@ from typing import NamedTuple, TypeVar
 
 from msgspec import structs
 from twisted.internet.interfaces import IReactorTime
+from twisted.logger import LogLevel
 
 from flip.config import Config, ConfigHolder
 from flip.config.declarations import ONE_OWNER
@@ -629,6 +630,7 @@ class MoveTracker:
             text += f"; the release took {release:.0f} s"
         level = log_level(kind, about, is_demotion=self._causes.is_demotion(cause))
         _log.emit(level, "{text}", text=text)
+        about = structs.replace(about, routine=level is LogLevel.info)
         is_coalescing = bool(self._membership.backoff())  # this node lags, or its cluster starts
         self._journal.note_event(kind, text, about, defer=is_coalescing)
         call_each(self.observers, kind, about)

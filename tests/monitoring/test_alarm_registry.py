@@ -57,6 +57,52 @@ class AlarmRegistryTests(SynchronousTestCase):
         self.expected = False
         assert_that(self.levels(), equal_to(["warn"]))
 
+    def marks(self):
+        self.registry.publish()
+        return [(event.kind, event.about.routine) for event in self.journal.events(99)]
+
+    def restart(self):
+        memory = self.registry.memory()
+        self.registry.stop()
+        self.registry = AlarmRegistry(
+            self.clock, self.journal, lambda: self.derived, lambda alarm: self.expected
+        )
+        self.registry.resume(memory)
+        self.registry.publish()
+
+    def test_expected_alarm_begins_and_ends_as_routine_across_a_restart(self):
+        self.expected = True
+        self.derived = [Alarm(AlarmCode.PAUSED, "text")]
+        self.registry.publish()
+        self.clock.advance(7)
+        self.restart()
+        assert_that(self.registry.expected_for(self.derived.pop()), equal_to(7))
+        assert_that(self.marks(), equal_to([("alarm", True), ("alarm-ended", True)]))
+
+    def test_alarm_that_outlasts_its_explanation_is_never_routine_again(self):
+        self.derived = [Alarm(AlarmCode.PAUSED, "text")]
+        for expected in (True, False, True):
+            self.expected = expected
+            self.restart()
+        self.derived = []
+        told = [("alarm", False), ("alarm-ended", False)]
+        assert_that(self.marks(), equal_to([("alarm", True), *told]))
+
+    def test_reported_alarm_can_be_expected(self):
+        self.expected = True
+        self.registry.set(AlarmCode.NO_WATCHDOG, "text")
+        assert_that(self.levels(), equal_to(["info"]))
+        self.expected = False
+        assert_that(self.levels(), equal_to(["warn"]))
+        assert_that(self.marks(), equal_to([("alarm", True), ("alarm", False)]))
+
+    def test_count_is_expected_only_while_all_that_it_counts_are(self):
+        self.registry.is_expected = lambda alarm: alarm.message == "planned"
+        self.derived = [Alarm(AlarmCode.PAUSED, "planned", str(n)) for n in range(LISTED + 1)]
+        assert_that(set(self.levels()), equal_to({"info"}))
+        self.derived.append(Alarm(AlarmCode.PAUSED, "unplanned"))
+        assert_that(self.levels(), equal_to(["warn"]))
+
     def test_graceful_restart_repeats_no_warning(self):
         self.registry.resume(AlarmsMemory((("realtime-denied", "text", "", None),)))
         self.registry.set(AlarmCode.REALTIME_DENIED, "text")
