@@ -5,7 +5,7 @@ tests/test_layers.py reads this list and enforces it, so a new module must be ad
 
 1. Rules: pure functions and state machines, without timers or I/O.
        acquisitions, candidates, decision, holding, lifecycle, mismatch_states, point_changes,
-       quarantine_states, role_states, summaries
+       quarantine_states, recovery, role_states, summaries
 2. State: what this node knows about the cluster and about its own data points.
        caretaking, claim_index, cluster_view, cohosts, config_ranks, hook_queue, local_ownership,
        membership, newest_config, node_states, precedence, replacements, resource_table,

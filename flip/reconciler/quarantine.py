@@ -64,6 +64,7 @@ from flip.reconciler.quarantine_states import (
     deadline,
     step,
 )
+from flip.reconciler.recovery import AwaitedRecovery
 from flip.reconciler.resource_table import ResourceTable
 from flip.timers import Timers
 from flip.wire.claims import Phase
@@ -92,6 +93,7 @@ class QuarantineMemory(Memory, frozen=True):
     losses: dict[str, tuple[int, float]] = field(default_factory=dict)
     tolerated: float = 0.0
     vanished: tuple[str, ...] | None = None
+    recovery: AwaitedRecovery | None = None
 
 
 def _read_vanished(memory: QuarantineMemory) -> set[str]:
@@ -164,15 +166,21 @@ class Quarantine:
         self._unfit: dict[Exclusion, str] = {}  # health checks and links, as of the last pass
         self._losses: dict[str, tuple[int, float]] = {}  # by data point: count and latest time
         self._tolerated = 0.0  # the longest earlier `hook_timeout` during this quarantine
+        self._recovery: AwaitedRecovery | None = None  # after a quarantine
         self._dry_runner: DryRunner | None = None
         self._resumed = False  # whether `resume` has replaced the cold start
         self._timers = Timers(clock)
 
     @property
     def alarm(self) -> str:
-        """The alarm message; empty unless this node is quarantined."""
+        """The alarm message; empty unless a quarantine lasts, or its failure does."""
         stage = self.state.stage
-        return self._describe(stage.cause) if isinstance(stage, Quarantined) else ""
+        if isinstance(stage, Quarantined):
+            return self._describe(stage.cause)
+        if self._recovery is None or self._recovery.is_proven(self._clock.seconds()):
+            return ""
+        description = self._recovery.cause.describe(self._system.started_parts)
+        return f"{self._name}: {description}; this node may try again"
 
     @property
     def indefinite(self) -> bool:
@@ -209,7 +217,7 @@ class Quarantine:
         given_up = dict(self.given_up)
         vanished = tuple(sorted(self._given_up_for_loss & given_up.keys()))
         return QuarantineMemory(
-            self.state, self._version, given_up, losses, self._tolerated, vanished
+            self.state, self._version, given_up, losses, self._tolerated, vanished, self._recovery
         )
 
     def resume(self, memory: QuarantineMemory) -> None:
@@ -217,6 +225,7 @@ class Quarantine:
         self.state = step(memory.state, QuarantineEvent.RESTARTED, self._clock.seconds())
         self._version = memory.version
         self._tolerated = memory.tolerated
+        self._recovery = memory.recovery
         self._resumed = True
         self.given_up = dict(memory.given_up)
         self._losses = dict(memory.losses)
@@ -333,6 +342,7 @@ class Quarantine:
         worked_for = now - last_loss - failing_for
         times = times + 1 if worked_for < CALM else 1
         self._losses[datum] = times, now
+        self._follow_recovery(lost=datum)
         self._feed(QuarantineEvent.VANISHED)
         if times >= LOSSES and isinstance(self.state.stage, Free) and self._can_yield():
             self._follow_edited_hooks()  # an earlier edit must not end this quarantine
@@ -354,6 +364,7 @@ class Quarantine:
         """End the quarantine and clear the failure history, at an operator's request."""
         self._losses.clear()
         self._feed(QuarantineEvent.FAILURES_CLEARED)
+        self._recovery = None
 
     def update(self) -> None:
         """Check for stability and for evidence of recovery; call once per pass."""
@@ -366,6 +377,26 @@ class Quarantine:
         claimed = any(map(self._has_recorded_claim, failed))
         testable = self._dry_runner is not None
         self._feed(Claims(self._holds_any(), regained, claimed, testable))
+        self._follow_recovery()
+
+    def _follow_recovery(self, lost: str | None = None) -> None:
+        """Note whether the data points of the last quarantine work.
+
+        :param lost: a data point that has just disappeared, although it is still held.
+        """
+        recovery = self._recovery
+        if recovery is None:
+            return
+        now = self._clock.seconds()
+        points = self._system.points
+        awaited = [datum for datum in recovery.failed or points if datum in points]
+        elsewhere = [datum for datum in awaited if not self._holds(datum)]
+        if not awaited or recovery.is_proven(now) or self._system.type not in ONE_OWNER:
+            self._recovery = None
+        elif lost in awaited or not all(map(self._served, elsewhere)):
+            self._recovery = recovery.interrupted()
+        else:
+            self._recovery = recovery.served(now, here=not elsewhere)
 
     def _schedule(self) -> None:
         due = deadline(self.state, self._system.retry_after)
@@ -382,7 +413,10 @@ class Quarantine:
             tick = QuarantineTick(system.retry_after, steady=False, served=False, disturbs=False)
             self._become(step(self.state, tick, now))
         elif not self._follow_edited_hooks():
-            self._become(step(self.state, self._review_tick(system, now), now))
+            tick = self._review_tick(system, now)
+            self._become(step(self.state, tick, now))
+            if tick.steady and stage.failed:
+                self._recovery = None  # they have worked during the quarantine
 
     def _review_tick(self, system: System, now: float) -> QuarantineTick:
         """Collect the facts for the periodic review of a quarantine."""
@@ -434,6 +468,7 @@ class Quarantine:
             self._journal.note_event("gave-up", text, EventDetails(self._name))
             self._eligibility.add(stage.cause, (self._name,))
         elif isinstance(before, Quarantined) and isinstance(stage, Free):
+            self._recovery = AwaitedRecovery(before.cause, before.failed)
             self.given_up.clear()
             self._tolerated = 0.0
             text = f"{self._name}: quarantine ended ({stage.why})"
