@@ -255,6 +255,7 @@ class Daemon(MultiService):
         self.node.parts.hooked_addresses.append(self._hooked)
         self._hooked.start(self.node.parts.reconciler)
         self._reporter.start(self.node.parts)
+        log.set_limit(self.node.log_limit.admits)
         self._started()
         sys.dont_write_bytecode = True  # a late import must not wait for a frozen disk
         # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
@@ -341,6 +342,7 @@ class Daemon(MultiService):
 
     def stopService(self) -> Deferred[None]:
         """Shut down gracefully."""
+        log.set_limit(None)
         self._signals.leaving()
         self._abandon_signalled_reload()
         self._reporter.stopping(restarting=self._restarting)

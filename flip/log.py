@@ -6,15 +6,16 @@ filter the events of other libraries, so flip filters its events when it emits t
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from constantly import NamedConstant
-from twisted.logger import LogLevel
+from twisted.logger import LogLevel, eventAsText
 
 from flip.abbreviation import LISTED, few
 from twisted import logger
 
-__all__ = ["LEVELS", "LISTED", "Logger", "debugging", "few", "set_level"]
+__all__ = ["LEVELS", "LISTED", "Logger", "debugging", "few", "set_level", "set_limit"]
 
 LEVELS = {
     "debug": LogLevel.debug,
@@ -26,6 +27,7 @@ LEVELS = {
 
 _DEBUG = LogLevel.debug
 _threshold: NamedConstant = LogLevel.info
+_admits: Callable[[NamedConstant, str], bool] | None = None
 
 
 def set_level(name: str) -> None:
@@ -34,14 +36,26 @@ def set_level(name: str) -> None:
     _threshold = LEVELS[name]
 
 
+def set_limit(admits: Callable[[NamedConstant, str], bool] | None) -> None:
+    """Emit only events for whose level and text `admits` returns True, except when debugging."""
+    global _admits
+    _admits = admits
+
+
 def debugging() -> bool:
     """Return whether debug events are emitted, so that callers can skip building them."""
     return _threshold is _DEBUG
 
 
 class Logger(logger.Logger):
-    """A `twisted.logger.Logger` that is silent below flip's ``log_level``."""
+    """A `twisted.logger.Logger` that obeys `set_level` and `set_limit`."""
 
     def emit(self, level: NamedConstant, format: str | None = None, **kwargs: Any) -> None:
-        if level >= _threshold:
-            super().emit(level, format, **kwargs)
+        if level < _threshold:
+            return
+        if _admits is not None and not debugging():
+            event = {**kwargs, "log_format": format}
+            text = eventAsText(event, includeTimestamp=False, includeSystem=False)
+            if not _admits(level, text):
+                return
+        super().emit(level, format, **kwargs)

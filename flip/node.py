@@ -37,7 +37,9 @@ from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
 from flip.monitoring.expected_alarms import is_expected
 from flip.monitoring.impairments import ImpairmentReporter
+from flip.monitoring.incidents import Incidents
 from flip.monitoring.local_moves import LocalMoves
+from flip.monitoring.log_limit import LogLimit
 from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
 from flip.monitoring.parts import NodeParts
@@ -90,6 +92,7 @@ class Node(OrderedService):
     :param unit_query: asks systemd which units are active.
     :param route_lookup: returns the host's route to a witness.
     :param watch_expiry: tells the lease watchdog when exclusive VIPs may expire.
+    :ivar log_limit: omits repeated log lines, once the daemon has installed it.
     :ivar restart: prepares a graceful restart; available once the node has started.
     :ivar shutdown: takes the node out of the cluster; available once the node has started.
     :ivar next_ticket: set after the node has stopped for a restart.
@@ -126,6 +129,7 @@ class Node(OrderedService):
         self._config = ConfigHolder(config)
         self.reactor = reactor
         self.journal = journal
+        self.log_limit = LogLimit(reactor.seconds)
         self._rng = rng
         self._keys = keys
         self._wall = wall
@@ -252,6 +256,12 @@ class Node(OrderedService):
         return [
             Component("state database", stop=self.journal.finish),
             Component("event log", stop=parts.events.stop),
+            Component(
+                "incidents",
+                stop=self._incidents.stop,
+                switch=lambda: self._incidents.switch(self.config),
+                remembers={"incidents": self._incidents}.copy,
+            ),
             Component("alarms", stop=parts.alarms.stop, remembers={"alarms": parts.alarms}.copy),
             Component(
                 # Only opens the sockets. The node announces itself in "presence".
@@ -400,6 +410,7 @@ class Node(OrderedService):
         )
         numbers = ClaimNumberSource(birth, rng, journal.remember_incarnation)
         membership = self._make_membership(birth, boot, numbers)
+        self._incidents = Incidents(config, reactor, journal, self.log_limit.lift)
         log = MembershipLogger(self._config, membership, journal)
         self._alarms = AlarmRegistry(reactor, journal, lambda: derived_alarms(self.parts))
         consensus = self._make_consensus(boot, membership, log)
@@ -495,6 +506,7 @@ class Node(OrderedService):
             consensus=consensus,
             adopted=self._can_adopt(),
             shutdown=self.shutdown,
+            incidents=self._incidents,
             witness_routes=WitnessRoutes(self._route_lookup) if self._route_lookup else None,
         )
 
@@ -644,6 +656,7 @@ class Node(OrderedService):
         if self.parts.reconciler.former_holders.review():
             self.parts.reconciler.reconsider()
         self._alarms.publish()
+        self._incidents.review()
         self.parts.membership_log.check_unseen(self.reactor.seconds() - self.parts.started)
 
     def _duplicate_id(self, younger: bool) -> None:

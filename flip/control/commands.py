@@ -70,7 +70,10 @@ class _NodeCommands:
         # A failed program can outlast its system, so the name is validated only if none matched.
         if not any(retried):
             self._named_systems(request)  # raises for an unknown name
-        self._running.parts.reconciler.retry(system)
+        parts = self._running.parts
+        if parts.incidents is not None:
+            parts.incidents.retry(system)
+        parts.reconciler.retry(system)
 
     def drain(self, request: Mapping[str, Any]) -> Deferred[bool]:
         """Drain the node; the result says whether the drain will survive a restart."""

@@ -28,14 +28,15 @@ def read_events(log: EventLog, clock: IReactorTime, request: Mapping[str, Any]) 
 
     The request must contain `after` (an event ID), `since` (Unix time) or `last` (a count); of
     several, the later in this list wins. If no event matches `after` or `since`, `wait` gives the
-    seconds to wait for one.
+    seconds to wait for one. With `last`, `repeats` limits the number of repeated events.
 
     :returns: `events`, and `after`, the cursor for the next request.
     """
     wait = _number(request, "wait") or 0.0
     after, since, last = (_number(request, name) for name in ("after", "since", "last"))
     if last is not None:
-        events = log.last(int(last))
+        repeats = _number(request, "repeats")
+        events = log.last(int(last), None if repeats is None else int(repeats))
         return succeed(_page(events, log.newest))
     if since is not None:
         after = log.since(since)

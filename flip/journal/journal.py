@@ -366,11 +366,15 @@ class Journal:
     def note_event(
         self, kind: str, text: str, about: EventDetails = NOTHING, *, defer: bool = False
     ) -> None:
-        """Append an event to the history, which keeps the last 10,000.
+        """Append an event to the history; see `EventHistory` for how many are kept.
 
         :param defer: leave the write to the next transaction, `batch` or `write_pending`.
         """
         self._writer.note_event(kind, text, about, defer=defer)
+
+    def mark_events(self, mark: Callable[[str, str, EventDetails], EventDetails]) -> None:
+        """Record each event with what `mark` returns for its kind, text and details."""
+        self._writer.mark = mark
 
     def on_event(self, observer: Callable[[], None]) -> None:
         """Call `observer` synchronously after each event is recorded."""
@@ -386,9 +390,9 @@ class Journal:
         """The ID of the latest event from previous runs, or 0 if there is none."""
         return self._writer.inherited
 
-    def events(self, limit: int) -> list[Event]:
-        """Return the latest events, oldest first."""
-        return self._writer.events(limit)
+    def events(self, limit: int, repeats: int | None = None) -> list[Event]:
+        """Return the latest events, oldest first, with at most `repeats` repeated ones."""
+        return self._writer.events(limit, repeats)
 
     def events_after(self, id: int, limit: int) -> list[Event]:
         """Return the first events after `id`, oldest first."""

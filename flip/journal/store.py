@@ -10,7 +10,7 @@ from __future__ import annotations
 import json
 import math
 import sqlite3
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field
@@ -24,6 +24,8 @@ from flip.wire.claims import Phase
 
 SCHEMA = 4  # stored in user_version; 0 means a new file
 EVENTS_KEPT = 10_000
+REPEATS_KEPT = 5_000  # repeated events, which do not count towards `EVENTS_KEPT`
+_REPEATED = b'"repeated":true'  # in the stored details; a string in them has its quotes escaped
 DOWNS_KEPT = 100
 AT_ONCE = 50  # rows per statement; SQLite compiles and caches a statement for each count
 # Prefixes of names in the table `facts`.
@@ -144,6 +146,11 @@ class EventRow(NamedTuple):
         about = None if event.about == NOTHING else msgspec.json.encode(event.about)
         return cls(event.time, event.kind.encode(), event.text.encode(), event.id, about)
 
+    @property
+    def is_repeated(self) -> bool:
+        """Whether the event is marked as repeated; this is faster than decoding it."""
+        return _REPEATED in (self.about or b"")
+
     def event(self) -> Event:
         """Decode what is readable."""
         about = _about(self.about)
@@ -211,6 +218,7 @@ class Store:
         """
         self._database = database
         self._events: int | None = None  # the row count, loaded on the first write
+        self._repeats: deque[int] = deque()  # the IDs of repeated events, loaded with it
         self._has_about = False  # whether the table `about`, of `EventDetails`, exists
         try:
             self.found = self._prepare()
@@ -366,20 +374,39 @@ class Store:
         self._database.execute(f"DELETE FROM downs WHERE rowid <= {newest} - ?", (DOWNS_KEPT,))
 
     def note_event(self, event: Event) -> None:
-        """Append an event, whose ID is its rowid, and keep only the last `EVENTS_KEPT`."""
+        """Append an event, whose ID is its rowid, and delete those beyond the limits."""
         if self._events is None:
             (self._events,) = self._database.execute("SELECT count(*) FROM events").fetchone()
+            self._repeats = deque(self._stored_repeats())
         row = (event.id, event.time, event.kind, event.text)
         self._database.execute("INSERT INTO events (rowid, time, kind, text) VALUES (?,?,?,?)", row)
         if event.about != NOTHING:
             self._note_about(event)
         self._events += 1
-        if self._events > EVENTS_KEPT:
-            oldest = "(SELECT min(rowid) FROM events)"
-            if self._has_about:
-                self._database.execute(f"DELETE FROM about WHERE event <= {oldest}")
-            self._database.execute(f"DELETE FROM events WHERE rowid = {oldest}")
+        if event.about.repeated:
+            self._repeats.append(event.id)
+        if len(self._repeats) > REPEATS_KEPT:
+            repeat = self._repeats.popleft()
+            self._database.execute("DELETE FROM about WHERE event = ?", (repeat,))
+            self._database.execute("DELETE FROM events WHERE rowid = ?", (repeat,))
             self._events -= 1
+        while self._events - len(self._repeats) > EVENTS_KEPT:
+            self._delete_oldest_event()
+            self._events -= 1
+
+    def _stored_repeats(self) -> list[int]:
+        if not self._has_about:
+            return []
+        query = "SELECT event FROM about WHERE instr(fields, ?) ORDER BY event"
+        return [id for (id,) in self._database.execute(query, (_REPEATED,))]
+
+    def _delete_oldest_event(self) -> None:
+        (oldest,) = self._database.execute("SELECT min(rowid) FROM events").fetchone()
+        if self._has_about:
+            self._database.execute("DELETE FROM about WHERE event <= ?", (oldest,))
+        self._database.execute("DELETE FROM events WHERE rowid = ?", (oldest,))
+        while self._repeats and self._repeats[0] <= oldest:
+            self._repeats.popleft()
 
     def _note_about(self, event: Event) -> None:
         # A separate table, created on demand, so that older versions can still use the file.

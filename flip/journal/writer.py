@@ -105,6 +105,7 @@ class Writer:
         self.error: str | None = None
         self.newest = self.inherited = 0
         self.observers: list[Callable[[], None]] = []
+        self.mark: Callable[[str, str, EventDetails], EventDetails] | None = None
         self._disk = disk
         self._now = now
         self._background = background
@@ -361,24 +362,27 @@ class Writer:
     def note_event(
         self, kind: str, text: str, about: EventDetails = NOTHING, *, defer: bool = False
     ) -> None:
-        """Record an event, and persist it now or, with `defer`, at the next flush."""
-        self._note(kind, text, about)
-        if not defer:
+        """Record and persist an event; a deferred or repeated one waits for the next flush."""
+        event = self._note(kind, text, about)
+        if not (defer or event.about.repeated):
             self.write()
 
-    def _note(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
+    def _note(self, kind: str, text: str, about: EventDetails = NOTHING) -> Event:
         now = self._now()
         # IDs follow the time in milliseconds, so they increase even if the last events were lost.
         self.newest = max(self.newest + 1, int(now * 1000))
         text = text.encode(errors="backslashreplace").decode()
+        if self.mark is not None:
+            about = self.mark(kind, text, about)
         event = Event(now, kind, text, self.newest, about)
         self._history.extend([EventRow.of(event)])
         self._pending_events.append(event)
         call_each(self.observers)
+        return event
 
-    def events(self, limit: int) -> list[Event]:
-        """Return the latest events, oldest first."""
-        return self._history.last(limit)
+    def events(self, limit: int, repeats: int | None = None) -> list[Event]:
+        """Return the latest events; see `EventHistory.last`."""
+        return self._history.last(limit, repeats)
 
     def events_after(self, id: int, limit: int) -> list[Event]:
         """Return the first events after `id`, oldest first."""

@@ -25,7 +25,7 @@ class EventLog:
 
     Event IDs increase monotonically, also across restarts of the node. A consumer that remembers
     the last ID it processed can resume from there after either side restarts, without gaps or
-    duplicates. The last 10,000 events are retained.
+    duplicates. The last 10,000 events are retained, besides the last 5,000 repeated ones.
     """
 
     def __init__(self, journal: Journal, clock: IReactorTime) -> None:
@@ -48,9 +48,12 @@ class EventLog:
         """Return up to `limit` events that follow `id`, oldest first; 0 starts at the beginning."""
         return self._journal.events_after(id, limit)
 
-    def last(self, count: int) -> list[Event]:
-        """Return the latest `count` events, at most `PAGE`, oldest first."""
-        return self._journal.events(min(count, PAGE))
+    def last(self, count: int, repeats: int | None = None) -> list[Event]:
+        """Return the latest `count` events, at most `PAGE`, oldest first.
+
+        :param repeats: the most repeated events to include; by default, any number.
+        """
+        return self._journal.events(min(count, PAGE), repeats)
 
     def since(self, time: float) -> int:
         """Return the ID to pass to `after` to get the events from a given time on.

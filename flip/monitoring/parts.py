@@ -18,6 +18,7 @@ from flip.journal.journal import Journal
 from flip.membership.service import Membership
 from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
+from flip.monitoring.incidents import Incidents
 from flip.monitoring.membership_log import MembershipLogger
 from flip.monitoring.moves import MoveTracker
 from flip.monitoring.unit_watch import UnitWatch
@@ -51,6 +52,7 @@ class NodeParts:
     :ivar hooked_addresses: in a daemon, what applies R10 to the VIPs of `ip_up`.
     :ivar voter_watch: knows which lease voters this node lacks.
     :ivar witness_routes: in a daemon, finds the witnesses that are behind a VIP or a peer.
+    :ivar incidents: marks the events that a lasting failure repeats.
     """
 
     config: Config
@@ -78,6 +80,7 @@ class NodeParts:
     units: UnitWatch | None = None
     voter_watch: VoterWatch | None = None
     witness_routes: WitnessRoutes | None = None
+    incidents: Incidents | None = None
 
 
 class RunningNode(Protocol):

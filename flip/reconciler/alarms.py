@@ -11,6 +11,7 @@ from collections.abc import Callable, Mapping
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.alarms import AlarmCode
 from flip.config import Config
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger, few
@@ -222,7 +223,8 @@ class NoHealthyNodeAlarm:
                 del self.alarms[name]
                 text = f"{name}: a healthy node is available again"
                 _log.info("{text}", text=text)
-                self._journal.note_event("fit", text, EventDetails(name))
+                about = EventDetails(name, code=AlarmCode.NO_HEALTHY_NODE.value)
+                self._journal.note_event("fit", text, about)
 
     def _describe(self, name: str, candidates: Candidates) -> str:
         if not candidates.nobody_fit:

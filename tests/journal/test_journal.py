@@ -34,7 +34,7 @@ from twisted.logger import capturedLogs
 from flip.errors import StateDirectoryInUse
 from flip.journal.disk import StateDirectory
 from flip.journal.journal import EventDetails, Held, Journal
-from flip.journal.store import AT_ONCE, DOWNS_KEPT, EVENTS_KEPT, ProgramFailure, Store
+from flip.journal.store import AT_ONCE, DOWNS_KEPT, EVENTS_KEPT, REPEATS_KEPT, ProgramFailure, Store
 from flip.journal.writer import REPORT, RETRY
 from flip.wire.claims import Phase
 from tests.journal.case import NOON, ONE, TWO, JournalTestCase
@@ -225,6 +225,28 @@ class PersistenceTests(JournalTestCase):
         kept = journal.events(2 * EVENTS_KEPT)
         assert_that(kept, has_length(EVENTS_KEPT))
         assert_that([kept[0].text, kept[-1].text], equal_to(["1", "last"]))
+
+    def test_repeated_events_displace_only_each_other(self) -> None:
+        journal = self.journal()
+        journal.note_event("down", "first")
+        for _ in range(2):
+            with journal.batch():
+                for _ in range(REPEATS_KEPT + 100):
+                    journal.note_event("taken", "again", EventDetails(repeated=True))
+            texts = [event.text for event in journal.events(50, repeats=1)]
+            assert_that(texts, equal_to(["first", "again"]))
+            journal.close()
+            journal = self.journal()
+        assert_that(journal.events_after(0, 1)[0].text, equal_to("first"))
+        with closing(sqlite3.connect(journal.path)) as database:
+            (count,) = database.execute("SELECT count(*) FROM events").fetchone()
+            assert_that(count, equal_to(REPEATS_KEPT + 1))
+        for _ in range(2):
+            with journal.batch():
+                for _ in range(EVENTS_KEPT // 2 + 1):
+                    journal.note_event("down", "later")
+        kept = self.after_crash().events(2 * EVENTS_KEPT)
+        assert_that([event.text for event in kept], equal_to(["later"] * EVENTS_KEPT))
 
     def test_down_verdicts_are_counted_by_period_across_restarts(self) -> None:
         journal = self.journal()

@@ -23,6 +23,7 @@ from flip.control import client
 from flip.errors import ControlUnavailable
 
 SHOWN = 50  # events shown without --since
+REPEATS_SHOWN = 10  # the most repeated events among those, except with --json
 WAIT = 30.0  # seconds after which a long poll returns empty
 TIMEOUT_MARGIN = 5.0  # additional seconds before the request times out
 MILLISECONDS = 23  # length of a timestamp with milliseconds; strftime prints microseconds
@@ -60,7 +61,7 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     page = Page()
     concerns = _concerning(args.what)
-    pages = _read(control_socket(args), args.since, follow=args.follow)
+    pages = _read(control_socket(args), _selection(args), follow=args.follow)
     if args.what is not None:
         pages = _noting_no_match(pages, args.what)
     for events in pages:
@@ -69,9 +70,19 @@ def run(args: argparse.Namespace) -> int:
                 print(json.dumps(event))
             else:
                 timestamp = when(event["time"], "%Y-%m-%d %H:%M:%S.%f")[:MILLISECONDS]
-                page.line(Cell(timestamp, "dim"), f"  {event['text']}")
+                mark = " (repeated)" if event.get("repeated") else ""
+                page.line(Cell(timestamp, "dim"), f"  {event['text']}{mark}")
         print(end="", flush=True)  # output to a pipe is block-buffered
     return 0
+
+
+def _selection(args: argparse.Namespace) -> dict[str, Any]:
+    """Return the fields of the first request."""
+    if args.since is not None:
+        return {"since": max(time.time() - args.since, 0)}
+    if args.json:
+        return {"last": SHOWN}
+    return {"last": SHOWN, "repeats": REPEATS_SHOWN}
 
 
 def _noting_no_match(pages: Iterator[list[Event]], name: str) -> Iterator[list[Event]]:
@@ -103,9 +114,8 @@ def _involved(event: Event) -> list[str]:
     return [*event.get("data", ()), *filter(None, named)]
 
 
-def _read(socket: Path, age: float | None, *, follow: bool) -> Iterator[list[Event]]:
+def _read(socket: Path, selection: Mapping[str, Any], *, follow: bool) -> Iterator[list[Event]]:
     """Yield events from the node, one page at a time; an empty page follows the past ones."""
-    selection = {"last": SHOWN} if age is None else {"since": max(time.time() - age, 0)}
     answer = client.request(socket, "events", **selection)
     yield answer["events"]
     while follow or answer["events"]:  # without --follow, an empty page is the end
