@@ -216,6 +216,9 @@ class Daemon(MultiService):
             "move": lambda request: node.move_command.commit(request),
             "move-progress": lambda request: node.move_command.progress(request),
             "restart": restart,
+            "test-notify": lambda request: Deferred.fromCoroutine(
+                self.notifier.send_test(time.time())
+            ),
         }
 
     def privilegedStartService(self) -> None:

@@ -274,6 +274,10 @@ class CannotRelease(FlipError):
     """The claim was not released."""
 
 
+class NotifyTestFailed(FlipError):
+    """The test notification failed."""
+
+
 class CannotMove(FlipError):
     """Nothing was moved."""
 

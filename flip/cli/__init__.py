@@ -58,6 +58,7 @@ GROUPS = {
         "cutover": "installation.cutover",
         "keygen": "installation.keygen",
         "check": "installation.check",
+        "test-notify": "maintenance.node_commands",
         "invite": "installation.invite",
         "join": "installation.join",
         "version": "installation.version",

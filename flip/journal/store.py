@@ -71,7 +71,7 @@ class ProgramFailure(NamedTuple):
     """A failed state hook, notify script or notify program, whose alarm has not ended.
 
     :ivar subject: the subject of the alarm.
-    :ivar state: the state that the program was told; for an event, its kind.
+    :ivar state: the state that the program was told; for an event, its kind and marks.
     :ivar about: the names of what the call was about.
     :ivar programs: the programs that the configuration may no longer have, each after what it is
         run for.

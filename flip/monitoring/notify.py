@@ -5,8 +5,9 @@ unless `MOST_RUNNING` programs are already running, or a resource has moved from
 of a different program.
 
 `ProgramQueue` runs the calls. It orders the jobs of one *lane*, and keeps a backlog per *topic*;
-here both are the program's command. Failures are kept per kind of event, because most programs
-ignore most kinds, and succeed for those. A *member* is a resource that a data point names.
+here both are the program's command. An event is *marked* if it is routine or repeated. Failures are
+kept per kind of event and its marks, because programs skip events by these, and then succeed. A
+*member* is a resource that a data point names.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import AlarmCode, ReportAlarm
+from flip.errors import NotifyTestFailed
 from flip.journal.journal import Event, EventDetails, Journal
 from flip.journal.store import ProgramFailure
 from flip.log import Logger, few
@@ -35,6 +37,8 @@ from flip.programs.resources import as_variables, describe
 MOST_WAITING = 100  # queued events per program
 MOST_RUNNING = 4  # concurrent programs
 STOP_TIMEOUT = 3.0  # seconds for `stopService` to deliver the remaining events
+TEST_TIMEOUT = 2 * TIMEOUT  # seconds for a test event, which may have to wait for a different call
+TEST_CODE = "notify-test"
 _NODE_WIDE = ""  # in place of a system's name, for the top-level program
 _KINDS_NAMED = 5  # kinds of events that a message lists
 RULES = QueueRules(AlarmCode.NOTIFY_FAILED, backlog=MOST_WAITING, most_running=MOST_RUNNING)
@@ -54,11 +58,13 @@ class _Delivery(NamedTuple):
     """An event for one program.
 
     :ivar system: the system whose program it is; empty if it is only the top-level one.
+    :ivar outcome: for a test event, fires with the program's error, or with None.
     """
 
     program: Hook
     event: Event
     system: str
+    outcome: Deferred[str | None] | None = None
 
 
 _Job = Job[_Delivery]  # its lane and topic are the command, and its subject is the program's name
@@ -85,6 +91,7 @@ class Notifier(Service):
         :param programs: the program for each system; the one under "" receives all events.
         :param events: returns the event log of the running node.
         """
+        self._clock = clock
         self._runner = runner
         self._node = node
         self._programs = programs
@@ -118,7 +125,7 @@ class Notifier(Service):
         :param listing: this node's systems.
         """
         failed = [_failed_job(failure) for failure in journal.failures(RULES.alarm)]
-        for program, _, system in (job.item for job in failed):
+        for program, _, system, _ in (job.item for job in failed):
             if system != _NODE_WIDE and system not in listing.members:
                 self._former[system] = program
         used = {_command(hook) for hook in (*self._programs.values(), *self._former.values())}
@@ -162,6 +169,37 @@ class Notifier(Service):
                 failed.append(key)
         self._queue.clear(failed)
         return bool(failed)
+
+    async def send_test(self, now: float) -> list[str]:
+        """Deliver a test event to every program, and return their names. No alarm changes.
+
+        The event is the end of an alarm, because that opens no incident, and a program would skip
+        a kind that it does not know.
+
+        :param now: Unix time.
+        :raises NotifyTestFailed: there is no program, or one has failed.
+        """
+        programs = {_command(program): program for program in self._programs.values()}.values()
+        if not programs:
+            raise NotifyTestFailed(
+                "This node has no notify program. Set \"notify\", and run 'flip reload'."
+            )
+        text = f"test notification from {self._node}; no action is needed"
+        about = EventDetails(code=TEST_CODE, severity="warning")
+        event = Event(time=now, kind="alarm-ended", text=text, about=about)
+        outcomes = [self._enqueue_test(program, event) for program in programs]
+        errors = [await outcome for outcome in outcomes]
+        if any(errors):
+            raise NotifyTestFailed("; ".join(filter(None, errors)))
+        return [program.name for program in programs]
+
+    def _enqueue_test(self, program: Hook, event: Event) -> Deferred[str | None]:
+        outcome: Deferred[str | None] = Deferred()
+        self._queue.add([_job(_Delivery(program, event, _NODE_WIDE, outcome), silent=True)])
+        late = (
+            f"{program.name}: no result within {TEST_TIMEOUT:g} s, because earlier calls are slow"
+        )
+        return outcome.addTimeout(TEST_TIMEOUT, self._clock, onTimeoutCancel=lambda *_: late)
 
     def abandon(self, system: str, datum: str) -> bool:
         """Return False, because a failed event is never retried."""
@@ -209,7 +247,7 @@ class Notifier(Service):
 
     def shared_lanes(self, job: _Job) -> Iterable[Hashable]:
         """Return the lanes of the programs of the systems to which a job's resources have moved."""
-        _, event, system = job.item
+        _, event, system, _ = job.item
         if self._listing is None or system == _NODE_WIDE:
             return ()
         lanes = self._listing.lanes(system, self._own_members(event))
@@ -221,14 +259,24 @@ class Notifier(Service):
 
     def begin(self, ready: Sequence[_Job]) -> tuple[Sequence[_Job], Sequence[EventCall]]:
         """Return a program's next event, and its call."""
-        program, event, _ = ready[0].item
+        program, event, *_ = ready[0].item
         missed = self._queue.take_dropped(ready[0].topic)
         stdin = json.dumps({**plain(event), "node": self._node, "missed": missed}).encode()
         environment = variables(event, self._node, missed)
         return ready[:1], [EventCall(program, event.kind, environment, stdin, TIMEOUT)]
 
     def ended(self, jobs: Sequence[_Job]) -> None:
-        """Do nothing, because an event is delivered only once."""
+        """Report a test's outcome; let an unmarked event end the failures of marked ones too."""
+        (job,) = jobs
+        _, event, _, outcome = job.item
+        if outcome is not None and not outcome.called:
+            outcome.callback(job.error)
+        if job.error is None and not job.silent and not _marks(event):
+            self._queue.clear(
+                key
+                for key, failed in self._queue.failed.items()
+                if failed.topic == job.topic and failed.item.event.kind == event.kind
+            )
 
     def describe(self, jobs: Sequence[_Job]) -> str:
         """Name calls by their program and the kinds of their events."""
@@ -238,8 +286,9 @@ class Notifier(Service):
     def explain(self, failed: Sequence[_Job]) -> str:
         """Return the alarm message for one program."""
         job = failed[0]
+        kind = job.item.event.kind
         return (
-            f"the notify program {job.subject} failed for the event '{job.variant}', and may have"
+            f"the notify program {job.subject} failed for the event '{kind}', and may have"
             f" missed others ({job.error})"
         )
 
@@ -263,19 +312,55 @@ class Notifier(Service):
         }
         # If the result of such a call could raise or clear an alarm, that would cause another call.
         about_failure = event.about.code == AlarmCode.NOTIFY_FAILED
+        for command in deliveries:
+            self._supersede_moves(command, event)
         self._queue.add(
-            Job(
-                lane=command,
-                topic=command,
-                subject=delivery.program.name,
-                state=None,
-                item=delivery,
-                silent=about_failure,
-                variant=event.kind,
-            )
-            for command, delivery in deliveries.items()
+            _job(delivery, silent=about_failure)
+            for delivery in deliveries.values()
             if not (about_failure and event.about.subject == delivery.program.name)
         )
+
+    def _supersede_moves(self, command: Hashable, event: Event) -> None:
+        """Make a program's waiting, marked events expendable if a new one reports the same move."""
+        if event.kind not in (TAKEN, RELEASED):
+            return
+        move = _move(event)
+        for job in self._queue.backlog(command):
+            if _move(job.item.event) == move and _marks(job.item.event):
+                job.expendable = True
+
+
+def _job(delivery: _Delivery, *, silent: bool = False, error: str | None = None) -> _Job:
+    event = delivery.event
+    command = _command(delivery.program)
+    return Job(
+        lane=command,
+        topic=command,
+        subject=delivery.program.name,
+        state=None,
+        item=delivery,
+        silent=silent,
+        error=error,
+        variant=_variant(event),
+        # Programs act on moves, whatever their marks.
+        expendable=bool(_marks(event)) and event.kind not in (TAKEN, RELEASED),
+    )
+
+
+def _marks(event: Event) -> list[str]:
+    marks = {"routine": event.about.routine, "repeated": event.about.repeated}
+    return [name for name, is_set in marks.items() if is_set]
+
+
+def _variant(event: Event) -> str:
+    """Return an event's kind and marks, such as "taken routine"."""
+    return " ".join((event.kind, *_marks(event)))
+
+
+def _move(event: Event) -> Hashable:
+    """Return the fields of a move on which programs act."""
+    about = event.about
+    return event.kind, about.system, about.data, about.members, about.source, about.target
 
 
 def _command(program: Hook) -> tuple[str, ...]:
@@ -289,10 +374,10 @@ def _save(journal: Journal, failed: Iterable[_Job]) -> None:
 
 def _record(failed: _Job) -> ProgramFailure:
     """Convert a failed job to the form in which the state database keeps it."""
-    program, event, system = failed.item
+    program, event, system, _ = failed.item
     return ProgramFailure(
         subject=failed.subject,
-        state=event.kind,
+        state=_variant(event),
         error=str(failed.error),
         about=(event.about.system,) if event.about.system else (),
         programs=((system, program.recorded),),
@@ -304,24 +389,16 @@ def _failed_job(failure: ProgramFailure) -> _Job:
     ((system, recorded),) = failure.programs  # `_record` stores exactly one
     program = Hook.of_record(recorded)._replace(name=failure.subject)
     event_system = failure.about[0] if failure.about else None
-    event = Event(time=0.0, kind=failure.state, text="", about=EventDetails(event_system))
-    command = _command(program)
-    delivery = _Delivery(program, event, system)
-    return Job(
-        lane=command,
-        topic=command,
-        subject=failure.subject,
-        state=None,
-        item=delivery,
-        error=failure.error,
-        variant=event.kind,
-    )
+    kind, *marks = failure.state.split(" ")
+    about = EventDetails(event_system, routine="routine" in marks, repeated="repeated" in marks)
+    event = Event(time=0.0, kind=kind, text="", about=about)
+    return _job(_Delivery(program, event, system), error=failure.error)
 
 
 def variables(event: Event, node: str, missed: int) -> dict[str, str]:
     """Return a notify program's environment variables; those that do not apply are empty.
 
-    :param missed: the number of events dropped from the program's queue before this one.
+    :param missed: the number of events dropped from the program's queue since its previous call.
     """
     about = event.about
     return {

@@ -57,6 +57,7 @@ class Job(Generic[T]):
     :ivar succeeded: the calls that have succeeded.
     :ivar error: why it failed.
     :ivar variant: tells apart the events of a topic, which a program may handle differently.
+    :ivar expendable: whether a full backlog drops it before any job that is not.
     """
 
     lane: Hashable
@@ -71,6 +72,7 @@ class Job(Generic[T]):
     succeeded: tuple[EventCall, ...] = ()
     error: str | None = None
     variant: str | None = None
+    expendable: bool = False
 
     @property
     def failure_key(self) -> Hashable:
@@ -130,7 +132,7 @@ class ProgramControl(Protocol):
 class QueueRules:
     """The parameters of a queue.
 
-    :ivar backlog: the most waiting jobs per topic; the oldest is dropped.
+    :ivar backlog: the most waiting jobs per topic; the oldest is dropped, expendable ones first.
     :ivar retries: whether failed jobs are retried with backoff.
     :ivar delay: seconds before a job starts.
     :ivar most_running: the most lanes that run at once; None for no limit.
@@ -240,6 +242,10 @@ class ProgramQueue(Generic[T]):
         """Return whether a job on a topic has yet to start."""
         return topic in self._topics
 
+    def backlog(self, topic: Hashable) -> Sequence[Job[T]]:
+        """Return the waiting jobs on a topic, in order."""
+        return self._topics.get(topic, ())
+
     def runs(self, topic: Hashable) -> Job[T] | None:
         """Return the running job on a topic, or None."""
         return self._running.get(topic)
@@ -265,7 +271,8 @@ class ProgramQueue(Generic[T]):
             backlog = self._topics.setdefault(job.topic, [])
             backlog.append(job)
             if len(backlog) > self._rules.backlog:
-                self._drop(backlog[0])
+                expendable = (waiting for waiting in backlog if waiting.expendable)
+                self._drop(next(expendable, backlog[0]))
             if job.topic in self._failed and self._failed[job.topic].state != job.state:
                 # Reported later, because a failover may add thousands of jobs one by one.
                 self._unreported[self._failed.pop(job.topic).subject] = None

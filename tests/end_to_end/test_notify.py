@@ -25,6 +25,11 @@ FAILS_ONCE = """\
 mkdir "{marker}-$FLIP_NODE" && exit 1
 exec sleep 25
 """
+FAILS_FIRST_TEST = """\
+[ "$FLIP_CODE" = notify-test ] && mkdir "{marker}" || exit 0
+echo no mail server
+exit 1
+"""
 HANGS = """\
 trap "" TERM
 echo $$ > "{hangs}"
@@ -61,6 +66,17 @@ class NotifyTests(DaemonTestCase):
         cluster.nodes["flip"].send(signal.SIGTERM)
         assert_that(cluster.nodes["flip"].wait(20), equal_to(-signal.SIGTERM))
         assert_that(cluster.logged("flip").count("exit status 1"), equal_to(1))
+
+    def test_command_reports_the_result_of_a_test_event(self) -> None:
+        cluster = self.cluster()
+        program = cluster.hook("mail", FAILS_FIRST_TEST.format(marker=cluster.root / "failed"))
+        path = cluster.write("own.json", notify=program)
+        cluster.start("flip", path=path)
+        node = ("-c", str(path), "--id", "flip")
+        cluster.wait(lambda: cluster.flip("events", *node).returncode == 0, 60, "the node answers")
+        failed, passed = (cluster.flip("test-notify", *node) for _ in range(2))
+        assert_that((failed.returncode, passed.returncode), equal_to((1, 0)))
+        assert_that(failed.stderr, contains_string("no mail server"))
 
     def test_notify_alarm_survives_a_restart(self) -> None:
         cluster = self.cluster()

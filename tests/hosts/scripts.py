@@ -77,9 +77,9 @@ class ScriptCase(ClusterCase):
 class MailTests(ScriptCase):
     """Mail for root is delivered to a mailbox on the host."""
 
-    def expect_mail(self, host):
-        """Wait for a mail about the VIP, and empty the mailbox."""
-        self.wait_for_output(host, "grep -rh '^Subject: flip: ' /var/mail", VIP)
+    def expect_mail(self, host, subject="test notification"):
+        """Wait for a mail, and empty the mailbox."""
+        self.wait_for_output(host, "grep -rh '^Subject: flip: ' /var/mail", subject)
         self.wait_for_output(host, "mailq | grep -c @", "0")
         host.run("rm /var/mail/*")
 
@@ -89,16 +89,19 @@ class MailTests(ScriptCase):
         self.follow("Mail")
         self.expect_mail(host)
 
-        host.run(f"systemctl restart {unit}; systemctl restart flip")
+        host.run(f"systemctl restart {unit}; flip test-notify")
         self.expect_mail(host)
 
         host.shut_down("reboot")
         host.power_on()
         host.wait_until_booted()
-        self.expect_mail(host)
         self.wait_until_healthy()
+        host.run("ip link set eth0 down")
+        self.expect_mail(host, "ALARM")
 
-        host.run(f"systemctl stop flip; systemctl stop {unit}; systemctl start flip")
+        host.run(f"systemctl stop {unit}")
+        self.assertEqual(host.attempt("flip test-notify").returncode, 1)
+        host.run("ip link set eth0 up")
         self.wait_for_output(host, "flip status", "[notify-failed]")
 
     def test_mail_arrives_through_exim(self):

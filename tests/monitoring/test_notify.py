@@ -11,14 +11,16 @@ from twisted.internet.task import Clock
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.errors import NotifyTestFailed
 from flip.journal.journal import EventDetails
 from flip.journal.store import NOTHING
 from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
-from flip.monitoring.notify import MOST_RUNNING, MOST_WAITING, STOP_TIMEOUT, Notifier
+from flip.monitoring.notify import MOST_RUNNING, MOST_WAITING, STOP_TIMEOUT, TEST_TIMEOUT, Notifier
 from flip.programs.call import Hook
-from flip.programs.listing import ResourceListing
+from flip.programs.listing import NO_SYSTEMS, ResourceListing
 from flip.programs.queue import DELAY
+from tests.mail_filter import is_mailed
 from tests.monitoring.fakes import FakePrograms
 from tests.reconciler.fakes import open_journal
 
@@ -188,6 +190,89 @@ class NotifierTests(SynchronousTestCase):
             self.delivered()
             self.programs.end(error)
             assert_that(self.alarms.active(), has_length(alarms), kind)
+
+    def has_alarm_after(self, about: EventDetails, error: str | None = None) -> bool:
+        self.journal.note_event("alarm-ended", "text", about)
+        self.delivered()
+        self.programs.end(error)
+        return bool(self.alarms.active())
+
+    def restart(self) -> None:
+        self.journal.close()
+        self.journal = open_journal(self.directory, self.clock)
+        self.start(all=MAIL)
+        self.notifier.resume(self.journal, NO_SYSTEMS)
+
+    def test_event_that_may_be_skipped_clears_no_alarm_even_after_a_restart(self) -> None:
+        self.restart()
+        self.has_alarm_after(NOTHING, "no host")
+        self.has_alarm_after(ROUTINE, "cannot fork")
+        for _ in range(2):
+            assert_that(self.has_alarm_after(ROUTINE))
+            assert_that(self.has_alarm_after(REPEATED))
+            self.restart()
+        assert_that(not self.has_alarm_after(NOTHING))
+
+    def test_failure_of_a_marked_event_ends_with_the_same_mark_or_none(self) -> None:
+        self.restart()
+        for failed, other in (ROUTINE, REPEATED), (REPEATED, ROUTINE):
+            for succeeded in failed, NOTHING:
+                self.has_alarm_after(failed, "no route")
+                self.restart()
+                assert_that(self.has_alarm_after(other))
+                assert_that(not self.has_alarm_after(succeeded))
+
+    def test_marked_events_displace_neither_news_nor_other_moves(self) -> None:
+        self.start(all=MAIL)
+        self.note("news")
+        self.journal.note_event("released", "drain", EventDetails("ip", ("x",), routine=True))
+        self.journal.note_event("taken", "failover", EventDetails("ip", ("y",)))
+        for _ in range(MOST_WAITING):
+            self.note("planned", about=ROUTINE)
+            self.journal.note_event("taken", "again", EventDetails("ip", ("y",), repeated=True))
+        for text in "news", "drain", "failover":
+            assert_that(self.delivered(), equal_to([("mail", text)]))
+            self.programs.end()
+
+    def send_test(self) -> Deferred[list[str]]:
+        result = Deferred.fromCoroutine(self.notifier.send_test(1.0))
+        self.delivered()
+        return result
+
+    def test_test_event_reaches_each_program_once_and_is_mailed(self) -> None:
+        self.start(all=MAIL, ip=ROUTE, web=MAIL)
+        result = self.send_test()
+        self.programs.end()
+        self.assertNoResult(result)
+        self.programs.end()
+        assert_that(self.successResultOf(result), equal_to(["mail", "route"]))
+        assert_that(is_mailed(json.loads(self.programs.calls[0].given)))
+
+    def test_test_event_reports_a_failure_but_changes_no_alarm(self) -> None:
+        self.start(all=MAIL)
+        result = self.send_test()
+        self.programs.end("no host")
+        error = self.failureResultOf(result, NotifyTestFailed).value
+        assert_that((error.details, bool(self.alarms.active())), equal_to(("no host", False)))
+        self.has_alarm_after(NOTHING, "no host")
+        self.send_test()
+        self.programs.end()
+        assert_that(self.alarms.active(), has_length(1))
+
+    def test_test_event_fails_without_a_program(self) -> None:
+        self.start()
+        self.failureResultOf(self.send_test(), NotifyTestFailed)
+
+    def test_test_event_times_out_behind_a_backlog(self) -> None:
+        self.start(all=MAIL)
+        self.note("slow")
+        self.delivered()
+        result = self.send_test()
+        self.clock.advance(TEST_TIMEOUT)
+        self.failureResultOf(result, NotifyTestFailed)
+        for _ in range(2):
+            self.programs.end()
+            self.delivered()
 
     def test_failure_to_deliver_another_programs_alarm_raises_no_alarm(self) -> None:
         self.start(all=MAIL, ip=ROUTE)

@@ -1,7 +1,7 @@
 """``flip reload``, ``drain``, ``pause`` and the other commands that are one request to a node.
 
 `ORDERS` describes each command. Its name is also that of the request, which
-`flip/control/commands.py` carries out.
+`flip/control/commands.py` or the daemon carries out.
 """
 
 from __future__ import annotations
@@ -102,6 +102,10 @@ def _format_resume(names: list[str]) -> str:
     return f"Resumed on this node: {', '.join(names)}." if names else "There was no such pause."
 
 
+def _format_test(programs: list[str]) -> str:
+    return f"Sent a test event to {', '.join(programs)}. Check that the message arrives."
+
+
 def _add_release_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--force",
@@ -184,6 +188,17 @@ ORDERS = {
         done="{system}: {datum} is no longer claimed by this node.",
         arguments=_add_release_arguments,
         examples=("flip release --force ip 192.0.2.10",),
+    ),
+    "test-notify": NodeCommand(
+        help="send a test event to a node's notify programs",
+        description="Have a running node call each of its notify programs with a test event, as"
+        " its own user and in its sandbox, and wait for them. The exit status is 1 if a program"
+        " fails, or if the node has none.",
+        done="",
+        arguments=_add_no_arguments,
+        formatter=_format_test,
+        timeout=90.0,
+        examples=("flip test-notify",),
     ),
 }
 
