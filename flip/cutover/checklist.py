@@ -200,7 +200,8 @@ class Checklist:
             raise CutoverFailed(
                 f"keepalived also manages LVS ({running.file}), and stopping it would delete the"
                 " virtual servers. Move them to a second keepalived that runs with --check, or to"
-                " HAProxy."
+                " HAProxy. If one only stops keepalived when this host's service fails, replace it"
+                " with a health check in flip."
             )
         if installed and installed.static:  # blocks such as static_routes, outside any instance
             raise CutoverFailed(

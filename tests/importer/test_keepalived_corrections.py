@@ -50,6 +50,12 @@ class CorrectionTests(ConversionCase):
             )
             assert_that(self.system(file, options=ON_NODE), not_(has_key("keepalived_notify")))
 
+    def test_only_a_process_quorum_above_the_default_is_unsupported(self):
+        for quorum in (1, 2):
+            top = f"vrrp_track_process p {{;process nginx;quorum {quorum};}};"
+            self.convert(top + instance("track_process { p }"))
+            assert_that("any number of processes" in self.report, equal_to(quorum > 1))
+
     def test_values_are_corrected_as_in_keepalived(self):
         vips = "192.0.2.10/255.255.255.0;2001:db8::1"
         settings = self.system(instance("advert_int 1.6", vips=vips))

@@ -12,7 +12,14 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from flip.importer import syntax
-from flip.importer.keepalived import health, matching, reading, script_timing, units
+from flip.importer.keepalived import (
+    health,
+    matching,
+    reading,
+    script_timing,
+    units,
+    virtual_servers,
+)
 from flip.importer.keepalived.addressing import add_addresses
 from flip.importer.keepalived.election import Ranking
 from flip.importer.keepalived.ledger import Ledger
@@ -49,10 +56,10 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     """Convert the files for at least `count` nodes."""
     ledger = Ledger()
     on_node = options.here is not None
-    files = [
-        reading.read(ledger, path, host, parsed, on_node=on_node)
-        for path, host, parsed in _parse(paths, count)
-    ]
+    files = []
+    for path, host, parsed in _parse(paths, count):
+        files.append(reading.read(ledger, path, host, parsed, on_node=on_node))
+        virtual_servers.review(ledger, parsed.directives)
     if not any(instance.addresses for file in files for instance in file.instances):
         ledger.stop_if_refused()
         raise ImportRefused(map(_nothing_to_import, files))

@@ -183,6 +183,7 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
     forbidden = any(line.words[:2] == ("quorum_max", "0") for line in directive.block or ())
     limit = block.last("quorum_max", preferred="0") if forbidden else None
     timing, delays = process_delays.read(ledger, block, forbidden=forbidden)
+    _take_default_quorum(ledger, block)
     block.finish(vocabulary.PROCESS)
     if process is None:
         ledger.refuse(directive.location, "this block has no process; add one or remove it")
@@ -198,6 +199,14 @@ def read_process(ledger: Ledger, directive: Directive) -> Tracker | None:
     tracker = Tracker(directive.words[1], directive, {"run": run, **timing})
     lines = (directive, process, weight, full_command, param_match, limit, *delays)
     return _defined(ledger, tracker, weight, lines)
+
+
+def _take_default_quorum(ledger: Ledger, block: Block) -> None:
+    """Take `quorum 1`, and leave any other number to be reported as unsupported."""
+    values = {line.words[1:] for line in block.remaining if line.keyword == "quorum"}
+    if values == {("1",)}:
+        for line in block.settings("quorum"):
+            ledger.not_needed(line, "the default")
 
 
 def _pattern_end(param_match: Directive | None, *, has_parameters: bool) -> str:
