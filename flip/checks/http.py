@@ -85,7 +85,7 @@ class HttpProbe:
     def _load_context(self) -> SSL.Context:
         from flip.checks.tls import load_context
 
-        return load_context(self._ca_file)
+        return load_context(self._ca_file, self._reactor.seconds())
 
     def _request(self, tls: TlsClient | None) -> Deferred[None]:
         endpoints = _Endpoints(self._reactor, LIFETIME * self._check.timeout, tls)

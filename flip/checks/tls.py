@@ -6,8 +6,11 @@ Imported on demand, because OpenSSL needs several megabytes.
 from __future__ import annotations
 
 import errno
+import os
+import ssl
+from contextlib import suppress
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from cryptography import x509
 from OpenSSL import SSL
@@ -31,6 +34,21 @@ UNKNOWN_ISSUER = (2, 19, 20, 21)  # the ways in which a chain can end without a 
 # OpenSSL's reasons, which vary by version, when the first bytes received are not a TLS record.
 NOT_TLS = ("wrong version number", "record layer failure", "packet length too long")
 DISK_FAULTS = (errno.EIO, errno.ESTALE, errno.ENOTCONN, errno.ETIMEDOUT)
+# Seconds for which a context is reused. OpenSSL may read files that `_system_version` does not see.
+MAX_AGE = 300.0
+
+
+class _Loaded(NamedTuple):
+    """A context, with the version of its authorities and the time at which it was loaded."""
+
+    context: SSL.Context
+    version: object
+    time: float
+
+
+# The latest context for each `ca_file`, shared by all checks. One with the operating system's
+# authorities takes almost 1 MiB, which the garbage collector does not count.
+_loaded: dict[Path | None, _Loaded] = {}
 
 
 @implementer(IOpenSSLClientConnectionCreator)
@@ -101,23 +119,51 @@ class TlsClient:
         return None
 
 
-def load_context(ca_file: Path | None) -> SSL.Context:
+def load_context(ca_file: Path | None, now: float = 0.0) -> SSL.Context:
     """Return a context that trusts a file's authorities, or the operating system's. It blocks.
 
+    The context is shared until the authorities change, so do not modify it.
+
+    :param now: the time in seconds, for `MAX_AGE`.
     :raises CheckFailed: `ca_file` cannot be used; a `NoAnswer` if its disk is the cause.
     """
+    version = _system_version() if ca_file is None else _read(ca_file)
+    loaded = _loaded.get(ca_file)
+    if loaded is None or loaded.version != version or now - loaded.time >= MAX_AGE:
+        loaded = _Loaded(_new_context(ca_file), version, now)
+        _loaded[ca_file] = loaded
+    return loaded.context
+
+
+def _system_version() -> list[tuple[int, int, int]]:
+    """Return a value that changes with the operating system's file or directory of authorities."""
+    paths = ssl.get_default_verify_paths()
+    version = []
+    for path in filter(None, (paths.cafile, paths.capath)):
+        with suppress(OSError):  # OpenSSL skips it too
+            status = os.stat(path)
+            version.append((status.st_ino, status.st_size, status.st_ctime_ns))
+    return version
+
+
+def _read(ca_file: Path) -> bytes:
+    """Return the contents of a file; OpenSSL would not tell why it cannot read it."""
+    try:
+        if not ca_file.is_file():  # opening a FIFO would block
+            raise CheckFailed(f"ca_file {ca_file} does not exist or is not a regular file")
+        return ca_file.read_bytes()
+    except OSError as error:
+        kind = NoAnswer if error.errno in DISK_FAULTS else CheckFailed
+        raise kind(f"ca_file {ca_file}: {error.strerror}") from error
+
+
+def _new_context(ca_file: Path | None) -> SSL.Context:
     context: SSL.Context = CertificateOptions().getContext()
     if ca_file is None:
         context.set_default_verify_paths()
         return context
     try:
-        if not ca_file.is_file():  # opening a FIFO would block
-            raise CheckFailed(f"ca_file {ca_file} does not exist or is not a regular file")
-        ca_file.read_bytes()  # OpenSSL does not tell why it cannot read a file
         context.load_verify_locations(str(ca_file))
-    except OSError as error:
-        kind = NoAnswer if error.errno in DISK_FAULTS else CheckFailed
-        raise kind(f"ca_file {ca_file}: {error.strerror}") from error
     except SSL.Error as error:
         raise CheckFailed(f"ca_file {ca_file} has no certificate in PEM format") from error
     return context

@@ -1,6 +1,7 @@
 """HTTPS checks against a real server that uses the standard library's TLS."""
 
 import errno
+import os
 import ssl
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from importlib.util import find_spec
@@ -144,6 +145,23 @@ class HttpsCheckTests(TestCase):
         assert_that(await self.reason(), none())
         write_pem(self.folder / "ca.pem", "Other CA")
         assert_that(await self.reason(), contains_string("unknown CA"))
+
+    async def test_replaced_system_authority_takes_effect_at_the_next_probe(self):
+        self.patch(authorities, "PATIENCE", TIMEOUT)
+        self.serve()
+        with mock.patch.dict(os.environ, SSL_CERT_FILE=str(self.folder / "ca.pem")):
+            assert_that(await self.reason(ca_file=None), none())
+            write_pem(self.folder / "ca.pem", "Other CA")
+            assert_that(await self.reason(ca_file=None), contains_string("unknown CA"))
+
+    def test_unchanged_authorities_are_shared_for_a_limited_time(self):
+        from flip.checks import tls
+
+        self.patch(tls, "_loaded", {})
+        for ca_file in (None, self.folder / "ca.pem"):
+            first = tls.load_context(ca_file, 0)
+            self.assertIs(tls.load_context(ca_file, tls.MAX_AGE - 1), first)
+            self.assertIsNot(tls.load_context(ca_file, tls.MAX_AGE), first)
 
     async def test_failed_disk_changes_no_result(self):
         self.serve()
