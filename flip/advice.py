@@ -12,7 +12,7 @@ CHECK_TCP = "that firewalls allow TCP to the gossip port, and that large packets
 
 
 def suspect_firewall(ports: Iterable[int]) -> str:
-    """Return the possible cause to name for peers that were never seen."""
+    """Return the possible cause to name for peers that this run has not seen."""
     return f"a firewall may block port {few(sorted(set(ports)), 5)} (UDP and TCP)"
 
 

@@ -500,7 +500,7 @@ class Detector:
         had_quorum_throughout = (
             self._quorum_tracker.has_quorum and probe.began >= self._quorum_tracker.quorum_since
         )
-        self._log_if_never_seen(probe.target)
+        self._log_if_unseen(probe.target)
         self._quorum_tracker.missed(probe.target, probe.began)
         # A witness reply from early in the probe proves nothing: a link shared by the witness and
         # the target may have failed since.
@@ -517,8 +517,8 @@ class Detector:
         if self._others_replied(probe.began, probe.target, witnessed):
             self._vote(probe.target, probe.accused, witnessed)
 
-    def _log_if_never_seen(self, id: str) -> None:
-        """Log the first failed probe of a peer that was never seen; it may just start later."""
+    def _log_if_unseen(self, id: str) -> None:
+        """Log the first failed probe of a peer that this run has not seen; it may start later."""
         if id in self._quorum_tracker.reachable or self._roster[id].record is not None:
             return
         server = self._config.current.servers.get(id)
@@ -526,7 +526,7 @@ class Detector:
             return  # the released constructor takes no servers
         log = _log.debug if len(self._roster.others) > SMALL else _log.info
         log(
-            "this node has never seen {peer}: flip may not run there yet, or {cause}",
+            "this node has not seen {peer} since it started; if flip runs there, {cause}",
             peer=id,
             cause=suspect_firewall([server.port]),
         )

@@ -298,7 +298,7 @@ def _no_quorum(status: NodeStatus) -> Alarm:
     if _has_lost_address(status):  # the peers probably run, and must not be confirmed down
         return Alarm(AlarmCode.NO_QUORUM, text, action="Restore this node's address")
     lost = "it is" if len(missing) == 1 else "they are"
-    hint = _never_seen(status, missing)
+    hint = _firewall_hint(status, missing)
     remedy = (
         f"Start flip on {few(missing, NAMED)}, or restore the network{hint}. Only if {lost}"
         f" permanently lost, run 'flip confirm-down {' '.join(missing)}'"
@@ -306,14 +306,17 @@ def _no_quorum(status: NodeStatus) -> Alarm:
     return Alarm(AlarmCode.NO_QUORUM, text, action=remedy)
 
 
-def _never_seen(status: NodeStatus, peers: Sequence[str]) -> str:
-    """Return a further sentence about those of `peers` that were never seen, if there are any."""
+def _firewall_hint(status: NodeStatus, peers: Sequence[str]) -> str:
+    """Return a further sentence about those of `peers` that this run has not seen, if any."""
     members = status["members"]
     unseen = [id for id in peers if members[id]["status"] is None]
     if not unseen:
         return ""
     ports = (_port(members[id]) for id in unseen)
-    return f". This node has never seen {few(unseen, NAMED)}, so {suspect_firewall(ports)}"
+    return (
+        f". This node has not seen {few(unseen, NAMED)} since it started; if flip runs there,"
+        f" {suspect_firewall(ports)}"
+    )
 
 
 def _port(member: MemberStatus) -> int:
@@ -495,7 +498,7 @@ def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
     at_risk = status.get("risks", online_count(status) == 1)
     if down:
         text = f"{few(down, NAMED)} {'is' if len(down) == 1 else 'are'} down{warning}"
-        remedy = f"Start flip on {few(down, NAMED)}{_never_seen(status, down)}"
+        remedy = f"Start flip on {few(down, NAMED)}{_firewall_hint(status, down)}"
         yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(down), action=remedy)
     elif left and (warning or at_risk):  # a planned stop is a problem only if it leaves a risk
         text = f"{few(left, NAMED)} {'was' if len(left) == 1 else 'were'} stopped{warning}"
@@ -512,7 +515,9 @@ def _peer_problems(status: NodeStatus) -> Iterator[Alarm]:
 def _contact_problems(status: NodeStatus, missing: list[str]) -> Iterator[Alarm]:
     """Yield the problems about peers that are not down, but fail to answer probes or syncs."""
     for id, seconds in unreached(status).items():
-        text = f"{id} has not responded to this node {_since(seconds)}{_never_seen(status, [id])}"
+        text = (
+            f"{id} has not responded to this node {_since(seconds)}{_firewall_hint(status, [id])}"
+        )
         yield Alarm(AlarmCode.NODE_UNREACHABLE, text, id)
     for id, member in status["members"].items():
         if member["sync"]["error"] and id not in missing:

@@ -150,7 +150,7 @@ class ShowTests(SynchronousTestCase):
         self.status["members"]["flip"].update(state="left", status="left")
         assert_that(self.line("flip "), is_not(contains_string(",")))
         self.status["members"]["flip"].update(state="alive", status=None, last_ack=None)
-        assert_that(self.line("flip "), contains_string("alive, never seen"))
+        assert_that(self.line("flip "), contains_string("alive, not seen yet"))
         assert_that(self.line("flip "), contains_string("never"))
 
     def test_sync_config_and_eligibility_problems_are_listed(self) -> None:

@@ -113,7 +113,7 @@ class PipTests(FirewalldCase):
         printed += (host.run(invitation) for host in others)
 
         first.run(ENABLE)
-        hint = string_contains_in_order("never seen", "firewall", f"port {port}")
+        hint = string_contains_in_order("has not seen", "firewall", f"port {port}")
         for command in ("flip health", "flip status", "journalctl -u flip"):
             wait_until(lambda command=command: hint.matches(self.words(first, command)), command)
         for host in others:

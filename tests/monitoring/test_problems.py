@@ -57,7 +57,7 @@ class ClusterProblemTests(ClusterTestCase):
         assert_that(found[1].text, equal_to(f"ip: no reachable node serves {TWO}"))
         assert_that(28 < status["members"]["flip1"]["unreached"] < 32)
 
-    def test_firewall_is_suspected_only_for_a_peer_that_was_never_seen(self) -> None:
+    def test_firewall_is_suspected_only_for_a_peer_that_this_run_has_not_seen(self) -> None:
         world = self.cluster()
         world["flip"].start()
         with capturedLogs() as logs:
@@ -65,10 +65,17 @@ class ClusterProblemTests(ClusterTestCase):
         ports = {id: server.port for id, server in world["flip"].node.config.servers.items()}
         problem = find_problems(ask(world, "flip"))[0]
         assert_that(problem.code, equal_to("no-quorum"))
-        hint = ("never seen", "firewall", str(ports["flip2"]), "confirm-down")
+        hint = (
+            "since it started; if flip runs there",
+            "firewall",
+            str(ports["flip2"]),
+            "confirm-down",
+        )
         assert_that(problem.cure, string_contains_in_order(*hint))
         lines = [line for line in map(formatEvent, logs) if "firewall" in line]
-        expected = [string_contains_in_order(id, str(ports[id])) for id in ("flip1", "flip2")]
+        expected = [
+            string_contains_in_order(id, hint[0], str(ports[id])) for id in ("flip1", "flip2")
+        ]
         assert_that(sorted(lines), contains_exactly(*expected))
 
         world["flip1"].start()

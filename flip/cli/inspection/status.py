@@ -262,7 +262,7 @@ def _member_state(member: Mapping[str, Any], *, is_silent: bool) -> Cell:
         style = "bold red"
     lifecycle = member["status"]
     if not lifecycle:  # a peer has no status until its first packet arrives
-        lifecycle = "" if is_silent else "never seen"
+        lifecycle = "" if is_silent else "not seen yet"
     label = _label(state)
     says_more = lifecycle not in ("", "active", state)
     if says_more:
