@@ -17,9 +17,10 @@ from flip.abbreviation import few
 from flip.config import paths
 from flip.container import Remedy, in_container
 from flip.control import client
-from flip.errors import ControlUnavailable, FlipError
+from flip.errors import ControlUnavailable, FlipError, SystemdUnavailable
 
 STATUS_TIMEOUT = 2.0  # seconds to wait for each node's status
+SYSTEMD_TIMEOUT = 3.0  # seconds; monitoring systems give a plugin about 10
 OPTIONS = "-c FILE, optionally with --id ID, or --socket PATH"
 SEE_SERVICE = str(Remedy.SEE_SERVICE)  # a released name
 UNNAMED = 2  # exit status of a usage error
@@ -98,6 +99,35 @@ def explained(error: FlipError) -> str:
     if isinstance(error, ControlUnavailable) and stopped and _is_configured():
         return f"{error} {Remedy.SEE_SERVICE}"
     return str(error)
+
+
+def service_outage() -> str | None:
+    """Return a message if no node runs on this host, although flip's unit is enabled or failed."""
+    from flip.control.socket_discovery import directories
+    from flip.units.systemd import Systemd
+
+    can_discover = bool(directories(os.environ, os.geteuid()))
+    if not can_discover or answering_sockets():
+        return None
+    template = "flip@.service"
+    try:
+        units = Systemd(SYSTEMD_TIMEOUT).show(
+            ("flip.service", template), "ActiveState,UnitFileState", instances=True
+        )
+    except SystemdUnavailable:
+        return None
+    del units[template]  # only its instances can run
+    if any(unit["ActiveState"] in ("active", "reloading") for unit in units.values()):
+        return None  # this user cannot see the node
+    for name, unit in units.items():
+        if unit["ActiveState"] == "failed":
+            state = "has failed"
+        elif unit["UnitFileState"].startswith("enabled"):
+            state = f"is enabled, but {unit['ActiveState']}"
+        else:
+            continue
+        return f"flip is not running on this host: {name} {state}. See 'systemctl status {name}'."
+    return None
 
 
 def _is_configured() -> bool:

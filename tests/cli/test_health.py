@@ -15,7 +15,9 @@ from hamcrest import assert_that, contains_string, equal_to, has_length, matches
 
 import flip.control.client
 from flip.cli import local_nodes
+from flip.cli.inspection import health
 from flip.errors import RequestRefused
+from flip.units.systemd import Systemd
 from tests.cli.case import CommandCase
 from tests.cli.statuses import MEMBER, STATUS
 from tests.matchers import all_of
@@ -99,6 +101,59 @@ class HealthTests(CommandCase):
             assert_that(self.flip("health", *words), equal_to(3))
         assert_that(self.err.getvalue(), contains_string("unrecognized arguments: --sokcet"))
         assert_that(self.flip("status", "--sokcet", "x"), equal_to(2))
+
+
+class StoppedServiceTests(CommandCase):
+    """No node can be selected, so the state of flip's units decides."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        os.environ["FLIP_RUNTIME_DIR"] = self.mktemp()
+
+    def set_units(self, service: str, instance: str = "inactive disabled") -> None:
+        states = {"flip": service, "flip@flip_probe": "inactive enabled", "flip@a": instance}
+        shown = "\n\n".join(
+            "Id={}.service\nActiveState={}\nUnitFileState={}".format(name, *state.split())
+            for name, state in states.items()
+        )
+        self.patch(Systemd, "_run", lambda *_: (0, shown, ""))
+
+    def test_enabled_or_failed_unit_is_critical_unless_one_is_active(self) -> None:
+        self.path.write_text("{ invalid")
+        for *units, code in (
+            ("failed disabled", 2),
+            ("inactive enabled", 2),
+            ("activating enabled-runtime", 2),
+            ("inactive disabled", "inactive enabled", 2),
+            ("inactive disabled", 3),
+            ("inactive masked", 3),
+            ("active enabled", 3),
+            ("failed enabled", "active enabled", 3),
+        ):
+            self.set_units(*units)
+            for words in ((), ("--id", "a"), ("-c", str(self.path))):
+                assert_that(self.flip("health", *words), equal_to(code), f"{units} {words}")
+        assert_that(self.out.getvalue(), matches_regexp("^FLIP CRITICAL .*flip.service has failed"))
+
+    def test_failed_unit_is_critical_for_a_different_user(self) -> None:
+        self.set_units("failed enabled")
+        self.patch(flip.control.client, "_exchange", Mock(side_effect=FileNotFoundError))
+        self.patch(health, "belongs_to_other_user", lambda file, id: True)
+        assert_that(self.flip("health", "-c", self.write(), "--id", "flip1"), equal_to(2))
+
+    def test_failed_unit_beside_a_running_node_is_unknown(self) -> None:
+        self.set_units("failed enabled")
+        self.patch(local_nodes, "answering_sockets", lambda: [Path("b.sock")])
+        assert_that(self.flip("health", "--id", "a"), equal_to(3))
+
+    def test_failed_unit_is_unknown_without_discovery(self) -> None:
+        self.set_units("failed enabled")
+        os.environ["FLIP_RUNTIME_DIR"] = ""
+        assert_that(self.flip("health"), equal_to(3))
+
+    def test_host_without_systemd_is_unknown(self) -> None:
+        os.environ["PATH"] = self.mktemp()
+        assert_that(self.flip("health"), equal_to(3))
 
 
 class OtherUserTests(CommandCase):

@@ -10,7 +10,7 @@ from typing import Any
 from flip.cli import UNKNOWN
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
-from flip.cli.local_nodes import belongs_to_other_user, explained
+from flip.cli.local_nodes import belongs_to_other_user, explained, service_outage
 from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
 
@@ -61,13 +61,13 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
             path = control_socket(args)
         status = read(client.request(path, "status"))
     except SystemExit:  # no node could be selected, and `errors` has the reason
-        return UNKNOWN, errors.getvalue(), ""
+        return _without_node(errors.getvalue())
     except ControlUnavailable as error:
         # A path that was derived from a file depends on the user, so it may be the wrong one.
         path_is_derived = args.socket is None and args.config is not None
         missing = isinstance(error.__cause__, FileNotFoundError)
         if path_is_derived and missing and belongs_to_other_user(args.config, args.id):
-            return UNKNOWN, OTHER_USER, ""
+            return _without_node(OTHER_USER)
         # An unresponsive node is critical. A permission error says nothing about its health.
         silent = isinstance(error.__cause__, FileNotFoundError | ConnectionError | TimeoutError)
         return CRITICAL if silent else UNKNOWN, explained(error), ""
@@ -76,6 +76,12 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
     problems = find_problems(status)
     more = f" (and {len(problems) - 1} more: flip status)" if len(problems) > 1 else ""
     return severity(problems), f"{headline(status, problems)}{more}", _performance_data(status)
+
+
+def _without_node(reason: str) -> tuple[int, str, str]:
+    """Return the result if no node was found, which is critical only where one should run."""
+    outage = service_outage()
+    return (UNKNOWN, reason, "") if outage is None else (CRITICAL, outage, "")
 
 
 def _performance_data(status: Any) -> str:
