@@ -97,6 +97,7 @@ class _Incident(Struct):
     conditions: dict[str, _Condition] = field(default_factory=dict)
     lengths: dict[str, float] = field(default_factory=dict)
     repeats: int = 0
+    recurring: str = ""  # the text of the failure that began the repetition
     has_repeated: bool = False
     last_failure: float | None = None
     longest_gap: float = 0.0
@@ -274,6 +275,7 @@ class Incidents:
 
     def _begin_repetition(self, incident: _Incident, text: str) -> None:
         incident.repeats = 1
+        incident.recurring = text
         incident.has_repeated = True
         notice = f"a failure keeps recurring, and is not reported each time: {text}"
         # The notice follows the event, which is not recorded yet.
@@ -293,18 +295,16 @@ class Incidents:
                 self._warn(PERSISTS, text, condition.about)
 
     def _end_repetition(self, incident: _Incident) -> None:
-        scope = incident.scope
-        subject = scope.system or scope.source or scope.code or self._config.id
         repeats = quantity(incident.repeats, "repetition")
-        text = f"{subject}: the failure no longer recurs, after {repeats}"
+        text = f"a failure no longer recurs, after {repeats}: {incident.recurring}"
         conditions = incident.conditions.items()
         lasting = [condition.text for name, condition in conditions if name != FAILED]
         if lasting:
-            text = f"{subject}: nothing recurs after {repeats}, but this lasts: {lasting[-1]}"
+            text = f"a failure no longer recurs, after {repeats}, but this lasts: {lasting[-1]}"
         incident.repeats = 0
         incident.tallies.clear()
         _log.info("{text}", text=text)
-        self._journal.note_event(REPEATING_ENDED, text, scope)
+        self._journal.note_event(REPEATING_ENDED, text, incident.scope)
 
     def _warn(self, kind: str, text: str, about: EventDetails) -> None:
         self._on_news()

@@ -64,6 +64,12 @@ class EventsTests(CommandCase):
         assert_that(len(self.printed("--since", "1h")), equal_to(PAGE + 2))
         assert_that(len(self.printed()), equal_to(50))
 
+    def test_repetitions_do_not_hide_the_first_report(self) -> None:
+        self.journal.note_event("failed", "first")
+        for _ in range(60):
+            self.journal.note_event("failed", "again", EventDetails(repeated=True))
+        assert_that(self.printed(), equal_to(["first", *["again (repeated)"] * 10]))
+
     def test_filter_matches_whole_data_point_system_or_server_names(self) -> None:
         self.journal.note_event("taken", "moved", MOVED)
         self.journal.note_event("drift", "ip: 10.0.0.10 was not here")
