@@ -413,10 +413,7 @@ class Quarantine:
             tick = QuarantineTick(system.retry_after, steady=False, served=False, disturbs=False)
             self._become(step(self.state, tick, now))
         elif not self._follow_edited_hooks():
-            tick = self._review_tick(system, now)
-            self._become(step(self.state, tick, now))
-            if tick.steady and stage.failed:
-                self._recovery = None  # they have worked during the quarantine
+            self._become(step(self.state, self._review_tick(system, now), now))
 
     def _review_tick(self, system: System, now: float) -> QuarantineTick:
         """Collect the facts for the periodic review of a quarantine."""

@@ -83,6 +83,12 @@ class BeginningAndEndTests(IncidentsCase):
         assert_that([event for event in self.journal.events(99) if event.about.repeated], empty())
         assert_that(self.news, has_length(10))
 
+    def test_other_events_are_marked_without_a_notice(self):
+        for _ in range(3):
+            self.note("standing")
+        marks = [event.about.repeated for event in self.journal.events(99)]
+        assert_that(marks, equal_to([False, False, True]))
+
     def test_failures_an_hour_apart_are_separate(self):
         for _ in range(4):
             self.flap(1)
