@@ -48,7 +48,7 @@ class ConfigError(FlipError):
 
 
 class InvalidDocument(ConfigError):
-    """The file has a syntax error or an invalid value. The problems may quote it, with secrets."""
+    """The file has a syntax error or an invalid value."""
 
 
 class WireError(FlipError):

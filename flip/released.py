@@ -119,6 +119,7 @@ MOVED = {
     "flip.config.points": "flip.config.sections.points",
     "flip.config.programs": "flip.config.declarations",
     "flip.config.realtime": "flip.config.settings",
+    "flip.config.redaction": "flip.adapters.redaction",
     "flip.config.route_syntax": "flip.config.sections.route_syntax",
     "flip.config.routes": "flip.config.sections.routes",
     "flip.config.rules": "flip.config.validation.rules",

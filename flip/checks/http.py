@@ -32,7 +32,7 @@ from flip.checks.authorities import Authorities
 from flip.checks.headers import ShortHeadersEndpoint
 from flip.checks.tcp import check_error, described, endpoint, quiet, within
 from flip.config import Check
-from flip.config.redaction import redact_urls
+from flip.config.changes.disclosure import public_address
 from flip.errors import CheckFailed, StandbyAnswer
 from flip.unexpected import UnexpectedErrors
 
@@ -55,7 +55,6 @@ class HttpProbe:
     def __init__(self, reactor: Any, check: Check, base: Path = Path()) -> None:
         self._reactor = reactor
         self._check = check
-        self._redacted_url = redact_urls(check.target)
         self._ca_file = None if check.ca_file is None else base / check.ca_file
         source = f"ca_file {self._ca_file}" if self._ca_file else "the system's authorities"
         self._authorities = Authorities(reactor, self._load_context, source)
@@ -120,7 +119,7 @@ class HttpProbe:
             reason = "; ".join(_reason(cause, tls) for cause in reasons)
         else:
             reason = described(failure)
-        raise check_error(failure, f"{self._redacted_url}: {reason}")
+        raise check_error(failure, f"{public_address(self._check.target)}: {reason}")
 
 
 def _reason(failure: Failure, tls: TlsClient | None) -> str:

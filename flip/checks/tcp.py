@@ -8,19 +8,33 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 from twisted.internet.abstract import isIPAddress, isIPv6Address
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint, TCP6ClientEndpoint
-from twisted.internet.error import ConnectError, ConnectionDone, TCPTimedOutError, TimeoutError
-from twisted.internet.interfaces import IReactorTime, IStreamClientEndpoint
+from twisted.internet.error import (
+    ConnectError,
+    ConnectionDone,
+    DNSLookupError,
+    TCPTimedOutError,
+    TimeoutError,
+)
+from twisted.internet.interfaces import (
+    IProtocol,
+    IProtocolFactory,
+    IReactorTime,
+    IStreamClientEndpoint,
+)
 from twisted.internet.protocol import Factory, Protocol, connectionDone
 from twisted.python.failure import Failure
+from zope.interface import implementer
 
 from flip.config import Check
-from flip.config.locations import LONGEST, shown
-from flip.config.sections.checks import host_and_port
+from flip.config.changes.disclosure import public_address, public_response
+from flip.config.hosts import INVALID_HOST
+from flip.config.locations import shown
+from flip.config.sections.checks import LONGEST_TEXT, host_and_port
 from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
 from flip.timers import Timers
 
@@ -57,7 +71,7 @@ class TcpProbe:
         return self._endpoint.connect(quiet(Factory.forProtocol(protocol)))
 
     def _failed(self, failure: Failure) -> None:
-        raise check_error(failure, f"{self._check.target}: {described(failure)}")
+        raise check_error(failure, f"{public_address(self._check.target)}: {described(failure)}")
 
 
 class SendExpectProtocol(Protocol):
@@ -102,27 +116,32 @@ class SendExpectProtocol(Protocol):
         standby_at = self._received.find(self._standby, begin) if self._standby else -1
         expected_first = 0 <= expected_at < standby_at
         if standby_at >= 0 and not expected_first:
-            self.answered.errback(StandbyAnswer(f"received {_quoted(self._standby or b'')}"))
+            self.answered.errback(StandbyAnswer('received the string in "standby"'))
             self.transport.loseConnection()
         elif expected_at >= 0:
             self._end(None)
         elif len(self._received) > LONGEST_ANSWER:
-            self._end(f"received {_quoted(self._received)} and more")
+            self._end(f"received {self._response()} and more")
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Fail the check, unless a clean close is the expected response to a half-close."""
         if not self.answered.called:
             half_closed = not self._expect and not self._send
             alive = half_closed and reason.check(ConnectionDone)
-            after = f"after {_quoted(self._received)}" if self._received else "without a response"
+            after = f"after {self._response()}" if self._received else "without a response"
             self._end(None if alive else f"connection closed {after}")
+
+    def _response(self) -> str:
+        """Quote the start of the response."""
+        start = self._received[:LONGEST_TEXT].decode(errors="replace")
+        return shown(public_response(start, self._send.decode(errors="replace")))
 
     def _end(self, error: str | None) -> None:
         # Fire first: on a half-closed connection, `loseConnection` calls `connectionLost` at once.
         if error is None:
             self.answered.callback(None)
         else:
-            wanted = f", expected {_quoted(self._expect)}" if self._expect else ""
+            wanted = ', expected the string in "expect"' if self._expect else ""
             self.answered.errback(CheckFailed(error + wanted))
         self.transport.loseConnection()
 
@@ -163,7 +182,32 @@ def endpoint(reactor: Any, host: str, port: int) -> IStreamClientEndpoint:
         return TCP4ClientEndpoint(reactor, host, port)
     if isIPv6Address(host):
         return TCP6ClientEndpoint(reactor, host, port)
-    return HostnameEndpoint(reactor, host.encode("idna"), port, attemptDelay=ATTEMPT_DELAY)
+    return _NamedEndpoint(reactor, host, port)
+
+
+@implementer(IStreamClientEndpoint)
+class _NamedEndpoint:
+    """A `HostnameEndpoint` that fails with `CheckFailed` for an invalid or unknown name.
+
+    Twisted's errors quote the name, which may have a password in it.
+    """
+
+    def __init__(self, reactor: Any, host: str, port: int) -> None:
+        self._reactor = reactor
+        self._host = host
+        self._port = port
+
+    def connect(self, protocolFactory: IProtocolFactory) -> Deferred[IProtocol]:
+        return maybeDeferred(self._connect, protocolFactory).addErrback(self._failed)
+
+    def _connect(self, factory: IProtocolFactory) -> Deferred[IProtocol]:
+        name = self._host.encode("idna")
+        target = HostnameEndpoint(self._reactor, name, self._port, attemptDelay=ATTEMPT_DELAY)
+        return target.connect(factory)
+
+    def _failed(self, failure: Failure) -> NoReturn:
+        failure.trap(ValueError, DNSLookupError)
+        raise CheckFailed(INVALID_HOST if failure.check(ValueError) else "DNS lookup failed")
 
 
 def quiet(factory: Any) -> Any:
@@ -192,14 +236,9 @@ def described(failure: Failure) -> str:
     error = failure.value
     if isinstance(error, CheckFailed):
         return error.details
-    failure.trap(ConnectError, OSError)  # an unknown name raises OSError
+    failure.trap(ConnectError, OSError)
     number = getattr(error, "osError", None)
     return os.strerror(number) if isinstance(number, int) else str(error).rstrip(".")
-
-
-def _quoted(data: bytes | bytearray) -> str:
-    """Quote the start of the data; one byte more than `shown` keeps makes it mark the cut."""
-    return shown(data[: LONGEST + 1].decode(errors="replace"))
 
 
 def _answered(protocol: SendExpectProtocol) -> Deferred[None]:

@@ -1,13 +1,17 @@
-"""Fast parsing and classification of IP addresses."""
+"""Fast parsing and classification of IP addresses and host names."""
 
 from __future__ import annotations
 
+import re
 import socket
 from ipaddress import ip_interface
 from typing import NamedTuple
 
 _MAPPED = bytes(10) + b"\xff\xff"  # prefix of IPv4-mapped IPv6 addresses
 _BROADCAST = b"\xff" * 4
+_LABEL = re.compile(rb"(?!-)[A-Za-z0-9-]+(?<!-)")
+
+INVALID_HOST = "the host is neither an IP address nor a name of letters, digits, hyphens and dots"
 
 
 class HostAddress(NamedTuple):
@@ -48,6 +52,15 @@ def _prefix(text: str, length: str, longest: int) -> int:
     if length.isascii() and length.isdigit() and int(length) <= longest:
         return int(length)
     return ip_interface(text).network.prefixlen  # netmask notation
+
+
+def is_host_name(text: str) -> bool:
+    """Return whether a text has the form of a host name, which may be an international one."""
+    try:
+        labels = text.encode("idna").removesuffix(b".").split(b".")
+    except UnicodeError:  # such as an empty or long label
+        return False
+    return all(map(_LABEL.fullmatch, labels))
 
 
 def never_of_one(packed: bytes) -> str | None:

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 from flip.config import build
+from flip.config.changes.disclosure import public_path, quoted
 from flip.config.identity import UnidentifiedHost, identify
 from flip.config.locations import JsonPath, ValidationIssue, shown, suggestion
 from flip.config.parsing.document import Document, UnparsableDocument, read
@@ -140,8 +141,7 @@ def read_document(path: Path | str, descriptor: int | None = None) -> Document:
     try:
         document = read(os.fspath(path) if descriptor is None else descriptor)
         if not isinstance(document.value, dict):
-            description = shown(document.value)
-            # do not quote it: it contains the key
+            description = quoted((), document.value)
             if isinstance(document.value, str) and "{" in document.value:
                 description = (
                     'a string that contains one; remove the outer quotes and unescape each \\"'
@@ -235,7 +235,8 @@ def _problems(value: dict[str, Any], faults: Iterable[ValidationIssue]) -> tuple
     order = _Order(value)
     for fault in faults:
         if fault.path not in refused:
-            problems.setdefault(fault.problem, order.position(fault.path))
+            problem = fault._replace(path=public_path(fault.path)).problem
+            problems.setdefault(problem, order.position(fault.path))
         if not fault.usable:
             refused.add(fault.path)
     return tuple(sorted(problems, key=lambda problem: problems[problem]))

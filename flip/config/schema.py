@@ -10,7 +10,8 @@ from collections.abc import Iterator
 from functools import cache
 from typing import TYPE_CHECKING, Any
 
-from flip.config.locations import JsonPath, ValidationIssue, closest, place, shown, suggestion
+from flip.config.changes.disclosure import quoted
+from flip.config.locations import JsonPath, ValidationIssue, closest, place, suggestion
 from flip.config.sections.checks import CHECK
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
@@ -98,7 +99,7 @@ def _faults(error: ValidationError) -> Iterator[ValidationIssue]:
     elif error.validator == "uniqueItems":
         yield from _repeated(path, value)
     else:
-        found = _shown_safely(path, value)
+        found = quoted(path, value)
         yield ValidationIssue(path, f"expected {schema['description']}, not {found}")
 
 
@@ -144,17 +145,5 @@ def _repeated(path: JsonPath, value: list[Any]) -> Iterator[ValidationIssue]:
     for at, item in enumerate(value):
         if isinstance(item, str) and first.setdefault(item, at) != at:
             before = place((*path, first[item]))
-            message = f"{_shown_safely(path, item)} is already listed at {before}"
+            message = f"{quoted(path, item)} is already listed at {before}"
             yield ValidationIssue((*path, at), message)
-
-
-def _shown_safely(path: JsonPath, value: Any) -> str:
-    """Format a value for an error message, or only describe it if it may be secret."""
-    # A check's URL may hold a token, also if it is malformed or in the wrong setting.
-    in_check = "check" in path or "verify" in path
-    may_be_url = in_check and isinstance(value, str) and any(char in value for char in "/?@")
-    if path[:1] != ("key",) and not may_be_url:
-        return shown(value)
-    if isinstance(value, str):
-        return "this string" if value else '""'
-    return {bool: "a boolean", type(None): "null"}.get(type(value), "this value")

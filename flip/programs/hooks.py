@@ -14,9 +14,9 @@ from itertools import chain
 from pathlib import Path
 
 from flip.config import Config, Problem, System
+from flip.config.changes.disclosure import public_program
 from flip.config.declarations import executable
 from flip.config.locations import JsonPath, ValidationIssue, printable
-from flip.config.redaction import redact_command_line
 from flip.config.sections.keepalived_notify import hook_key, programs_of
 from flip.config.values import UNITS_HOOK, Program
 from flip.errors import ConfigError, HookNotFound
@@ -86,19 +86,21 @@ def find_hook(
 
 def _as_list(name: str, arguments: tuple[str, ...] | None) -> str | None:
     """Return advice if the name of a missing program looks like a command line."""
-    if "://" in name:  # not quoted, because a URL may contain a token
+    if "://" in name:
         return (
             "Give the name or path of a program, not a URL or a command line. Write arguments as"
             ' a list: ["curl", "-f", "URL"].'
         )
-    missing = f"No program is named {redact_command_line(name)!r}"
+    public = public_program(name)
+    missing = f"No program is named {public!r}"
     if len(name.split()) < 2:
         if "=" in name:
             return f'{missing}. To set a variable, write ["env", "NAME=VALUE", "PROGRAM"].'
-        return None
+        return None if public == name else f"{missing}."
     if arguments:
         return f"{missing}; write each argument as a separate item of the list."
-    words = ["sh", "-c", "COMMAND"] if _SHELL_SYNTAX.search(name) else [name.split()[0], "ARGUMENT"]
+    program = public_program(name.split()[0])
+    words = ["sh", "-c", "COMMAND"] if _SHELL_SYNTAX.search(name) else [program, "ARGUMENT"]
     written = printable(json.dumps(words, ensure_ascii=False))
     return f"{missing}. To pass arguments, write a list: {written}."
 
@@ -156,7 +158,7 @@ def search_hooks(
 
 def missing_hook(name: str) -> Hook:
     """Return a hook that fails without starting a process, in place of a missing program."""
-    return Hook(f"{redact_command_line(name)} (missing)", ())
+    return Hook(f"{public_program(name)} (missing)", ())
 
 
 def find_notified(config: Config, path: str) -> dict[str, Hook]:

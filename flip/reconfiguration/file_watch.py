@@ -210,11 +210,10 @@ class FileWatch:
         except ConfigError as error:
             check_again = True
             if self._requested:
-                self._alarm(f"cannot be used: {_without_values(error)}")
+                self._alarm(f"cannot be used: {_in_brief(error)}")
             for problem in error.problems:
                 if problem.place == key_file.SETTING and self._consensus.number:
-                    reason = key_file.public_reason(problem.message)
-                    self._report_key(alarm=f"its key file cannot be used ({reason})")
+                    self._report_key(alarm=f"its key file cannot be used ({problem.message})")
         self._logged_error = None
         revision = self._consensus.revision
         # Unlike `_schedule`, `ensure` keeps a check that was scheduled during this one.
@@ -496,7 +495,7 @@ class FileWatch:
         elif isinstance(error, LeasesPending):
             self._last_failure = "it had to wait for the earlier leases to end"
         else:
-            self._last_failure = _without_values(error)
+            self._last_failure = _in_brief(error)
             self._remedy = None
 
     def _alarm(self, condition: str) -> None:
@@ -514,8 +513,8 @@ class FileWatch:
             )
 
 
-def _without_values(error: FlipError) -> str:
-    """Describe an error for an alarm, which HTTP clients can read; a problem may quote a secret."""
+def _in_brief(error: FlipError) -> str:
+    """Describe an error for an alarm, which has no room for excerpts and advice."""
     if isinstance(error, InvalidDocument):
         places = [problem.place for problem in error.problems if problem.place]
         if places:

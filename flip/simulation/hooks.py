@@ -17,6 +17,7 @@ from collections.abc import Callable, Container
 
 from twisted.internet.defer import Deferred, fail, succeed
 
+from flip.config.changes.disclosure import public_program
 from flip.config.values import UNLIMITED
 from flip.errors import HookFailed
 from flip.hooks.failure import HookError
@@ -136,9 +137,10 @@ class SimulatedHooks:
         return duration, not any((event, member) in machine.failing for member in members)
 
     def _run_script(self, call: EventCall) -> Deferred[HookResult]:
-        """Run a notify script, whose only effect is a line in the history."""
+        """Run a notify script, which is only recorded."""
         machine = self._machine
-        machine.world.note(f"{machine.id}: script {' '.join((call.hook.name, *call.words))}")
+        machine.world.note(f"{machine.id}: script {public_program(call.hook.name)}")
+        machine.script_calls.append(" ".join((call.hook.name, *call.words)))
         good = (call.event, call.hook.name) not in machine.failing
         return self._spawn(machine.hook_time.draw(self._rng), good, lambda _: None, killable=True)
 

@@ -128,6 +128,7 @@ class Machine:
         self.hanging: set[tuple[str, str]] = set()
         self.slow: set[tuple[str, str]] = set()  # these succeed just before their timeout
         self.check_faults = FailingSystems()
+        self.script_calls: list[str] = []  # the command lines of the notify scripts that have run
         self.lacks: set[str] = set()  # the missing programs, units and interfaces
         self.overruns = 0.0  # the probability that a kernel notification overruns its socket
         self.blind = False  # the running node ignores its peers

@@ -20,6 +20,7 @@ from twisted.internet.ssl import CertificateOptions
 from twisted.protocols.tls import TLSMemoryBIOFactory
 from zope.interface import implementer
 
+from flip.config.changes.disclosure import public_key_path
 from flip.config.values import Tls
 from flip.errors import TlsFileInvalid, TlsFileUnreadable, TlsFileUnusable
 
@@ -123,7 +124,8 @@ def _reading(setting: str, file: Path, expected: str) -> Iterator[bytes]:
             raise TlsFileInvalid(setting, f"{file} is not a regular file")
         yield file.read_bytes()
     except OSError as error:
-        raise TlsFileUnreadable(setting, f"{file}: {error.strerror}") from error
+        name = public_key_path(file.name, file)
+        raise TlsFileUnreadable(setting, f"{name}: {error.strerror}") from error
     except (SSL.Error, ValueError, InvalidVersion) as error:
         message = f"{file} has no {expected} in PEM format"
         if "too small" in str(error) or "too weak" in str(error):

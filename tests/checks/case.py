@@ -4,12 +4,15 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionDone, getConnectError
-from twisted.internet.interfaces import IProtocol
+from twisted.internet.interfaces import IProtocol, IReactorPluggableNameResolver
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.logger import capturedLogs
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
+from zope.interface import implementer
 
+from flip.checks.http import HttpProbe
+from flip.checks.tcp import TcpProbe
 from flip.config import Check
 from flip.errors import CheckFailed
 
@@ -35,6 +38,19 @@ class HalfClosable(StringTransport):
         if self.ended:
             self.ended = False
             self.protocol.connectionLost(Failure(ConnectionDone()))
+
+
+@implementer(IReactorPluggableNameResolver)
+class ReactorWithoutNames(MemoryReactorClock):
+    """A reactor for which every host name is unknown."""
+
+    def __init__(self):
+        super().__init__()
+        self.nameResolver = self
+
+    def resolveHostName(self, receiver, *args, **options):
+        receiver.resolutionBegan(None)
+        receiver.resolutionComplete()
 
 
 class ProbeCase(SynchronousTestCase):
@@ -64,6 +80,17 @@ class ProbeCase(SynchronousTestCase):
         """Fail the requested connection."""
         *_, (_, _, factory, *_) = self.reactor.tcpClients
         factory.clientConnectionFailed(None, Failure(getConnectError((number, "No"))))
+
+    def failure_of(self, check: Check) -> str:
+        """Return why a check fails, if it does, when its service quotes the request as an error."""
+        self.reactor = ReactorWithoutNames()
+        result = (TcpProbe if check.kind == "tcp" else HttpProbe)(self.reactor, check).look()
+        if self.reactor.tcpClients:
+            request = self.connect().value()
+            self.protocol.dataReceived(b"-ERR unknown command " + request)
+            self.protocol.connectionLost(Failure(ConnectionDone()))
+        result.addErrback(lambda failure: failure.trap(CheckFailed) and failure.value.details)
+        return self.successResultOf(result) or ""
 
     def reason(self, result: Deferred[None]) -> str:
         """Return the reason why the probe failed."""

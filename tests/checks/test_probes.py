@@ -24,11 +24,35 @@ from flip.checks.http import LIFETIME, LONGEST_BODY, HttpProbe
 from flip.checks.probes import Probes
 from flip.checks.tcp import LONGEST_ANSWER, TcpProbe, quiet, within
 from flip.config import Check
+from flip.config.hosts import INVALID_HOST
 from flip.errors import CheckFailed, CheckTimedOut, HookFailed
 from flip.programs.call import Hook
 from tests.checks.case import TIMEOUT, ProbeCase, check
 from tests.configuration import config, system
 from tests.reconciler.fakes import HOOKS, Hooks
+
+EXPECTED = 'expected the string in "expect"'
+
+
+class DisclosureTests(ProbeCase):
+    """What the failure of a check says about its settings."""
+
+    def test_invalid_host_is_an_ordinary_failure(self) -> None:
+        for host in ("my_db", "127.0.0,1", "*", "a..b", "-a", "a" * 64, "xn--a"):
+            for probe in (check("tcp", f"{host}:81"), check("http", f"http://{host}:81/")):
+                assert_that(self.failure_of(probe), equal_to(f"{probe.target}: {INVALID_HOST}"))
+
+    def test_password_before_the_host_is_hidden(self) -> None:
+        reason = self.failure_of(check("tcp", "Zq81@127.0.0.1:81"))
+        assert_that(reason, equal_to(f"(hidden): {INVALID_HOST}"))
+
+    def test_password_that_is_taken_for_the_host_is_hidden(self) -> None:
+        reason = self.failure_of(check("http", "http://Zq81/x@127.0.0.1/"))
+        assert_that(reason, equal_to("http://...: DNS lookup failed"))
+
+    def test_echo_of_the_request_is_hidden(self) -> None:
+        reason = self.failure_of(check("tcp", "127.0.0.1:81", send=b"AUHT Zq8", answer=b"+OK"))
+        assert_that(reason, contains_string('"-ERR unknown command ... ..."'))
 
 
 class TcpTests(ProbeCase):
@@ -121,7 +145,7 @@ class AnswerTests(ProbeCase):
         result = self.run_probe(answer=b"220 ")
         self.protocol.dataReceived(b"554 go away\r\n")
         self.hang_up()
-        expected = '[::1]:25: connection closed after "554 go away\\r\\n", expected "220 "'
+        expected = f'[::1]:25: connection closed after "554 go away\\r\\n", {EXPECTED}'
         assert_that(self.reason(result), equal_to(expected))
 
     def test_oversized_response_fails_and_closes_the_connection(self) -> None:
@@ -129,7 +153,7 @@ class AnswerTests(ProbeCase):
         for _ in range(LONGEST_ANSWER // 1000 + 1):
             self.protocol.dataReceived(b"x" * 1000)
         self.protocol.dataReceived(b"220 ")
-        expected = f'[::1]:25: received "{"x" * 60}..." and more, expected "220 "'
+        expected = f'[::1]:25: received "{"x" * 60}..." and more, {EXPECTED}'
         assert_that(self.reason(result), equal_to(expected))
         assert_that(self.transport.disconnecting, equal_to(True))
 

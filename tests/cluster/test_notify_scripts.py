@@ -29,8 +29,7 @@ class ScriptTestCase(ClusterTestCase):
 
     def calls(self, id):
         """Return the command lines that a machine has run since the last call."""
-        marker = f" {id}: script "
-        found = [line.partition(marker)[2] for line in self.world.history if marker in line]
+        found = self.world[id].script_calls
         before, self.seen[id] = self.seen.get(id, 0), len(found)
         return found[before:]
 

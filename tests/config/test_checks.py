@@ -89,7 +89,7 @@ class CheckTests(ConfigurationCase):
             (
                 {"http": "http://a/", "expect": "200"},
                 "expect",
-                'expected an HTTP status, such as 200, not "200"',
+                "expected an HTTP status, such as 200, not a string",
             ),
             (
                 {"run": "a", "expect": 200},
@@ -100,7 +100,7 @@ class CheckTests(ConfigurationCase):
             (
                 {"tcp": "a:1", "send": "a" * 1001},
                 "send",
-                f'expected a string of at most 1000 characters, not "{"a" * 60}..."',
+                "expected a string of at most 1000 characters, not this string",
             ),
         ):
             self.check(**check)
@@ -171,7 +171,7 @@ class SeveralChecksTests(ConfigurationCase):
         named = {"name": "a", "link": "eth1"}
         self.systems["ip"]["check"] = [7, named, {"link": "eth2"}, dict(named)]
         expected = (
-            f"{PLACE}[0]: expected an object with one of run, tcp, http and link, not 7",
+            f"{PLACE}[0]: expected an object with one of run, tcp, http and link, not this number",
             f"{PLACE}[2].name: missing; each check in a list needs a name",
             f'{PLACE}[3].name: "a" is already the name of {PLACE}[1]; rename one',
         )

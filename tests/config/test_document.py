@@ -105,7 +105,7 @@ class ParseTests(SynchronousTestCase):
         expected = 'line 4, column 4: expecting value (enclose strings in double quotes: "...")\n'
         text = "/* two\n lines */ [ # and\r\n 1, // more\r\n 2,x /* here */]"
         problem = problem_in(text)
-        assert_that(problem, equal_to(f"{expected}     2,x /* here */]\n       ^"))
+        assert_that(problem, equal_to(f"{expected}     *,* ** **** **]\n       ^"))
 
     def test_nesting_beyond_64_levels_is_rejected(self) -> None:
         expected = "lists and objects are nested more than 64 levels deep"

@@ -18,8 +18,8 @@ class KeyFileTests(SynchronousTestCase):
     def setUp(self):
         self.directory = Path(self.mktemp()).resolve()
         self.directory.mkdir()
-        self.key = self.directory / "key"
-        self.file = larger(3, 1, key_file="key", state_dir="/tmp/s", control="/tmp/c")
+        self.key = self.directory / "flip.key"
+        self.file = larger(3, 1, key_file="flip.key", state_dir="/tmp/s", control="/tmp/c")
         del self.file["key"]
 
     def load(self):
@@ -71,6 +71,12 @@ class KeyFileTests(SynchronousTestCase):
         (problem,) = self.problems()
         assert_that(problem, contains_string("a key, not a path"))
         self.assertNotIn(KEY, problem)
+
+    def test_name_that_may_be_a_passphrase_is_quoted_only_if_the_file_exists(self):
+        self.file["key_file"] = "tulips"
+        assert_that(self.problems(), contains_exactly(contains_string("(hidden): No such file")))
+        (self.directory / "tulips").touch()
+        assert_that(self.problems(), contains_exactly(contains_string("tulips: the file is empty")))
 
     def test_existing_file_may_have_a_name_like_a_key(self):
         self.file["key_file"] = KEY

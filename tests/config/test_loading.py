@@ -61,7 +61,12 @@ class ReportTests(ConfigurationCase):
         assert_that(str(caught.exception), equal_to(expected))
 
     def test_top_level_value_must_be_an_object(self) -> None:
-        for text, found in (("[]", "a list"), ("null", "null"), ('"a"', '"a"'), ("5", "5")):
+        for text, found in (
+            ("[]", "a list"),
+            ("null", "null"),
+            ('"a"', "this string"),
+            ("5", "this number"),
+        ):
             self.path.write_text(text)
             with self.assertRaises(ConfigError) as caught:
                 load(self.path, environ={})

@@ -107,7 +107,7 @@ class ShapeTests(PointsCase):
             contains_inanyorder(
                 f"{DATA}[0].id: missing; expected a string of at most 4096 characters, without NUL",
                 f'{DATA}[1].member: unknown setting; did you mean "members"?',
-                f"{DATA}[2].config: expected an object, not 1",
+                f"{DATA}[2].config: expected an object, not this number",
             ),
         )
 

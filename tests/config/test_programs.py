@@ -34,7 +34,7 @@ class ArgumentListTests(ConfigurationCase):
         for value, problem in (
             ([], ": expected a program and its arguments, as a non-empty list"),
             (["", "x"], '[0]: expected a program name or path, not ""'),
-            (["sleep", 1], "[1]: expected a string without NUL, not 1"),
+            (["sleep", 1], "[1]: expected a string without NUL, not this number"),
             (["a", "\0"], "[1]: expected a string without NUL"),
             ([["a"]], "[0]: expected a string without NUL, not a list"),
             ({}, ": expected a program name, path or argument list"),
@@ -50,11 +50,11 @@ class ArgumentListTests(ConfigurationCase):
 
     def test_syntax_error_excerpt_masks_the_arguments(self):
         for line in (
-            f'"run": ["redis-cli", "-a", "]{SECRET}"] "rise": 1',
-            f'"notify_master": ["redis-cli" "-a", "{SECRET}"]',
+            f'"verify": ["redis-cli", "-a", "]{SECRET}"] "rise": 1',
+            f'"notify": ["redis-cli" "-a", "{SECRET}"]',
             f'"down": ["redis-cli", "-a, "{SECRET}"]',
         ):
-            self.path.write_text(f"{{{line}}}")
+            self.path.write_text('{"cluster": {"system": {"ip": {\n' + line)
             error = str(self.assertRaises(ConfigError, load, self.path, environ=ENVIRON))
             assert_that(error, contains_string("redis-cli"))
             assert_that(error, not_(contains_string(SECRET)))

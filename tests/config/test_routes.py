@@ -139,6 +139,6 @@ class InvalidRouteTests(RouteCase):
         values: dict[str, Any] = {"routes": "default", "rules": [3]}
         self.config |= values
         self.expect(
-            f'{PLACE}.config.routes: expected a list of strings, not "default"',
+            f"{PLACE}.config.routes: expected a list of strings, not this string",
             f"{PLACE}.config.rules: expected a list of strings, not a list",
         )

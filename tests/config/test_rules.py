@@ -76,7 +76,9 @@ class CascadingErrorTests(ConfigurationCase):
 
     def test_malformed_system_is_not_also_unknown(self) -> None:
         self.systems["ip"] = "shard"
-        expected = 'cluster.system.ip: expected an object with alive, down and data, not "shard"'
+        expected = (
+            "cluster.system.ip: expected an object with alive, down and data, not this string"
+        )
         assert_that(self.problems(), equal_to([expected]))
 
     def test_missing_system_section_does_not_make_systems_unknown(self) -> None:

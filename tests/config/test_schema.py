@@ -75,13 +75,13 @@ class ValueTests(ConfigurationCase):
     def test_wrong_type_error_names_the_expected_type(self) -> None:
         wrong: tuple[tuple[dict[str, Any], str, object, str], ...] = (
             (self.systems["ip"], "cluster.system.ip.alive", "", "a program name or path"),
-            (self.systems["ip"], "cluster.system.ip.down", "a\0b", "a program name or path"),
+            (self.systems["ip"], "cluster.system.ip.down", "a\0", "a program name or path"),
             (self.systems["ip"], "cluster.system.ip.config", [], "an object"),
             (self.systems["ip"], "cluster.system.ip.remove_on_start", 1, "true or false"),
             (self.description, "state_dir", 5, "a path"),
             (self.description, "cluster", [], "an object with the systems"),
         )
-        texts = {"": '""', "a\0b": '"a\\u0000b"'}
+        texts = {"": '""', "a\0": '"a\\u0000"'}
         for settings, place, value, expected in wrong:
             shown = texts.get(str(value), value)
             shown = "a list" if value == [] else shown
@@ -151,8 +151,8 @@ class KeyTests(ConfigurationCase):
 
     def test_invalid_key_is_rejected_without_being_shown(self) -> None:
         for value, shown in (
-            ("", '""'), (271828, "this value"), ([], "this value"),
-            (["a" * 20, 271828], "this value"),
+            ("", '""'), (271828, "this number"), ([], "a list"),
+            (["a" * 20, 271828], "a list"),
             (None, "null"),
         ):  # fmt: skip
             self.description["key"] = value
@@ -221,7 +221,7 @@ class NameTests(ConfigurationCase):
 
     def test_id_with_dots_is_quoted_in_locations(self) -> None:
         self.servers["a.example"] = 5
-        expected = 'servers."a.example": expected an object with ip and port, not 5'
+        expected = 'servers."a.example": expected an object with ip and port, not this number'
         assert_that(self.problems(), equal_to([expected]))
 
 

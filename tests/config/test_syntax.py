@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.config.parsing.excerpt import MOST_SCANNED
 from tests.config.case import problem_in
 from tests.matchers import is_not
 
@@ -43,9 +44,10 @@ CAUSES = (
     ('{"a": True}', 1, 7, "write true"),
     ('{"a": off}', 1, 7, "write false"),
     ('{"a": None}', 1, 7, "write null"),
-    ('{"a": 02200}', 1, 8, "write this number as 2200"),
-    ('{"a": .5}', 1, 7, "write this number as 0.5"),
-    ('{"a": 0x10}', 1, 8, "write this number as 16"),
+    ('{"quorum": 02200}', 1, 13, "write this number as 2200"),
+    ('{"quorum": .5}', 1, 12, "write this number as 0.5"),
+    ('{"key": 0123}', 1, 10, "write a plain decimal number"),
+    ('{"quorum": 0x10}', 1, 13, "write this number as 16"),
     ('{"a"= 1}', 1, 5, "write a colon"),
     ('{"a": 1; "b": 2}', 1, 8, "write a comma"),
     ('{"a": "C:\\dir"}', 1, 10, r"write a backslash in a string as \\"),
@@ -94,18 +96,35 @@ class ExcerptTests(SynchronousTestCase):
     """The excerpt of the offending line."""
 
     def test_caret_marks_the_error_position(self) -> None:
-        problem = problem_in('{"a": 1,\n "b": 2 "c": 3\n}')
-        assert_that(problem.splitlines()[1:], equal_to(['     "b": 2 "c": 3', "            ^"]))
+        problem = problem_in('{"a": 1,\n "id": 2 "bind": 3\n}')
+        assert_that(
+            problem.splitlines()[1:], equal_to(['     "id": 2 "bind": *', "             ^"])
+        )
 
     def test_long_line_is_trimmed_around_the_error(self) -> None:
-        text = f'{{"a": "{"x" * 5000}", "b": 2 "c": 3}}'
+        text = f'{{"a": "{"x" * 5000}", "b": 2 "id": 3}}'
         shown, mark = problem_in(text).splitlines()[1:]
         assert_that(len(shown) <= 104, equal_to(True))
-        assert_that(shown[mark.index("^") :], starts_with('"c"'))
+        assert_that(shown[mark.index("^") :], starts_with('"id"'))
 
     def test_control_characters_are_replaced_with_spaces(self) -> None:
         shown = problem_in('\t\x1b[2J"a"').splitlines()[1]
-        assert_that(shown, equal_to('      [2J"a"'))
+        assert_that(shown, equal_to('     *[**"*"'))
+
+    def test_only_public_names_and_values_up_to_the_error_are_shown(self) -> None:
+        for text, expected in (
+            ('{"servers": {"a": {"ip": 10.0.0.1}}}', '{"servers": {"a": {"ip": 10.0.0.1}}}'),
+            ('{"notify": ["a", "b"], "id": "c" 1}', '{"notify": ["a", "*"], "id": "c" *}'),
+            ('{"key": "a", "b", "id": "c"}', '{"key": "*", "*", "id": "*"}'),
+            ('{"key": {"a": {"id": "b" "c": 1', '{"key": {"*": {"id": "*" "*": *'),
+            ('{"id": "a, // b', '{"id": "*, ** *'),
+            ('{"id": "a”, “key”: “b"x', '{"id": "**, *****: **"*'),
+        ):
+            assert_that(problem_in(text).splitlines()[1].strip(), equal_to(expected))
+
+    def test_values_far_into_a_file_are_masked(self) -> None:
+        text = "{" + "\n" * MOST_SCANNED + '"id": web1}'
+        assert_that(problem_in(text), contains_string('"id": ****}'))
 
     def test_cluster_key_is_masked_however_it_is_written(self) -> None:
         for text in (

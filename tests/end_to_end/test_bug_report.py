@@ -29,6 +29,8 @@ def configuration(port, closed_port, secret):
             "http": f"http://127.0.0.1:{closed_port}/{secret}-path?token={secret}-query",
         },
         {"name": "tcp", "tcp": f"127.0.0.1:{closed_port}", "send": f"AUTH {secret}-send\r\n"},
+        {"name": "host", "tcp": f"{secret}@127.0.0.1:{closed_port}"},
+        {"name": "tls", "http": f"https://127.0.0.1;{secret}/", "verify": False},
     ]
     hooks = {"type": "failover", "alive": failing, "down": "/bin/true"}
     systems = {
@@ -76,9 +78,9 @@ class BugReportTests(SynchronousTestCase):
         return printed
 
     def report(self):
-        """Return the output of the template's commands."""
+        """Return the output of the template's commands, and the log."""
         commands = re.findall(r"(?m)^flip .*", TEMPLATE.read_text().split("```")[1])
-        return "".join(self.output(command) for command in commands)
+        return "".join(self.output(command) for command in commands) + self.node.log.read_text()
 
     def test_failures_and_a_change_of_secrets_disclose_none(self):
         self.write(f"{SECRET}-new")
@@ -87,6 +89,7 @@ class BugReportTests(SynchronousTestCase):
         wait_until(lambda: url in self.output("flip status --json"), "the check fails")
         report = self.report()
         assert_that(re.findall(f".*{SECRET}.*", report), empty())
+        assert_that(re.findall(".*(?:Traceback|installation).*", report), empty())
         for evidence in (url, "config.password", "status 1"):
             assert_that(report, contains_string(evidence))
 

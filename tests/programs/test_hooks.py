@@ -73,7 +73,10 @@ class FindHookTests(SynchronousTestCase):
             assert_that(self.refusal(text), not_(contains_string("Zq81")))
         assert_that(self.refusal(("pidof -x", "Zq81")), contains_string("separate item"))
         assert_that(self.refusal(("missing", "Zq81")), not_(contains_string("Zq81")))
-        assert_that(self.refusal("it's-missing"), contains_string("does not exist"))
+        assert_that(self.refusal("is-missing"), contains_string("does not exist"))
+        assert_that(self.refusal("tell','Zq81"), contains_string('named "tell\'...".'))
+        assert_that(self.refusal("tell,Zq81 x"), not_(contains_string("Zq81")))
+        assert_that(self.refusal("Zq81@host"), not_(contains_string("Zq81")))
         assert_that(missing_hook("tell Zq81").name, equal_to("tell ... (missing)"))
 
     def test_variable_in_place_of_the_program_is_refused_without_its_value(self) -> None:

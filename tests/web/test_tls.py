@@ -114,9 +114,15 @@ class TlsTests(SynchronousTestCase):
 
     def test_unusable_certificate_file_is_named_with_the_reason(self) -> None:
         (self.folder / "empty").write_text("")
-        for name, why in (("nowhere", ": No such file"), ("empty", " has no certificate")):
+        for name, why in (("no.pem", ": No such file"), ("empty", " has no certificate")):
             error = self.assertRaises(CannotListen, self.secured, certificate=name)
             assert_that(str(error), contains_string(f"{self.folder / name}{why}"))
+
+    def test_key_in_place_of_its_path_is_not_quoted(self) -> None:
+        pem = "-----BEGIN PRIVATE KEY-----\nZq81/Zq81"
+        error = self.assertRaises(CannotListen, self.secured, certificate=pem)
+        assert_that(str(error), contains_string("(hidden): No such file"))
+        self.assertNotIn("Zq81", str(error))
 
 
 class CheckTests(CommandCase):

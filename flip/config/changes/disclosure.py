@@ -1,21 +1,28 @@
-"""Formats the value of a setting for a description of a change, without possible secrets.
+"""Decides which parts of a configuration file a message may quote.
 
-Descriptions reach logs, events and the HTTP API, so a value is hidden unless it is known to be
-public. Numbers, booleans and fixed words are public if they are valid for a declared setting. Other
-strings must be listed in `_PUBLIC`. Of a program only the name is public, and of a URL the host.
+Messages reach logs, events and the HTTP API, so a value is hidden unless it is known to be public.
+That takes two things: its setting is one for numbers or fixed words, or is listed in `_PUBLIC`; and
+it has a form that fits the setting, because a typing mistake can join a secret to any value. Of a
+program only the name is public, and of a URL the host.
 
-A path selects a data point by its ID, and an item of any other list by its index.
+`disclosed` formats a value for the description of a change, and `quoted` one for an error. The
+`public_` functions return the public part of a string. Other code quotes only valid names,
+addresses and numbers by itself.
+
+A path selects a data point by its ID or index, and an item of any other list by its index.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable
+import os
+import re
+from collections.abc import Callable, Iterable
+from pathlib import Path
 from typing import Any
 
 from flip.config.declarations import HOOK, REQUIRED, Setting, milliseconds, whole
-from flip.config.locations import JsonPath, printable
-from flip.config.redaction import redact_arguments, redact_command_line, redact_urls_in_json
+from flip.config.locations import JsonPath, closest, printable, shown
 from flip.config.sections.address_settings import ANNOUNCE, CONFIG
 from flip.config.sections.checks import CHECK, VERIFY
 from flip.config.sections.http import HTTP
@@ -28,14 +35,25 @@ from flip.config.validation.conformance import conforms
 HIDDEN = "(hidden)"
 LONGEST = 200  # the most characters of a value or a name
 
-# The settings whose strings are names, addresses, paths or URLs.
-_PUBLIC = {
-    "id", "key_file", "bind", "hook_dir", "state_dir", "control", "watchdog_device", "ping",
-    "listen", "names", "certificate", "private_key", "clients", "ip", "systems", "system", "units",
-    "data", "members", "prefer", "order", "voters", "failback", "name", "user", "tcp", "http",
-    "link", "host", "server_name", "ca_file", "servers", "interface", "label", "virtual_mac",
-    "unwatched_links",
-}  # fmt: skip
+_CUT = "..."  # in place of the hidden part of a string
+
+# The forms of public strings. They also admit the usual typing mistakes.
+_IPV6 = r"(?:[0-9A-Fa-f]{0,5}:){2,9}[0-9A-Fa-f.]{0,15}(?:%[\w.-]{0,15})?"
+_HOST = rf"(?:[\w.*-]*+|[\d.,]++|\[?{_IPV6}\]?)"
+_ADDRESS = re.compile(rf"\s*+{_HOST}(?:[:;,/ ]\d{{0,6}})?\s*")
+_ORIGIN = re.compile(rf"{_HOST}(?::\d{{0,6}})?(?:/|(?=[?#]|\Z))")
+_SCHEME = re.compile(r"\s*[A-Za-z]{1,10}://")
+_PROGRAM = re.compile(r"[\w./~$%{}+-]*+(?!@)")
+_KEY_PATH = re.compile(r"(?:~|\.\.?|/[a-z]+)/[\w./{}@-]*|[\w./{}@-]*\.(?:key|pem|cer|crt|txt)")
+_IPV4 = re.compile(r"(?:\d{1,3}\.){3}\d{1,3}(?:[:/]\d{1,5})?")
+# A name can have any character, but what follows one of these may be a comment or the next value.
+_END_OF_NAME = re.compile(r"""["'`\u2018-\u201f=?#]|:[\s/]|/[/*]""")
+_WORD_OR_NUMBER = re.compile(
+    r"\s*+(?:[A-Za-z_-]{0,20}|[-+]?(?:0x)?[\d.,_]{1,20} ?[A-Za-z%]{0,7})\s*"
+)
+_SETTING_NAME = re.compile(r"\s*+[\w.$/#-]{0,32}:?\s*")
+_SHORTEST_ECHO = 4  # characters of a word that count as an echo even without the rest of it
+
 _FAILBACK = (Setting("after", milliseconds(0), None, ""),)
 # The settings in each kind of object, by its path; "*" stands for a name that the user chooses.
 _SECTIONS: dict[str, Iterable[Setting]] = {
@@ -64,6 +82,76 @@ _CONFIGS = (
 )
 _SECTIONS |= dict.fromkeys(_CONFIGS, CONFIG)
 _SECTIONS |= {f"{config}.announce": ANNOUNCE for config in _CONFIGS}
+SETTING_NAMES = frozenset(setting.name for section in _SECTIONS.values() for setting in section)
+
+
+def public_address(text: str) -> str:
+    """Return a host with its port, or a URL up to its path; hide whatever else the text has."""
+    scheme = _SCHEME.match(text)
+    if scheme is None:
+        return text if _ADDRESS.fullmatch(text) else HIDDEN
+    # Before an "@", what looks like a host and a port may be a user and a password.
+    origin = None if "@" in text else _ORIGIN.match(text, scheme.end())
+    return _cut(text, (origin or scheme).end())
+
+
+def public_program(name: str) -> str:
+    """Return a program's name without any arguments that were mistakenly put into it."""
+    program = _PROGRAM.match(name)
+    return HIDDEN if program is None else _cut(name, program.end() + 1)
+
+
+def public_key_path(written: str, path: Path | None = None) -> str:
+    """Return the path of a file with a key, unless the setting may have the key itself.
+
+    :param path: what the `written` value resolves to.
+    """
+    exists = path is not None and os.path.lexists(path)
+    return str(path or written) if exists or _KEY_PATH.fullmatch(written) else HIDDEN
+
+
+def public_response(response: str, request: str) -> str:
+    """Return a service's response without the words of a check's `send`, which errors may echo."""
+    request = request.lower()
+    sent = set(re.findall(r"\w+", request))
+
+    def without_echo(match: re.Match[str]) -> str:
+        word = match[0].lower()
+        is_echo = word in sent or (len(word) >= _SHORTEST_ECHO and word in request)
+        return _CUT if is_echo else match[0]
+
+    return re.sub(r"\w+", without_echo, response)
+
+
+def _public_name(text: str) -> str:
+    """Return a name or a path up to where a different setting may have run into it."""
+    if _SCHEME.match(text):
+        return public_address(text)
+    end = _END_OF_NAME.search(text)
+    return text if end is None else _cut(text, end.end())
+
+
+def _public_word(text: str) -> str:
+    return text if _WORD_OR_NUMBER.fullmatch(text) else HIDDEN
+
+
+def _cut(text: str, length: int) -> str:
+    return text if len(text) <= length else text[:length] + _CUT
+
+
+# The settings that have public strings, with the function that returns the public part of one.
+_PUBLIC: dict[str, Callable[[str], str]] = {
+    **dict.fromkeys((
+        "id", "hook_dir", "state_dir", "control", "watchdog_device", "systems", "system", "units",
+        "data", "members", "prefer", "order", "voters", "failback", "name", "user", "link",
+        "servers", "interface", "label", "virtual_mac", "unwatched_links", "ca_file", "clients",
+    ), _public_name),
+    **dict.fromkeys(
+        ("ip", "bind", "ping", "listen", "names", "tcp", "http", "host", "server_name"),
+        public_address,
+    ),
+    **dict.fromkeys(("key_file", "certificate", "private_key"), public_key_path),
+}  # fmt: skip
 
 
 def is_section(path: JsonPath) -> bool:
@@ -100,6 +188,28 @@ def disclosed(path: JsonPath, value: Any) -> str:
     return shortened(_formatted(path, value))
 
 
+def quoted(path: JsonPath, value: Any) -> str:
+    """Format a rejected value for an error; if it may be secret, name only its type."""
+    if isinstance(value, str) and value:
+        text = _public_text(path, value)
+        return "this string" if text == HIDDEN else shown(text)
+    is_number = isinstance(value, int | float) and not isinstance(value, bool)
+    return "this number" if is_number and not _has_public_numbers(path) else shown(value)
+
+
+def is_quotable(path: JsonPath, text: str) -> bool:
+    """Return whether all of a value is public, given as text whatever its type."""
+    return _public_text(path, text) == text
+
+
+def public_path(path: JsonPath) -> JsonPath:
+    """Return a path up to its first name that may be secret, which becomes `HIDDEN`."""
+    for depth, step in enumerate(path):
+        if isinstance(step, str) and not _is_public_name(path[:depth], step):
+            return (*path[:depth], HIDDEN)
+    return path
+
+
 def shortened(text: str) -> str:
     """Escape the unprintable characters of a text, and truncate it after `LONGEST` characters."""
     text = printable(text[: LONGEST + 1])
@@ -110,10 +220,57 @@ def _pattern(path: JsonPath) -> str:
     """Return a path in the notation of `_SECTIONS`."""
     pattern = ""
     for step in path:
-        if isinstance(step, str):
-            name = "*" if f"{pattern}.*" in _SECTIONS else step
+        if isinstance(step, str) or pattern == "cluster.system.*.data":
+            name = "*" if f"{pattern}.*" in _SECTIONS else str(step)
             pattern = f"{pattern}.{name}" if pattern else name
     return pattern
+
+
+def _is_public_name(section: JsonPath, name: str) -> bool:
+    pattern = _pattern(section)
+    if pattern not in _SECTIONS:
+        return False
+    if not _SECTIONS[pattern]:  # the name of a server or a system
+        return True
+    return bool(_SETTING_NAME.fullmatch(name) or closest(name, SETTING_NAMES, similarity=0.9))
+
+
+def _setting_of(path: JsonPath) -> Setting | None:
+    """Return the setting that has the value at a path, either directly or in a list."""
+    while path and isinstance(path[-1], int):
+        path = path[:-1]
+    return declaration(path) if path else None
+
+
+def _types(setting: Setting) -> set[str]:
+    """Return the JSON types that a setting accepts, with "enum" for fixed words."""
+    forms = setting.schema.get("anyOf", [setting.schema])
+    # `servers` and `cluster` are declared with an empty schema.
+    return {"enum" if "enum" in form else form.get("type", "object") for form in forms}
+
+
+def _has_public_numbers(path: JsonPath) -> bool:
+    setting = _setting_of(path)
+    if setting is None:
+        return False
+    return setting.name in _PUBLIC or bool(_types(setting) - {"string", "array", "object"})
+
+
+def _public_text(path: JsonPath, text: str) -> str:
+    """Return the public part of the string at a path, which need not be valid; or `HIDDEN`."""
+    if is_section(path) and _IPV4.fullmatch(text):  # such as a server that is only its address
+        return text
+    setting = _setting_of(path)
+    if setting is None:
+        return HIDDEN
+    if setting.schema in (HOOK, VERIFY):
+        is_name = setting.name == path[-1] or path[-2:] == (setting.name, 0)
+        return public_program(text) if is_name else HIDDEN
+    if setting.name in _PUBLIC:
+        return _PUBLIC[setting.name](text)
+    types = _types(setting)
+    has_fixed_values = types.isdisjoint(("string", "array")) and types != {"object"}
+    return _public_word(text) if has_fixed_values else HIDDEN
 
 
 def _formatted(path: JsonPath, value: Any) -> str:
@@ -121,7 +278,7 @@ def _formatted(path: JsonPath, value: Any) -> str:
     if isinstance(value, dict):
         return _formatted_object(path, value) if pattern in _SECTIONS else HIDDEN
     if pattern == "cluster.system.*.data.*":  # a name, or the members of a group
-        return _json(value)
+        return _json(_public_part(path[:-1], value))
     if isinstance(value, list) and pattern == "cluster.system.*.data":
         return f"[{', '.join(_formatted((*path, '*'), point) for point in value[:LONGEST])}]"
     if isinstance(value, list) and value and all(isinstance(item, dict) for item in value):
@@ -129,9 +286,8 @@ def _formatted(path: JsonPath, value: Any) -> str:
     setting = declaration(path)
     if setting is None or not conforms(value, setting.schema):
         return HIDDEN
-    if is_program(path):
-        return _json(_program(value))
-    return _json(value) if _is_public(setting, value) else HIDDEN
+    public = value if _is_routing(setting, value) else _public_part(path, value)
+    return HIDDEN if public == HIDDEN else _json(public)
 
 
 def _formatted_object(path: JsonPath, section: dict[str, Any]) -> str:
@@ -140,20 +296,24 @@ def _formatted_object(path: JsonPath, section: dict[str, Any]) -> str:
     return f"{{{', '.join(members)}}}"
 
 
-def _is_public(setting: Setting, value: Any) -> bool:
-    if isinstance(value, int | float) or "enum" in setting.schema:
-        return True
-    if setting.name in ("routes", "rules"):  # a hook's parameter may have the same name
-        return not any(unsupported(setting.name, entry) for entry in value[:LONGEST])
-    return setting.name in _PUBLIC or value == []
+def _is_routing(setting: Setting, value: Any) -> bool:
+    """Return whether a value has routes or rules; a hook's parameter may have the same name."""
+    if setting.name not in ("routes", "rules"):
+        return False
+    return not any(unsupported(setting.name, entry) for entry in value[:LONGEST])
 
 
-def _program(value: str | list[str]) -> Any:
-    """Return a program without its arguments, even if they were mistakenly put into its name."""
-    if isinstance(value, list):
-        return redact_arguments("run", [_program(value[0]), *value[1:]])
-    return redact_command_line(value)
+def _public_part(path: JsonPath, value: Any) -> Any:
+    """Return the public part of a valid value that is not an object, or `HIDDEN`."""
+    if isinstance(value, str):
+        return _public_text(path, value)
+    if not isinstance(value, list):
+        return value
+    items = [_public_part((*path, index), item) for index, item in enumerate(value[:LONGEST])]
+    if items and all(item == HIDDEN for item in items):
+        return HIDDEN
+    return [*items[: items.index(HIDDEN)], _CUT] if HIDDEN in items else items
 
 
 def _json(value: Any) -> str:
-    return redact_urls_in_json(json.dumps(value, ensure_ascii=False))
+    return json.dumps(value, ensure_ascii=False)

@@ -155,7 +155,9 @@ def _inner_faults(root: Any, repeated: dict[int, list[str]]) -> Iterator[Validat
     while waiting:
         path, value = waiting.pop()
         if len(path) > MAX_DEPTH:
-            _fail(TOO_DEEP, f"{place(path[:4])}...")
+            from flip.config.changes.disclosure import public_path  # only when there is an error
+
+            _fail(TOO_DEEP, f"{place(public_path(path[:4]))}...")
         for name in repeated.get(id(value), ()):
             message = "duplicate key; remove all but one"
             yield ValidationIssue((*path, name), message, usable=True)

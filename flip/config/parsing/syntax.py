@@ -1,8 +1,8 @@
 """Diagnosis of JSON syntax errors: the position, an excerpt and the likely cause.
 
 `problem` is called after the JSON parser has failed. Each function in `RULES` looks at the
-`Position` of the error, and yields a cause if it recognizes the mistake. Excerpts never show
-secrets.
+`Position` of the error, and yields a cause if it recognizes the mistake. A cause names at most one
+character of a value that the excerpt hides.
 """
 
 from __future__ import annotations
@@ -14,19 +14,11 @@ from collections.abc import Callable, Iterator
 from json import JSONDecodeError
 
 from flip.config.parsing.encoding import TEXT
-from flip.config.redaction import ARGUMENTS_IN_JSON, URL_IN_JSON
+from flip.config.parsing.excerpt import excerpt
 from flip.config.values import Problem
 
 EXCERPT = 100  # maximum characters of a line in an excerpt
 
-# Matches the value of "key" in any notation, as far as that is possible in invalid JSON.
-_SECRET = re.compile(
-    # The name, with any closing quote and separator.
-    r"""\bkey\b["'\u2019\u201d]?\s*[:=]?\s*"""
-    # Group 1: a list or a quoted string, closed or not; or else the rest of the line.
-    r"""(\[[^\]]*\]?|"(?:[^"\\\n]|\\.)*"?|'[^'\n]*'?|[^\n]*)""",
-    re.IGNORECASE,
-)
 # Skips strings and other text. Group 1 is the next bracket, or empty at the end.
 _BRACKET = re.compile(rf'(?>(?:[^"\[\]{{}}]++|{TEXT})*)([\[\]{{}}]|\Z)')
 _NUMBER = re.compile(r"-?(0|[1-9]\d*)(\.\d+)?([eE][+-]?\d+)?")
@@ -61,11 +53,13 @@ class Position:
     :ivar before: the last character before the error that is not whitespace.
     :ivar begins_line: whether only whitespace precedes the error on its line.
     :ivar last: the string literal that ends at the error or contains it, if any.
+    :ivar hidden: whether `word` may be secret.
     """
 
-    def __init__(self, plain: str, position: int, message: str) -> None:
+    def __init__(self, plain: str, position: int, message: str, *, hidden: bool = False) -> None:
         preceding_text = plain[:position]
         self.message = message
+        self.hidden = hidden
         self.rest = plain[position:]
         self.char = self.rest[:1]
         self.touching = preceding_text[-1:]
@@ -101,13 +95,12 @@ def problem(text: str, plain: str, error: JSONDecodeError) -> Problem:
     position = min(error.pos, len(plain.rstrip()))
     line = text.count("\n", 0, position) + 1
     column = position - text.rfind("\n", 0, position)
-    cause = _language(plain, position) or _cause(Position(plain, position, message))
+    shown = excerpt(text, plain, position, EXCERPT)
+    context = Position(plain, position, message, hidden=shown.hides_error)
+    cause = _language(plain, position) or _cause(context)
     if cause:
         message += f" ({cause})"
-    return Problem(
-        f"line {line}, column {column}",
-        f"{message}\n{_excerpt(text, position)}",
-    )
+    return Problem(f"line {line}, column {column}", f"{message}\n{shown}")
 
 
 def _language(plain: str, position: int) -> str:
@@ -234,7 +227,10 @@ def _number(error: Position) -> Iterator[str]:
     except ValueError:
         yield 'enclose strings in double quotes: "..."'
     else:
-        yield f"write this number as {json.dumps(int(number) if number % 1 == 0 else number)}"
+        if error.hidden:
+            yield "write a plain decimal number, or enclose a string in double quotes"
+        else:
+            yield f"write this number as {json.dumps(int(number) if number % 1 == 0 else number)}"
 
 
 def _word(error: Position) -> Iterator[str]:
@@ -305,25 +301,3 @@ def _word_at(before: str, rest: str) -> str:
 
 def _code(char: str) -> str:
     return f"U+{ord(char):04X} ({unicodedata.name(char, 'a control character')})"
-
-
-def _excerpt(text: str, position: int) -> str:
-    """Return the line with a caret under the error, masking the key, URLs and arguments."""
-    shown = text
-    for secret in (ARGUMENTS_IN_JSON, _SECRET, URL_IN_JSON):
-        shown = secret.sub(_mask, shown)
-    start = shown.rfind("\n", 0, position) + 1
-    end = shown.find("\n", position)
-    line = shown[start : len(shown) if end < 0 else end]
-    column = position - start
-    first = max(0, column - EXCERPT // 2) if len(line) > EXCERPT else 0
-    line = "".join(char if char.isprintable() else " " for char in line[first : first + EXCERPT])
-    return f"    {line}\n    {' ' * (column - first)}^"
-
-
-def _mask(match: re.Match[str]) -> str:
-    """Replace group 1 with asterisks, keeping its length, whitespace and JSON punctuation."""
-    start = match.start(1) - match.start()
-    end = match.end(1) - match.start()
-    whole = match.group()
-    return whole[:start] + re.sub(r"[^\s\[\]\",]", "*", whole[start:end]) + whole[end:]

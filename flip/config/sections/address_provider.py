@@ -13,6 +13,7 @@ from ipaddress import IPv4Address
 from itertools import accumulate
 from typing import Any
 
+from flip.config.changes.disclosure import quoted
 from flip.config.declarations import HOOK, ONE_OWNER, TYPES, Setting, value_of
 from flip.config.hosts import HostAddress, host, never_of_one
 from flip.config.locations import JsonPath, ValidationIssue, closest, place, shown, suggestion
@@ -190,7 +191,7 @@ def _invalid_values(
             yield from _invalid_values(value, _paths_under(path, value), ANNOUNCE)
         else:
             expected = setting.schema["description"]
-            yield ValidationIssue(path, f"expected {expected}, not {shown(value)}")
+            yield ValidationIssue(path, f"expected {expected}, not {quoted(path, value)}")
 
 
 def _lease_faults(system: Section, config: Section, path: JsonPath) -> Iterator[ValidationIssue]:

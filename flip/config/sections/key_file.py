@@ -8,6 +8,7 @@ import stat
 from collections.abc import Sequence
 from pathlib import Path
 
+from flip.config.changes.disclosure import public_key_path
 from flip.config.locations import ValidationIssue, is_text
 from flip.config.parsing.document import Document
 from flip.config.parsing.encoding import UndecodableFile, decode
@@ -38,12 +39,13 @@ def with_key(document: Document, directory: Path) -> Document:
     path = location(setting, directory)
     if is_misplaced_key(setting, path):
         return _failed(document, MISPLACED_KEY)
+    name = public_key_path(setting, path)
     try:
         keys, mode = _read(path)
     except OSError as error:
-        return _failed(document, f"{path}: {error.strerror} (user {os.geteuid()}){Remedy.READ_KEY}")
+        return _failed(document, f"{name}: {error.strerror} (user {os.geteuid()}){Remedy.READ_KEY}")
     except (UndecodableFile, ValueError) as error:
-        return _failed(document, f"{path}: {error}")
+        return _failed(document, f"{name}: {error}")
     value = {**document.value, "key": keys[0] if len(keys) == 1 else keys}
     return Document(value, document.faults, mode)
 
@@ -52,12 +54,6 @@ def is_misplaced_key(setting: str, path: Path, known_keys: Sequence[str] = ()) -
     """Return whether the setting, which resolves to `path`, has a key in place of a file's name."""
     is_key = setting in known_keys or _GENERATED_KEY.fullmatch(setting) is not None
     return is_key and not os.path.exists(path)
-
-
-def public_reason(message: str) -> str:
-    """Return a problem with the setting without the path, which may be a misplaced passphrase."""
-    path, _, reason = message.partition(": ")
-    return reason if os.path.isabs(path) else message
 
 
 def _read(path: Path) -> tuple[list[str], int]:

@@ -21,14 +21,16 @@ from pathlib import Path
 from typing import NamedTuple
 
 from flip.advice import sysctl_command
+from flip.config.changes.disclosure import public_address, public_program
 from flip.config.declarations import ONE_OWNER, executable
+from flip.config.hosts import INVALID_HOST, is_host_name
 from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.packet_size import (
     RECORD_SIZE,  # noqa: F401 - releases have offered it here
     needed_packet_size,
 )
-from flip.config.redaction import redact_urls
 from flip.config.sections.address_settings import sweep
+from flip.config.sections.checks import host_of
 from flip.config.sections.exclusive import hook_timeout_advice
 from flip.config.sections.keepalived_notify import programs_of
 from flip.config.sections.per_server import local_path
@@ -41,6 +43,7 @@ from flip.config.validation import (
     effect_warnings,
     parameter_warnings,
 )
+from flip.config.validation.conformance import is_address
 from flip.config.validation.insecure_keys import why_insecure
 from flip.config.validation.partial import PartialDocument
 from flip.config.values import Check, Config, Problem, Program, System
@@ -347,6 +350,17 @@ def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
             yield ValidationIssue((*path, "send"), message)
 
 
+def check_hosts(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of a check whose host is invalid. An error would reject revisions that nodes store."""
+    for system in config.systems.values():
+        for check in system.probed:
+            name = host_of(check)
+            if name and not (is_address(name) or is_host_name(name)):
+                message = f"{public_address(check.target)}: {INVALID_HOST}"
+                path = (*system.place_of(check), check.kind)
+                yield ValidationIssue(path, f"{message}, so this check always fails")
+
+
 def _placed_checks(config: Config) -> Iterator[tuple[Check, JsonPath]]:
     """Yield each health check with its path, which begins with "cluster", "system" and the name."""
     for system in config.systems.values():
@@ -383,9 +397,11 @@ def paths(config: Config, host: Host) -> Iterator[ValidationIssue]:
         ((name,), str(getattr(config, name) or "")) for name in node_paths
     ]
     # `_EXPANDED` expects a slash before each component.
-    given += [(path, f"/{executable(program)}") for path, program in _programs(config)]
+    given += [
+        (path, f"/{public_program(executable(program))}") for path, program in _programs(config)
+    ]
     for path, text in given:
-        expansion = _EXPANDED.search(redact_urls(text))
+        expansion = _EXPANDED.search(text)
         if expansion:
             remedy = "write the full path"
             if path[0] in node_paths:
@@ -577,6 +593,7 @@ RULES: tuple[WarningRule, ...] = (
     lambda config, host: data_warnings.faults(config),
     lambda config, host: data_warnings.names(config),
     checks,
+    check_hosts,
     roles,
     paths,
     arguments,

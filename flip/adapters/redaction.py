@@ -1,9 +1,4 @@
-"""Redaction of secrets in messages: a program's arguments, and a URL after its host and port.
-
-`redact_urls` and `redact_arguments` take parsed values, and `redact_urls_in_json` takes JSON text.
-The two `_IN_JSON` patterns also serve `flip.config.parsing.syntax`, which quotes lines of a file
-that cannot be parsed. It masks their only group, `secret`.
-"""
+"""The released `flip.config.redaction`. Messages use `flip.config.changes.disclosure`."""
 
 from __future__ import annotations
 
@@ -60,18 +55,8 @@ def redact_urls(text: str) -> str:
     return _URL_IN_TEXT.sub(_without_secret, text)
 
 
-def redact_urls_in_json(text: str) -> str:
-    """Redact like `redact_urls`, but hide each URL up to the end of its JSON string."""
-    return URL_IN_JSON.sub(_without_secret, text)
-
-
 def _without_secret(url: re.Match[str]) -> str:
     return url[0].removesuffix(url["secret"]) + "..."
-
-
-def redact_command_line(name: str) -> str:
-    """Return a program's name without any arguments that were mistakenly put into it."""
-    return re.sub(r"(?s)([\s=]).+", r"\1...", name)
 
 
 def redact_arguments(setting: object, value: Any) -> Any:
