@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 
+PLANNED_WORK = 300.0  # seconds after which unfinished work, such as a reboot, is an incident
 # Bucket bounds in seconds, from a round trip within a rack to a hook that starts a database.
 BOUNDS = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
 

@@ -66,6 +66,10 @@ class UnknownProtocolVersion(WireError):
 class UnknownSender(WireError):
     """A packet names a sender that is not in the configuration."""
 
+    def __init__(self, *details: object, sender: str = "") -> None:
+        super().__init__(*details)
+        self.sender = sender  # as the packet gives it, without authentication
+
 
 class UnauthenticPacket(WireError):
     """A packet was not encrypted with any of the cluster keys."""

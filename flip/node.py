@@ -32,6 +32,7 @@ from flip.kernel.interface import Kernel, RouteLookup
 from flip.membership.repeat import repeating
 from flip.membership.service import Membership, remembering
 from flip.membership.witness import Echo
+from flip.monitoring.absences import Absences
 from flip.monitoring.alarm_conditions import derived_alarms
 from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.events import EventLog
@@ -63,6 +64,7 @@ from flip.reconciler.state_hooks import StateHooks
 from flip.reconciler.summary_exchange import SummaryFetcher, SummarySender
 from flip.reconciler.voter_watch import VoterWatch
 from flip.units.findings import CrashSourceFactory
+from flip.wire.messages import Status
 from flip.wire.seal import Cipher, Ciphers, Seal
 
 
@@ -178,6 +180,7 @@ class Node(OrderedService):
         if self._ticket is not None and not self._ticket.valid(self.reactor.seconds()):
             self._ticket = None
         self.parts = parts = self._assemble()
+        self._absences = Absences(parts)
         parts.alarms.is_expected = partial(is_expected, parts)
         self._supervisor = GuardSupervisor(
             self._config, parts.reconciler.eligibility, parts.alarms.set
@@ -263,6 +266,7 @@ class Node(OrderedService):
                 remembers={"incidents": self._incidents}.copy,
             ),
             Component("alarms", stop=parts.alarms.stop, remembers={"alarms": parts.alarms}.copy),
+            Component("absences", remembers={"absences": self._absences}.copy),
             Component(
                 # Only opens the sockets. The node announces itself in "presence".
                 "membership",
@@ -411,8 +415,10 @@ class Node(OrderedService):
         numbers = ClaimNumberSource(birth, rng, journal.remember_incarnation)
         membership = self._make_membership(birth, boot, numbers)
         self._incidents = Incidents(config, reactor, journal, self.log_limit.lift)
-        log = MembershipLogger(self._config, membership, journal)
-        self._alarms = AlarmRegistry(reactor, journal, lambda: derived_alarms(self.parts))
+        log = MembershipLogger(self._config, membership, journal, self._is_removed)
+        self._alarms = AlarmRegistry(
+            reactor, journal, lambda: [*derived_alarms(self.parts), *self._absences.alarms()]
+        )
         consensus = self._make_consensus(boot, membership, log)
         was_known = consensus.acceptor_set.was_known if consensus else lambda revision: False
         hold_down = VoterHoldDown(config, reactor, journal, was_known)
@@ -487,6 +493,7 @@ class Node(OrderedService):
                 lease_loss=leases.recent_loss,
                 last_passes=lambda system: self.parts.health.last_passes(system),
                 service=lambda: data_status(self.parts),
+                is_removed=self._is_removed,
             ),
             lease_client=leases,
             lease_server=LeaseServer(reactor, transport, voter, journal.grant),
@@ -502,9 +509,11 @@ class Node(OrderedService):
                 reconciler.pauses.overlaps,
                 reconciler.roles.checked,
                 journal.batch,
+                lambda: membership.own.record.status == Status.LEAVING,
             ),
             consensus=consensus,
             adopted=self._can_adopt(),
+            invited=config.joining,
             shutdown=self.shutdown,
             incidents=self._incidents,
             witness_routes=WitnessRoutes(self._route_lookup) if self._route_lookup else None,
@@ -554,6 +563,9 @@ class Node(OrderedService):
         )
         reconciler.mismatch.observers.append(fetcher.update)
         return fetcher
+
+    def _is_removed(self) -> bool:
+        return self.parts.consensus is not None and self.parts.consensus.is_removed
 
     def _can_adopt(self) -> bool:
         """Return whether this run takes over the resources of the previous one (R9).
@@ -657,7 +669,7 @@ class Node(OrderedService):
             self.parts.reconciler.reconsider()
         self._alarms.publish()
         self._incidents.review()
-        self.parts.membership_log.check_unseen(self.reactor.seconds() - self.parts.started)
+        self.parts.health.report_overdue()
 
     def _duplicate_id(self, younger: bool) -> None:
         """Report a second process with this node's ID; exit if this one is the younger."""

@@ -18,6 +18,10 @@ Rules for checks that probe:
 - A failing check has *timed out* until `fall` of its consecutive failures were not timeouts. Only
   then does a check with a `timeout_penalty` exclude the node, and no timeout reverses that.
 
+A failure is *routine* if the check has yet to pass for the first time, or the node is drained or
+shutting down. It has the usual effect, but draws a warning only if it outlasts that explanation or
+`PLANNED_WORK`.
+
 A *link check* does not probe. Kernel events are its results, and each takes effect once it has
 lasted for `fall_after` or `rise_after`.
 
@@ -39,6 +43,7 @@ from flip.checks.prober import Prober, is_unanswered
 from flip.checks.schedule import STUCK_AFTER as STUCK_AFTER
 from flip.checks.schedule import ProbeResult, ProbeSchedule, ProbeSchedules
 from flip.config import Check
+from flip.durations import PLANNED_WORK
 from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
 from flip.journal.journal import EventDetails
 from flip.log import Logger
@@ -66,6 +71,8 @@ class CheckResults(NamedTuple):
     :ivar denials: how many of the `failures` were not timeouts or, in a role check, were answers.
     :ivar unanswered: the number of a role check's consecutive probes without an answer.
     :ivar timed_out: whether a check without a role fails only because of timeouts.
+    :ivar routine: whether the check fails, and that has only been reported as routine.
+    :ivar never_passed: whether the check has failed ever since its first result.
     """
 
     fit: bool | None
@@ -79,6 +86,8 @@ class CheckResults(NamedTuple):
     denials: int = 0
     unanswered: int = 0
     timed_out: bool = False
+    routine: bool = False
+    never_passed: bool = False
 
     def uncounted(self) -> CheckResults:
         """Return the same state, at the beginning of a new series of results."""
@@ -114,6 +123,8 @@ class CheckMemory(Memory, frozen=True):
     unanswered: int = 0
     has_standby: bool = False
     timed_out: bool = False
+    routine: bool = False
+    never_passed: bool = False
 
 
 class HealthCheck:
@@ -125,6 +136,7 @@ class HealthCheck:
     :param paused: returns whether the system has been paused at any time since the given one.
     :param role_checked: receives the system and the state of a role check; see `Roles.checked`.
     :param schedules: those of the node; without them, the check shares no probes.
+    :param is_leaving: returns whether this node is shutting down.
     :ivar condition: the current state.
     :ivar last_pass: when the service was last seen to work while the check counted as passing; None
         if this run has not seen that.
@@ -144,6 +156,7 @@ class HealthCheck:
         paused: Callable[[float], bool] = lambda since: False,
         role_checked: Callable[[str, bool | None], None] = lambda system, passes: None,
         schedules: ProbeSchedules | None = None,
+        is_leaving: Callable[[], bool] = lambda: False,
     ) -> None:
         self.condition = CheckResults(
             fit=None, since=clock.seconds(), successes=0, failures=0, reason=""
@@ -159,6 +172,7 @@ class HealthCheck:
         self._prober = prober
         self._eligibility = eligibility
         self._paused = paused
+        self._is_leaving = is_leaving
         self._note = note
         self._excused = 0  # consecutive failures ignored because of stalls
         self._timers = Timers(clock)  # for the delays of a link check
@@ -407,7 +421,8 @@ class HealthCheck:
             self._judge_health(error)
         if self.condition.fit:
             count = f"{failures} of {self.check.fall}"
-            _log.warn(
+            log = _log.info if self._is_in_maintenance else _log.warn
+            log(
                 "{system}: the {check} failed ({count}): {reason}",
                 system=self._system,
                 check=self.check.title,
@@ -470,14 +485,43 @@ class HealthCheck:
         # The descriptions need the new cause, but still the old `fit`, `since` and `presumed`.
         kind, text = self._describe_pass(was_eligible) if fit else self._describe_failure()
         is_normal = fit or (self.check.role and not silent)
-        log = _log.info if is_normal else _log.warn
-        log("{system}: {text}", system=self._system, text=text)
-        if kind is not None:
-            about = EventDetails(self._system, subject=self.check.name or None)
-            self._note(kind, f"{self._system}: {text}", about)
+        self._classify(is_normal=is_normal)
+        self._report(kind, text, is_news=not (is_normal or self.condition.routine))
         now = self._clock.seconds()
         self.condition = self.condition._replace(fit=fit, since=now, presumed=False)
         self._update_eligibility()
+
+    def _classify(self, *, is_normal: bool) -> None:
+        """Decide whether the state that the check is about to take is a routine failure."""
+        before = self.condition
+        never_passed = not is_normal and (self._is_undecided or before.never_passed)
+        is_starting = self._is_undecided or (before.never_passed and before.routine)
+        routine = not is_normal and (is_starting or self._is_in_maintenance)
+        self.condition = before._replace(routine=routine, never_passed=never_passed)
+
+    @property
+    def _is_in_maintenance(self) -> bool:
+        return self._is_leaving() or self._eligibility.has(ExclusionCause.DRAINED, self._system)
+
+    def report_overdue(self) -> None:
+        """Report a routine failure again, as news, if planned work no longer explains it."""
+        state = self.condition
+        if not state.routine or not state.failures:  # without failures, it is about to pass
+            return
+        is_recent = self._clock.seconds() - state.since < PLANNED_WORK
+        if is_recent and (state.never_passed or self._is_in_maintenance):
+            return
+        self.condition = state._replace(routine=False)
+        self._report(*self._describe_failure(), is_news=True)
+
+    def _report(self, kind: str | None, text: str, *, is_news: bool) -> None:
+        log = _log.warn if is_news else _log.info
+        log("{system}: {text}", system=self._system, text=text)
+        if kind is not None:
+            about = EventDetails(
+                self._system, subject=self.check.name or None, routine=self.condition.routine
+            )
+            self._note(kind, f"{self._system}: {text}", about)
 
     def _describe_pass(self, was_eligible: bool) -> tuple[str | None, str]:
         """Return the kind of event, if any, and the message for a check that now passes."""

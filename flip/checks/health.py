@@ -42,6 +42,7 @@ class HealthChecks:
     :param paused: see `Pauses.overlaps`.
     :param role_checked: see `HealthCheck`.
     :param journal_batch: see `Journal.batch`.
+    :param is_leaving: returns whether this node is shutting down.
     """
 
     def __init__(
@@ -54,7 +55,9 @@ class HealthChecks:
         paused: Callable[[str, float], bool] = lambda system, since: False,
         role_checked: Callable[[str, bool | None], None] = lambda system, passes: None,
         journal_batch: Batch = nullcontext,
+        is_leaving: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._is_leaving = is_leaving
         self._journal_batch = journal_batch
         self._role_checked = role_checked
         self._config = config
@@ -104,6 +107,7 @@ class HealthChecks:
             paused=partial(self._paused, system),
             role_checked=self._role_checked,
             schedules=self._schedules,
+            is_leaving=self._is_leaving,
         )
 
     def switch(self, config: Config, prober: Prober, before: Collection[str]) -> None:
@@ -225,6 +229,11 @@ class HealthChecks:
                     else:
                         runner.start()
         self._watch_links()
+
+    def report_overdue(self) -> None:
+        """Report the failures that planned work no longer explains; call this periodically."""
+        for runner in self._all():
+            runner.report_overdue()
 
     def stop(self) -> None:
         """Stop all checks."""

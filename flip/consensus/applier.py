@@ -76,6 +76,7 @@ class RevisionApplier:
 
     :param ask_each: sends a request to several nodes, and returns the responses by node ID.
     :ivar alarm: the reason why this node does not run the committed revision, if any.
+    :ivar removed: whether the latest revision has removed this node.
     :ivar retired: whether this node holds no resources, because it was removed or locked out.
     """
 
@@ -97,7 +98,7 @@ class RevisionApplier:
         # The revision that needs no more work. One that removes this node never gets here, so each
         # `catch_up` handles it again.
         self._applied = acceptor_store.state.document
-        self._removed = False
+        self.removed = False
         self._locked_out = False
         self._running = False  # `_follow` is running or waiting for the lock
         self._lock = DeferredLock()  # held while the active configuration changes
@@ -132,7 +133,7 @@ class RevisionApplier:
     def lock_out(self, *, locked_out: bool) -> None:
         """Set whether a live peer rejects this node's key; if so, the node holds no resources."""
         self._locked_out = locked_out
-        self._retire(removed=self._removed)
+        self._retire(removed=self.removed)
 
     async def blockers(self, wanted: Revision) -> tuple[str, ...]:
         """Return the reasons why a revision has to wait.
@@ -208,7 +209,7 @@ class RevisionApplier:
 
     def _retire(self, *, removed: bool) -> None:
         """Release everything while this node is removed or locked out; otherwise resume."""
-        self._removed = removed
+        self.removed = removed
         retired = removed or self._locked_out
         if retired != self.retired:
             self.retired = retired

@@ -259,6 +259,11 @@ class ConsensusService:
         return self._applier.alarm
 
     @property
+    def is_removed(self) -> bool:
+        """Whether the latest revision has removed this node; `alarm` says so a little later."""
+        return self._applier.removed
+
+    @property
     def problem(self) -> str:
         """The text of `alarm`, or else of a refusal by a peer; empty if there is neither."""
         return str(self.alarm or self._membership.refusals.alarm or "")

@@ -18,7 +18,7 @@ from typing import Any
 from twisted.internet.interfaces import IReactorTime, IUDPTransport
 from twisted.internet.protocol import DatagramProtocol
 
-from flip.errors import MalformedPacket, ReplayedPacket, WireError
+from flip.errors import MalformedPacket, ReplayedPacket, UnknownSender, WireError
 from flip.log import Logger
 from flip.membership.dissemination import SMALL, Dissemination
 from flip.membership.roster import Roster
@@ -305,9 +305,10 @@ class GossipProtocol(DatagramProtocol):
         """Count a dropped packet and log it, rate-limited by cause."""
         cause = type(error).__name__
         self.traffic[f"dropped_{cause}"] += 1
-        if self._rate_limit_allows(cause):
+        is_guest = isinstance(error, UnknownSender) and self._seal.is_guest(error.sender)
+        if self._rate_limit_allows("guest" if is_guest else cause):
             # A packet that is overtaken when its sender calls `renumber` looks like a replay.
-            log = _log.info if isinstance(error, ReplayedPacket) else _log.warn
+            log = _log.info if is_guest or isinstance(error, ReplayedPacket) else _log.warn
             log(
                 "dropped a packet from {address}: {error} ({count} of this kind so far)",
                 address=_format_address(addr),

@@ -321,6 +321,12 @@ class Membership(Service):
         """
         await self._sockets.move(self.config, config)
 
+    @property
+    def knows_all_owners(self) -> bool:
+        """Whether this node has quorum, or lacks only peers that have stopped gracefully."""
+        missing = {*self.quorum_tracker.unreachable()}
+        return self.has_quorum or (bool(missing) and missing <= self.roster.left)
+
     def admit(
         self,
         guests: Collection[str],

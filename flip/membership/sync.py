@@ -208,7 +208,7 @@ class Sync(Factory):
                 self._send_consensus_response, sender, protocol
             )
         if sender not in self._roster:  # a guest may send only consensus requests
-            raise UnknownSender(f"({sender} is not a member yet)")
+            raise UnknownSender(f"({sender} is not a member yet)", sender=sender)
         if not isinstance(message, SyncRequest):
             raise MalformedPacket(f"(unsolicited response from {sender})")
         return Deferred.fromCoroutine(self._answer_exchange(sender, message, protocol))

@@ -1,31 +1,49 @@
-"""The alarms that an ordinary start or a graceful stop explains.
+"""The alarms that planned work explains.
 
-Such an *expected* alarm counts for `flip health` like any other, but is logged as information.
+Such an *expected* alarm counts for `flip health` like any other, but is logged as information, and
+its events are routine. No explanation hides a problem for good: either it ends, or a different
+alarm takes over (`flip.monitoring.absences`).
 """
 
 from __future__ import annotations
 
 from flip.alarms import Alarm, AlarmCode
+from flip.durations import PLANNED_WORK
 from flip.monitoring.lease_status import unreachable_voters
-from flip.monitoring.membership_log import STARTUP
 from flip.monitoring.parts import NodeParts
 from flip.wire.messages import Status
 
-JOINING = 30.0  # seconds for a new node to fetch the cluster's configuration
+JOINING = 30.0  # seconds for a starting node to fetch the cluster's configuration
+AFTER_REMOVAL = (AlarmCode.CONFIG_MISMATCH, AlarmCode.VOTERS_UNREACHABLE)
 
 
 def is_expected(node: NodeParts, alarm: Alarm) -> bool:
-    """Return whether the start or the graceful stop of a node explains an active alarm."""
+    """Return whether planned work explains an active alarm."""
+    if alarm.code in AFTER_REMOVAL and node.consensus is not None and node.consensus.is_removed:
+        return True  # `node-removed` takes over
+    is_recent = node.alarms.expected_for(alarm) < PLANNED_WORK
     match alarm.code:
-        case AlarmCode.VOTER_HOLD_DOWN:
+        case AlarmCode.VOTER_HOLD_DOWN | AlarmCode.PAUSED:  # these end at a set time
             return True
-        case AlarmCode.JOIN_INCOMPLETE:
+        case AlarmCode.NODE_REMOVED | AlarmCode.JOIN_POSTPONED | AlarmCode.SERVER_ADDRESS_OUTDATED:
+            return is_recent
+        case AlarmCode.NO_WATCHDOG | AlarmCode.UNIT_UNUSABLE:
+            # On an invited host, `flip allow` can follow only once the node has joined.
+            return node.invited and _uptime(node) < PLANNED_WORK
+        case AlarmCode.JOIN_INCOMPLETE | AlarmCode.CONFIG_MISMATCH:
             return _uptime(node) < JOINING
         case AlarmCode.VOTERS_UNREACHABLE if alarm.system is not None:
-            return all(_is_excused(node, id) for id in unreachable_voters(node, alarm.system))
+            return _awaits_voters(node, alarm.system)
         case AlarmCode.NO_HEALTHY_NODE if alarm.system is not None:
-            return _awaits_primary(node, alarm.system)
+            return is_recent and _awaits_primary(node, alarm.system)
     return False
+
+
+def _awaits_voters(node: NodeParts, name: str) -> bool:
+    """Return whether each silent voter is excused, or has had no time to answer since its start."""
+    system = node.config.systems.get(name)
+    starting = node.moves.handovers.started_within(system.lease) if system else frozenset()
+    return all(id in starting or _is_excused(node, id) for id in unreachable_voters(node, name))
 
 
 def _awaits_primary(node: NodeParts, name: str) -> bool:
@@ -46,7 +64,7 @@ def _is_excused(node: NodeParts, id: str) -> bool:
         return False
     record = roster[id].record
     if record is None:
-        return _uptime(node) < STARTUP
+        return True
     if record.status == Status.LEFT:
         return True
     return record.status != Status.ACTIVE and roster.present(id)

@@ -3,12 +3,16 @@
 A gap is planned if its cause is in `PLANNED`, and on schedule until the system's `allowance` and
 one round of gossip have passed. `MoveTracker` feeds `Handovers` with membership and configuration
 changes, and the health verdict reads the result as `Transitions`.
+
+A node that starts has seen no cause, although the whole cluster may be starting, or the handover of
+its previous run may continue. Unless it knows of a failure, it allows the same time for the data
+points that are *initial*: those for which it has not seen an owner yet.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorTime
@@ -16,7 +20,9 @@ from twisted.internet.interfaces import IReactorTime
 from flip.config import Config, System
 from flip.config.declarations import ONE_OWNER
 from flip.config.resources import changed_slots
-from flip.membership.roster import Change
+from flip.exclusive.lease import kept
+from flip.journal.journal import Journal
+from flip.membership.roster import Change, State
 from flip.monitoring.move_causes import Cause
 from flip.monitoring.verdict import Transitions, has_parts
 from flip.process.memories import Memory
@@ -28,6 +34,7 @@ REQUESTED = frozenset({"configuration", "drained", "restarting", "stopped"})
 PLANNED = REQUESTED | {"back", "division", "fit", "penalty", "returned", "undrained"}
 UNIT_JOB = 90.0  # seconds; systemd's default timeout for a start or a stop
 QUEUED = 0.5  # seconds that each hook may delay those behind it
+LAST_EVENTS = 200  # how far back to look for the end of the previous run
 STILL_HELD = math.inf  # the `OwnerLoss.since` of an owner that has not finished its release
 _NEVER = -math.inf  # the time of something that has not happened, or was not seen
 
@@ -70,20 +77,31 @@ class HandoversMemory(Memory, frozen=True):
 
     :ivar releases: the system, data point, owner and beginning of each release in progress.
     :ivar turned: each member, and when it last returned or its `_placement_inputs` changed.
+    :ivar gaps: the system, data point and beginning of each planned acquisition in progress.
+    :ivar initial: the system and name of each initial data point.
+    :ivar joined: when the time for those began.
     """
 
     releases: tuple[tuple[str, str, str, float], ...] = ()
     turned: tuple[tuple[str, float], ...] = ()
+    gaps: tuple[tuple[str, str, float], ...] = ()
+    initial: tuple[tuple[str, str], ...] = ()
+    joined: float | None = None
 
 
 class Handovers:
     """The recent planned changes of ownership.
 
     :param losses: by system and data point; `MoveTracker` maintains them.
+    :param has_crashed: see `previous_run_crashed`.
     """
 
     def __init__(
-        self, config: Config, clock: IReactorTime, losses: Mapping[str, Mapping[str, OwnerLoss]]
+        self,
+        config: Config,
+        clock: IReactorTime,
+        losses: Mapping[str, Mapping[str, OwnerLoss]],
+        has_crashed: bool = False,
     ) -> None:
         self._config = config
         self._clock = clock
@@ -102,6 +120,11 @@ class Handovers:
         # By system, data point and owner: the beginning of each release that the last run saw.
         self._inherited_releases: dict[tuple[str, str, str], float] = {}
         self._resumed = _NEVER  # when this run took over the memory of the last one
+        self._initial = {name: set(system.data) for name, system in config.systems.items()}
+        if has_crashed:
+            self._initial.clear()
+        self._joined: float | None = None  # when this node first had quorum
+        self._has_quorum = False
 
     def memory(self) -> HandoversMemory:
         """Return the current state."""
@@ -111,7 +134,19 @@ class Handovers:
             for datum, loss in losses.items()
             if loss.since == STILL_HELD and loss.began > _NEVER
         )
-        return HandoversMemory(tuple(releases), tuple(self._inputs_changed.items()))
+        initial = ((name, datum) for name, data in self._initial.items() for datum in sorted(data))
+        turned = tuple(self._inputs_changed.items())
+        return HandoversMemory(
+            tuple(releases), turned, tuple(self._gaps()), tuple(initial), self._joined
+        )
+
+    def _gaps(self) -> Iterable[tuple[str, str, float]]:
+        for name, system in self._config.systems.items():
+            losses = self._losses.get(name, {})
+            for datum in self.of(system).moving:
+                since = losses[datum].since if datum in losses else self._added[name][datum]
+                if since is not None:  # a release can end while this node is away
+                    yield name, datum, self._clock.seconds() if since == STILL_HELD else since
 
     def resume(self, memory: HandoversMemory) -> None:
         """Give no release or peer more time because this node has restarted."""
@@ -120,6 +155,25 @@ class Handovers:
         }
         self._inputs_changed = dict(memory.turned)
         self._resumed = self._clock.seconds()
+        for name, datum, since in memory.gaps:
+            self._added.setdefault(name, {})[datum] = since
+        self._initial = {}
+        for name, datum in memory.initial:
+            self._initial.setdefault(name, set()).add(datum)
+        self._joined = memory.joined
+
+    def quorum_changed(self, has_quorum: bool) -> None:
+        """Start the time for the initial data points with quorum, and end it with its loss."""
+        if self._has_quorum and not has_quorum:
+            self._initial.clear()
+        self._has_quorum = has_quorum
+        if has_quorum and self._joined is None:
+            self._joined = self._clock.seconds()
+
+    def started_within(self, seconds: float) -> frozenset[str]:
+        """Return the members that have recently started, joined or been reconfigured."""
+        cutoff = self._clock.seconds() - seconds
+        return frozenset(id for id, at in self._started.items() if at > cutoff)
 
     def remembers(self, system: str, owner: str) -> bool:
         """Return whether the previous run saw a member begin a release in a system."""
@@ -137,13 +191,16 @@ class Handovers:
             self._inputs_changed[change.member] = self._clock.seconds()
         before = change.record_before
         after = change.record
+        if after is not None and change.state is State.DOWN and change.member != self._config.id:
+            self._initial.clear()  # that peer may have been their owner
         if after is not None and _starts(before, after):
             self._started[change.member] = self._clock.seconds()
             if before is not None and before.boot == after.boot:  # so its configuration changed
                 self._activated = self._clock.seconds()
 
-    def acquired(self, system: str, loss: OwnerLoss | None) -> None:
+    def acquired(self, system: str, loss: OwnerLoss | None, data: Iterable[str] = ()) -> None:
         """Record an acquisition, and the loss that it follows, if any."""
+        self._initial.get(system, set()).difference_update(data)
         if loss is None or loss.cause is None or loss.cause.reason in PLANNED:
             self._planned_starts[system] = self._clock.seconds()
 
@@ -198,11 +255,19 @@ class Handovers:
             arriving=frozenset(id for id, at in self._inputs_changed.items() if at > cutoff),
             reconfigured=self._reconfigured.get(system.name, _NEVER) > cutoff,
             overdue=frozenset(overdue),
-            starting=frozenset(id for id, at in self._started.items() if at > cutoff),
+            starting=self.started_within(now - cutoff),
             narrowed=narrowed > cutoff,
             activating=self._activated > spread,
             warming=self._planned_starts.get(system.name, _NEVER) > cutoff,
+            initial=self._initial_on_schedule(system, cutoff),
         )
+
+    def _initial_on_schedule(self, system: System, cutoff: float) -> frozenset[str]:
+        hold_down = kept(system.lease) if system.exclusive else 0.0
+        if not self._has_quorum or self._joined is None or self._joined + hold_down <= cutoff:
+            return frozenset()
+        initial = frozenset(self._initial.get(system.name, ()))
+        return initial.difference(self._losses.get(system.name, ()))
 
     def _moving(self, system: System, cutoff: float) -> dict[str, str | None]:
         """Return the data points that were added, or began a planned step, after `cutoff`.
@@ -250,6 +315,19 @@ class Handovers:
             if taken_at > spread:
                 overtaken.add(datum)
         return overtaken
+
+
+def previous_run_crashed(journal: Journal, me: str) -> bool:
+    """Return whether this node has run before, and has recorded no graceful end of that run."""
+    earlier = [
+        event for event in journal.events(LAST_EVENTS) if event.id <= journal.inherited_event
+    ]
+    for event in reversed(earlier):
+        if event.kind == "left" and event.about.source == me:
+            return False
+        if event.kind == "started":
+            break
+    return bool(earlier)
 
 
 def allowance(system: System) -> float:

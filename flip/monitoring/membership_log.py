@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from constantly import NamedConstant
 from twisted.logger import LogLevel
 
@@ -23,7 +25,6 @@ from flip.wire.eligibility import (
 from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 
 SMALL_QUORUM = 8  # the largest quorum for which every vote and every new peer is logged
-STARTUP = 300.0  # seconds after this node's start within which its peers are expected to start
 # The words that messages use for some eligibility states.
 LABELS = {"fit": "healthy", "unfit": "unhealthy", "second": "second primary"}
 PLANNED_EXCLUSIONS = (ExclusionCause.DRAINED, ExclusionCause.RESTARTING, ExclusionCause.RETURNED)
@@ -32,15 +33,24 @@ _log = Logger()
 
 
 class MembershipLogger:
-    """An observer that turns membership changes into log lines and journal events."""
+    """An observer that turns membership changes into log lines and journal events.
 
-    def __init__(self, config: ConfigSource, membership: Membership, journal: Journal) -> None:
+    :param is_removed: returns whether this node was removed, so that its peers ignore it.
+    """
+
+    def __init__(
+        self,
+        config: ConfigSource,
+        membership: Membership,
+        journal: Journal,
+        is_removed: Callable[[], bool] = lambda: False,
+    ) -> None:
         self._config = config
         self._membership = membership
         self._journal = journal
         self._had_quorum = False  # as last reported
         self._was_ready = False  # as last reported
-        self._awaits_peers = True  # until `STARTUP` has passed
+        self._is_removed = is_removed
         membership.roster.subscribe(self._changed)
         membership.on_quorum_change(self._quorum_changed)
         active = config.current
@@ -69,21 +79,6 @@ class MembershipLogger:
                     " see the end of that run's log"
                 )
                 self.warn("unreleased", text, EventDetails(name, data))
-
-    def check_unseen(self, uptime: float) -> None:
-        """Warn once about the peers that are still unknown `STARTUP` seconds after the start."""
-        if uptime < STARTUP or not self._awaits_peers:
-            return
-        self._awaits_peers = False
-        roster = self._membership.roster
-        unseen = [id for id in roster.others if roster[id].record is None]
-        if unseen:
-            _log.warn(
-                "no contact with {peers} in the {minutes:.0f} minutes since this node started;"
-                " start flip there, or check the network and the firewall",
-                peers=few(unseen),
-                minutes=uptime / 60,
-            )
 
     def warn(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
         """Log a warning and record it as an event."""
@@ -163,6 +158,9 @@ class MembershipLogger:
             if change.record is None:
                 level = LogLevel.info
                 text += "; it may not have started yet"
+            elif self._is_removed():
+                level = LogLevel.info
+                text += "; it ignores this node, which was removed"
             text = f"{change.member} is down: {text}"
             self._note_member(change.member, "down", text, level, routine=level is LogLevel.info)
 
@@ -230,11 +228,14 @@ class MembershipLogger:
                 self.note("settled", f"ready: {synced}; applying resource placement")
 
     def _report_quorum_loss(self, needed: int, total: int) -> None:
-        """Report what is missing. A loss that only graceful stops have caused is no incident."""
+        """Report what is missing. A loss that only planned work has caused is no incident."""
         membership = self._membership
         missing = membership.quorum_tracker.unreachable()
         reached = total - len(missing)
-        if reached >= needed:
+        if self._is_removed():
+            level = LogLevel.info
+            reason = "this node was removed from the cluster"
+        elif reached >= needed:
             level = LogLevel.warn
             reason = "waiting for fresh responses from peers"
         else:

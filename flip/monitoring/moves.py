@@ -51,7 +51,13 @@ from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
-from flip.monitoring.handovers import REQUESTED, STILL_HELD, Handovers, OwnerLoss
+from flip.monitoring.handovers import (
+    REQUESTED,
+    STILL_HELD,
+    Handovers,
+    OwnerLoss,
+    previous_run_crashed,
+)
 from flip.monitoring.move_causes import (
     REANNOUNCED,
     RECOMPUTED,
@@ -111,6 +117,7 @@ class MoveTracker:
     :param last_passes: see `HealthChecks.last_passes`.
     :param service: returns the health verdict's state of each system.
     :param lease_loss: see `MoveCauses`.
+    :param is_removed: returns whether this node was removed, so that its peers ignore it.
     :ivar observers: called with the kind and the details of each event.
     :ivar handovers: the planned moves that are under way.
     :ivar last_claims: the last known claims of each member whose current ones are unknown.
@@ -128,7 +135,9 @@ class MoveTracker:
         last_passes: LastPasses = lambda system: (),
         service: Callable[[], Mapping[str, DataStatus]] = dict,
         lease_loss: Callable[[str], str | None] = lambda system: None,
+        is_removed: Callable[[], bool] = lambda: False,
     ) -> None:
+        self._is_removed = is_removed
         self.observers: list[Callable[[str, EventDetails], None]] = []
         self._me = config.id
         self._former = config  # has the members of data points that were removed
@@ -146,7 +155,9 @@ class MoveTracker:
         self._abandoned: set[tuple[str, str]] = set()  # by the previous run, and not held since
         # By system and data point. Data points that are lost together share one `OwnerLoss`.
         self._losses: defaultdict[str, dict[str, OwnerLoss]] = defaultdict(dict)
-        self.handovers = Handovers(config, clock, self._losses)
+        has_crashed = previous_run_crashed(journal, config.id)
+        self.handovers = Handovers(config, clock, self._losses, has_crashed)
+        membership.on_quorum_change(lambda: self.handovers.quorum_changed(membership.has_quorum))
         self._gathering: dict[_Key, _Move] = {}  # the events that `_flush` has yet to record
         self._gathered = 0.0  # seconds for which `_gathering` have waited for similar ones
         self._timers = Timers(clock)
@@ -348,7 +359,7 @@ class MoveTracker:
         member = change.member
         now = self._clock.seconds()
         self._starts.acquired(member, system)
-        self.handovers.acquired(system, loss)
+        self.handovers.acquired(system, loss, data)
         if member == self._me:
             self._abandoned.difference_update((system, datum) for datum in data)
         if loss is not None and loss.since == STILL_HELD:
@@ -500,6 +511,7 @@ class MoveTracker:
         """Report the data points that have been unserved for at least `LATE` seconds."""
         now = self._clock.seconds()
         service = cache(self._service)
+        is_informed = self._membership.knows_all_owners and not self._is_removed()
         again = False
         for system, losses in self._losses.items():
             ended = [datum for datum, loss in losses.items() if loss.since != STILL_HELD]
@@ -508,7 +520,7 @@ class MoveTracker:
                 noticed = loss.noticed
                 if loss.reported or noticed is None:
                     continue
-                is_due = noticed + LATE <= now and self._membership.has_quorum
+                is_due = noticed + LATE <= now and is_informed
                 unserved = _unexcused(service().get(system), loss, data) if is_due else []
                 again = again or len(unserved) < len(data)
                 if unserved:

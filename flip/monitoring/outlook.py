@@ -27,11 +27,20 @@ from flip.wire.eligibility import (
     penalties,
 )
 from flip.wire.impairments import Impairments, Point
-from flip.wire.messages import Record
+from flip.wire.messages import Record, Status
 from flip.wire.summaries import COMPLETE, comparison_of
 
 NAMED = 5  # causes that a message lists
 ADD_VOTE = "Add an arbiter or a witness, or lower 'quorum'"
+# The causes that do not keep a starting node from serving for long, if no other node can.
+HARMLESS = (
+    ExclusionCause.NOT_READY,
+    ExclusionCause.UNCHECKED,
+    ExclusionCause.UNPROVEN,
+    ExclusionCause.UNGUARDED,
+    ExclusionCause.RETURNED,
+    ExclusionCause.DRAINED,
+)
 
 
 class ServerView(NamedTuple):
@@ -205,6 +214,18 @@ class ClusterOutlook:
             return self._quorum_risk()
         return self._voter_risk(system, owners) if system.exclusive else None
 
+    def can_start(self, system: System) -> bool:
+        """Return whether a system has a server and lease voters once its nodes have started up."""
+        records = {
+            id: host.record
+            for id, host in self.hosts.items()
+            if host.record and host.record.status in (Status.JOINING, Status.ACTIVE)
+        }
+        if system.exclusive and len(records.keys() & system.voters) < majority(len(system.voters)):
+            return False
+        servers = (records[id] for id in self._config.servers_of(system.name) if id in records)
+        return any(_may_serve_soon(record, system.name) for record in servers)
+
     def shortages(self, system: System, omitted: Container[str | None]) -> list[str]:
         """Describe the servers that cannot serve a system, and the lease voters that it lacks.
 
@@ -314,6 +335,10 @@ class ClusterOutlook:
         """Describe each missing direct link, once per pair."""
         for id, peers in self._cut.items():
             yield from (f"{id} cannot reach {peer} directly" for peer in sorted(peers) if id < peer)
+
+
+def _may_serve_soon(record: Record, system: str) -> bool:
+    return system not in record.ineligible or exclusion_cause(record, system) in HARMLESS
 
 
 def _is_sound_standby(record: Record | None, system: str) -> bool:

@@ -53,6 +53,7 @@ class NodeParts:
     :ivar voter_watch: knows which lease voters this node lacks.
     :ivar witness_routes: in a daemon, finds the witnesses that are behind a VIP or a peer.
     :ivar incidents: marks the events that a lasting failure repeats.
+    :ivar invited: whether this run began with only the file of an invitation.
     """
 
     config: Config
@@ -81,6 +82,7 @@ class NodeParts:
     voter_watch: VoterWatch | None = None
     witness_routes: WitnessRoutes | None = None
     incidents: Incidents | None = None
+    invited: bool = False
 
 
 class RunningNode(Protocol):

@@ -65,6 +65,7 @@ FIRST: Sequence[str] = (
     AlarmCode.SERVICE_DOWN,
     AlarmCode.ADDRESS_UNANSWERED,
 )
+ABSENCES = (AlarmCode.NODE_DOWN, AlarmCode.NODE_STOPPED, AlarmCode.NODE_UNREACHABLE)
 # These already explain why a system's hooks fail or the node is not eligible for it.
 ROOT_CAUSES = (
     AlarmCode.QUARANTINED,
@@ -119,7 +120,11 @@ def find_problems(status: NodeStatus) -> list[NodeProblem]:
     )
     alarms = (
         *map(Alarm.plain, observed),
-        *(_escalated(status, alarm) for alarm in _active(status) if not _repeats(status, alarm)),
+        *(
+            _escalated(status, alarm)
+            for alarm in _active(status)
+            if not _repeats(status, alarm, observed)
+        ),
         *_risks(status),
         *map(Alarm.plain, _slowness(status)),
     )
@@ -252,12 +257,20 @@ def _has_lost_address(status: NodeStatus) -> bool:
     return lacks and any(peer["last_ack"] is not None for peer in peers)
 
 
-def _repeats(status: NodeStatus, alarm: AlarmFields) -> bool:
-    """Return whether an alarm is a `service-down` that `unserved` already reports."""
+def _repeats(status: NodeStatus, alarm: AlarmFields, observed: Sequence[Alarm]) -> bool:
+    """Return whether one of the `observed` problems already reports an absent peer or an outage."""
+    if alarm["code"] in ABSENCES:
+        return any(_names_peer(problem, alarm["subject"]) for problem in observed)
     system = status.get("data", {}).get(alarm["subject"])
     if alarm["code"] != AlarmCode.SERVICE_DOWN or system is None:
         return False
     return bool(system["unserved"]) and not system.get("failing")
+
+
+def _names_peer(problem: Alarm, id: str) -> bool:
+    if problem.code is AlarmCode.NO_QUORUM:
+        return True  # it stands for all problems about peers
+    return problem.code in ABSENCES and id in problem.subject.split(",")
 
 
 def _escalated(status: NodeStatus, alarm: AlarmFields) -> AlarmFields:
@@ -545,7 +558,8 @@ def _local_problems(status: NodeStatus) -> Iterator[Alarm]:
                 alarmed = True  # this check makes the node ineligible
         if status["settled"] and system["standing"] in ("failing", "unfit") and not alarmed:
             text = f"{name}: this node is not eligible: {system['ineligible']}"
-            yield Alarm(AlarmCode.NOT_ELIGIBLE, text, name, name)
+            action = "Wait until the restart has finished" if system.get("restarting") else None
+            yield Alarm(AlarmCode.NOT_ELIGIBLE, text, name, name, action)
         elif system["failed"] and not alarmed:
             datum, reason = next(iter(system["failed"].items()))
             count = len(system["failed"])

@@ -1,4 +1,4 @@
-"""The alarm for data points that have an owner, but whose service works on no node."""
+"""The alarm for data points whose service works on no node, although no move is due."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
+from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import Member
 from flip.monitoring.outlook import ServerView
 from flip.monitoring.parts import NodeParts
@@ -21,22 +22,36 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
     raised = node.alarms.published(AlarmCode.SERVICE_DOWN)
     views = [server_view(node, member) for member in _troubled_members(node)]
     impaired = {point for view in views for point in _impaired(view)}
+    impaired.update(_stopped_replicas(node))
     if not (raised or impaired):
         return
     unverified = {point for view in views for point in _unverified(node, view)}
     for name, system in data_status(node).items():
-        # No move event reports these, because the node keeps its claim.
+        # No move event reports these, because the node keeps its claim or they are replicas.
         dead = [datum for datum in system["unserved"] if (name, datum) in impaired]
         if name in raised:
             started = sorted(datum for system_name, datum in unverified if system_name == name)
             dead = list(dict.fromkeys(system["unserved"] + system["moving"] + started))
         if system["failing"]:
             text = _describe(system, has_quorum=node.membership.has_quorum)
-        elif dead and (node.membership.has_quorum or name in raised):
+        elif dead and (node.membership.knows_all_owners or name in raised):
             text = with_shortages(f"no working owner is known for {few(dead, NAMED)}", system)
         else:
             continue
         yield Alarm(AlarmCode.SERVICE_DOWN, f"{name}: {text}", name, name)
+
+
+def _stopped_replicas(node: NodeParts) -> Iterator[Point]:
+    """Yield the data points of the replicated systems that a graceful stop left without servers."""
+    roster = node.membership.roster
+    stopped = roster.left - {roster.me}
+    if not stopped:
+        return
+    for name, system in node.config.systems.items():
+        servers = node.config.servers_of(name)
+        is_deserted = not stopped.isdisjoint(servers) and not any(map(roster.present, servers))
+        if is_deserted and system.type not in ONE_OWNER:
+            yield from ((name, datum) for datum in system.data)
 
 
 def _troubled_members(node: NodeParts) -> Iterator[Member]:

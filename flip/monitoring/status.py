@@ -40,7 +40,13 @@ from flip.monitoring.verdict import Assessment, ServerView, Transitions, service
 from flip.reconciler.resource_table import Holding
 from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, check_penalty, displayed_standing, refined
+from flip.wire.eligibility import (
+    EligibilityState,
+    ExclusionCause,
+    check_penalty,
+    displayed_standing,
+    refined,
+)
 from flip.wire.impairments import reported
 from flip.wire.messages import Record, RestartState, Status, active_revision
 from flip.wire.roles import role_report
@@ -416,6 +422,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
             if (reason := why_waiting(node, reconciler, datum)) is not None
         },
         "ineligible": node.reconciler.eligibility.reasons(name),
+        "restarting": node.reconciler.eligibility.has(ExclusionCause.RESTARTING, name),
         "standing": refined(node.reconciler.eligibility.state_name(name), record, name),
         "penalty": node.reconciler.eligibility.penalty(name),
         "paused": node.reconciler.pauses.left(name),

@@ -130,6 +130,7 @@ class SystemStatus(TypedDict):
     failed: dict[str, str]  # by data point: why its last hook failed
     waiting: dict[str, str]  # by data point: why `wanted` and `held` still differ
     ineligible: str | None  # why this node is not eligible; None if it is
+    restarting: NotRequired[bool]  # the node is handing the system over for `flip restart`
     standing: str  # as in `Claimed`
     penalty: NotRequired[int]  # as in `Claimed`
     paused: NotRequired[float | None]  # time until the operator's pause ends; None without one

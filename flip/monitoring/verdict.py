@@ -51,6 +51,7 @@ class Transitions(NamedTuple):
     :ivar narrowed: whether the system was replicated until its latest change.
     :ivar activating: whether a running node has just activated a configuration, as others will.
     :ivar warming: whether a planned start is so recent that its verification may still fail.
+    :ivar initial: the data points that await their first owner since this node started.
     """
 
     moving: Mapping[str, str | None] = MappingProxyType({})
@@ -63,6 +64,7 @@ class Transitions(NamedTuple):
     narrowed: bool = False
     activating: bool = False
     warming: bool = False
+    initial: frozenset[str] = frozenset()
 
 
 class Assessment(NamedTuple):
@@ -229,6 +231,7 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         # After a change, the replicas are expected to fill all gaps.
         moving = set(gaps if transitions.reconfigured and replicas else ())
         incomplete = _incomplete(cluster, system, transitions, replicas, served)
+    moving |= _initial(cluster, system, gaps, transitions)
     unserved = [datum for datum in gaps if datum not in moving]
     # Without `verify`, an unconfirmed start may be a unit between two successful runs.
     failing = _failing(cluster, system, served, counts_starts=system.has_verify)
@@ -434,6 +437,9 @@ def _claimed_copies(
         if leftover and exclusion_of(host, system) is ExclusionCause.PROGRAM:
             # A program is missing there, so its leftovers count even if it has given up the claims.
             claims = {**dict.fromkeys(leftover, Phase.RELEASING), **claims}
+        elif cleaning and system.fence is not None:
+            # A peer has taken over only after the reset of this host, which ended the resource.
+            leftover &= data_in(system, host.impairments.defects.failing)
         for datum, phase in claims.items():
             unreleased = datum in leftover or (phase is Phase.RELEASING and not cleaning)
             if phase is Phase.HELD:
@@ -441,6 +447,19 @@ def _claimed_copies(
             elif unreleased and not transitions.narrowed:  # former replicas get time to release
                 pending.setdefault(datum, []).append(id)
     return holders, pending
+
+
+def _initial(
+    cluster: ClusterOutlook, system: System, gaps: list[str], transitions: Transitions
+) -> set[str]:
+    """Return the data points whose first acquisition can be expected to complete."""
+    awaited = set(transitions.initial.intersection(gaps) - system.fenced)
+    if not awaited or not cluster.can_start(system):
+        return set()
+    for host in cluster.hosts.values():
+        defects = host.impairments.defects
+        awaited -= data_in(system, defects.failing | defects.blocked)
+    return awaited
 
 
 def _moving(

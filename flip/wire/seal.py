@@ -221,6 +221,11 @@ class Seal:
         _, by_tcp = _prefix_tables((*members, *guests))
         self._sender_by_prefix = by_udp, by_tcp  # indexed by `Transport`
 
+    def is_guest(self, id: str) -> bool:
+        """Return whether a node is admitted over TCP only, because it joins or was removed."""
+        by_udp, by_tcp = self._sender_by_prefix
+        return id in by_tcp.values() and id not in by_udp.values()
+
     def seal(self, payload: bytes, channel: Transport, peer: str = "", key: bytes = b"") -> bytes:
         """Build a packet in the version that `set_version` set for `peer`, by default the oldest.
 
@@ -348,7 +353,8 @@ def _unreadable(packet: bytes, channel: Transport) -> WireError:
     sender_end = _FIXED_HEADER + length
     if len(packet) < sender_end + _BOOT_AND_COUNTER.size + TAG_SIZE:
         return MalformedPacket(f"(truncated after {len(packet)} bytes)")
-    return UnknownSender(f"({packet[_FIXED_HEADER:sender_end].decode(errors='replace')!r})")
+    sender = packet[_FIXED_HEADER:sender_end].decode(errors="replace")
+    return UnknownSender(f"({sender!r})", sender=sender)
 
 
 def _decrypt(

@@ -2,10 +2,13 @@
 
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
+from flip.monitoring.events import plain
+from flip.monitoring.status import status
 from flip.simulation.faults import read, schedule_faults
 from tests.cluster import role_case, witness_pair
 from tests.cluster.case import CHECK
 from tests.cluster.service_case import EXCLUSIVE, PROVIDER, UNITS, described
+from tests.mail_filter import is_mailed
 from tests.reconfiguration.case import ReconfigurationCase
 
 HOOKS = {"alive": "start", "down": "stop"}
@@ -46,6 +49,15 @@ class LogCase(ReconfigurationCase):
             for event in self.logs
             if event["log_level"] >= LogLevel.warn
         ]
+
+    def mails(self, id):
+        """Return the events of a node that the mail script sends, in JSON."""
+        return list(filter(is_mailed, map(plain, self.node(id).journal.events(999))))
+
+    def critical(self, id):
+        """Return the codes of a node's critical problems."""
+        problems = status(self.node(id).parts)["troubles"]
+        return [problem["code"] for problem in problems if problem["severity"] == "critical"]
 
     def events(self, id, kind):
         return [event.text for event in self.node(id).journal.events(999) if event.kind == kind]

@@ -12,7 +12,6 @@ from hamcrest import (
     string_contains_in_order,
 )
 
-from flip.monitoring.membership_log import STARTUP
 from tests.cluster.log_case import FILES, LogCase
 from tests.reconfiguration.case import with_system
 
@@ -37,12 +36,6 @@ class NodeTests(IncidentCase):
         self.settle("vip")
         self.inject("reboot n2", 0.2, then=3)
         assert_that(self.lines("warn: n2 restarted"), has_length(2))
-
-    def test_peer_that_never_starts_is_a_warning_after_a_while(self):
-        world = self.cluster(FILES["pair"])
-        world.start("a")
-        world.run(STARTUP + 15)
-        assert_that(self.warnings(), contains_exactly(starts_with("warn: no contact with b")))
 
     def test_loss_of_quorum_names_the_peer_and_the_witness(self):
         self.settle("pair")

@@ -1,24 +1,67 @@
-"""Ordinary operation logs nothing at warning level or above, in any kind of system."""
+"""A procedure that goes well causes no warning, mail or critical verdict, in any kind of system."""
+
+from functools import partial
 
 from hamcrest import assert_that, empty
 
+from tests.cluster.case import CHECK
 from tests.cluster.log_case import FILES, LogCase
-from tests.reconfiguration.case import data_of, with_data, with_system
+from tests.reconfiguration.case import data_of, with_data, with_servers, with_system
 
 PAUSE = 15.0  # seconds between an operator's steps; longer than a lease
+SAMPLING = 0.7  # seconds between two verdicts
 
 
 class QuietLogTests(LogCase):
     def operate(self, name):
-        self.file = FILES[name]
-        self.world = self.cluster(self.file)
-        self.world.agree(self.file)
-        noise = []
-        for step in (self.start, self.drain, self.stop, self.upgrade, self.change, self.stop_all):
+        steps = self.drain, self.stop, self.upgrade, self.change, self.pause, self.stop_all
+        self.perform(FILES[name], self.start, *steps)
+
+    def perform(self, file, *steps):
+        self.file = file
+        self.world = self.cluster(file)
+        self.world.agree(file)
+        self.noise = {}  # the step that first caused each line
+        self.read = {}  # the last event of each node
+        self.is_outage = False
+        self.world.run = partial(self.run_sampled, self.world.run)
+        for step in steps:
+            self.step = step.__name__
             step()
-            noise += (f"{step.__name__}: {line}" for line in self.warnings())
-            self.logs.clear()
-        assert_that(noise, empty(), "\n".join(noise))
+            # A configuration that allows no failover deserves its warning.
+            self.note(line for line in self.warnings() if "configuration warning" not in line)
+        lines = [f"{step}: {line}" for line, step in self.noise.items()]
+        assert_that(lines, empty(), "\n".join(lines))
+
+    def note(self, lines):
+        for line in lines:
+            self.noise.setdefault(line, self.step)
+
+    def run_sampled(self, run, seconds):
+        while seconds > 0:
+            run(min(seconds, SAMPLING))
+            seconds -= SAMPLING
+            self.sample()
+
+    def sample(self):
+        for id, machine in self.world.machines.items():
+            if machine.node is None or not machine.node.running:
+                continue
+            parts = machine.node.parts
+            if self.read.get(id) != parts.events.newest:
+                self.read[id] = parts.events.newest
+                self.note(f"{id} mails {mail['kind']}: {mail['text']}" for mail in self.mails(id))
+            if parts.membership.has_quorum and not self.is_outage:
+                self.note(f"{id} is critical: {code}" for code in self.critical(id))
+
+    def start_together(self):
+        self.world.start()
+        self.world.run(PAUSE)
+
+    def start_slowly(self):
+        self.inject(f"slow-start {','.join(self.world.machines)}/db.service:12s")
+        self.start_together()
+        self.world.run(PAUSE)
 
     def start(self):
         for id in self.world.machines:
@@ -31,8 +74,8 @@ class QuietLogTests(LogCase):
     def stop(self):
         for id in self.world.machines:
             # No other node can serve for a primary, so a longer stop is an outage.
-            is_primary = self.file is FILES["role"] and id == "n0"
-            self.inject(f"leave {id}", 3 if is_primary else PAUSE, then=5)
+            self.is_outage = self.file is FILES["role"] and id == "n0"
+            self.inject(f"leave {id}", 3 if self.is_outage else PAUSE, then=5)
 
     def upgrade(self):
         for id in self.world.machines:
@@ -46,7 +89,55 @@ class QuietLogTests(LogCase):
             self.apply(file, min(self.world.machines))
             self.world.run(5)
 
+    def pause(self):
+        if self.file is not FILES["role"]:
+            self.inject(f"pause {min(self.world.machines)}", 3, then=2)
+
+    def restart_owner(self):
+        self.inject("upgrade n0", then=2 * PAUSE)
+
+    def reboot_owner(self):
+        self.inject("leave n0", 3, then=2 * PAUSE)
+
+    def move(self):
+        self.inject(f"move ip/{max(self.world.machines)}", then=PAUSE)
+
+    def join(self):
+        first = min(self.world.machines)
+        file = with_servers(
+            self.committed(first), n3={"ip": "10.0.0.4", "port": 2200, "systems": ["ip"]}
+        )
+        self.apply(file, first)
+        self.world.install("n3", self.world.configure(file))
+        self.world.agree(file, "n3")
+        self.world["n3"].retired = False
+        self.world.start("n3")
+        self.world.run(2 * PAUSE)
+
+    def remove(self):
+        *_, last = self.world.machines
+        first = min(self.world.machines)
+        self.apply(with_servers(self.committed(last), **{first: None}), last)
+        self.world.run(2 * PAUSE)
+        self.inject(f"leave {first}", then=3)
+
+    def patch_drained(self):
+        self.inject("drain n0", then=2)
+        self.inject("fail-check n0", 8, then=3)
+
+    def boot_before_service(self):
+        self.inject("leave n1", then=2)
+        self.inject("fail-check n1")
+        self.world.start("n1")
+        self.world.run(PAUSE)
+
+    def stop_with_service(self):
+        self.inject("slow-stop n0/db.service:8s")
+        self.inject("leave n0")
+        self.inject("fail-check n0", then=PAUSE)
+
     def stop_all(self):
+        self.is_outage = True
         self.inject(f"leave {','.join(self.world.machines)}", then=PAUSE)
 
     def test_vip(self):
@@ -75,3 +166,38 @@ class QuietLogTests(LogCase):
 
     def test_pair(self):
         self.operate("pair")
+
+    def test_pair_with_a_quorum_of_one(self):
+        file = with_servers(FILES["units"], n2=None) | {"quorum": 1}
+        self.perform(file, self.start_slowly, self.reboot_owner, self.upgrade, self.remove)
+
+    def test_pair_without_a_witness(self):
+        file = with_servers(FILES["vip"], n2=None)
+        self.perform(file, self.start, self.drain, self.stop, self.upgrade)
+
+    def test_pair_grows(self):
+        self.perform(FILES["pair"], self.start_together, self.join)
+
+    def test_pair_loses_a_member(self):
+        self.perform(FILES["pair"], self.start_together, self.remove)
+
+    def test_checked_service_stops_during_the_shutdown(self):
+        file = with_system(FILES["units"], check=CHECK)
+        self.perform(file, self.start_together, self.stop_with_service)
+
+    def test_arbiter_starts_second(self):
+        self.perform(with_servers(FILES["exclusive"], n1={"systems": []}), self.start)
+
+    def test_members_change(self):
+        self.perform(FILES["vip"], self.start_together, self.join, self.remove, self.move)
+
+    def test_voters_change(self):
+        self.perform(FILES["fenced"], self.start_together, self.join, self.remove, self.move)
+
+    def test_exclusive_service_that_starts_slowly(self):
+        self.perform(FILES["fenced"], self.start_slowly, self.restart_owner, self.reboot_owner)
+
+    def test_checked_service_is_patched_or_starts_late(self):
+        for check in (CHECK, CHECK | {"penalty": 10}):
+            file = with_system(FILES["vip"], check=check)
+            self.perform(file, self.start_together, self.patch_drained, self.boot_before_service)

@@ -19,6 +19,7 @@ from flip.demo.scenario import ALL_ACTIVE, IDS
 from tests import phrases
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import Cluster
+from tests.quiet import quiet_nodes
 
 THREE = "192.168.0.3"
 
@@ -48,10 +49,11 @@ class ApplyTests(DaemonTestCase):
         shown = cluster.flip("apply", "-c", path, "--id", "flip2", "--dry-run")
         assert_that(shown.stdout, contains_string(f"cluster.system.ip.data: {THREE} added"))
         assert_that(self.revisions(cluster), equal_to([0, 0, 0]))
-        done = cluster.flip("apply", "-c", path, "--id", "flip2", "--yes")
-        assert_that((done.returncode, done.stderr), equal_to((0, "")))
-        cluster.wait(lambda: self.revisions(cluster) == [2, 2, 2], 5, "all run revision 2")
-        cluster.wait(lambda: self.served(cluster), 5, "the new one is served")
+        with quiet_nodes(cluster):
+            done = cluster.flip("apply", "-c", path, "--id", "flip2", "--yes")
+            assert_that((done.returncode, done.stderr), equal_to((0, "")))
+            cluster.wait(lambda: self.revisions(cluster) == [2, 2, 2], 5, "all run revision 2")
+            cluster.wait(lambda: self.served(cluster), 5, "the new one is served")
         # On a busy machine, a node that stalled runs `alive` again, so only `down` counts.
         released = {run.datum for run in cluster.runs()[before:] if run.event == "down"}
         assert_that(released - {THREE}, empty())
@@ -80,7 +82,8 @@ class ApplyTests(DaemonTestCase):
     def test_move_returns_when_the_target_serves(self):
         cluster = self.start_cluster()
         options, before = ("-c", str(cluster.write()), "--id", "flip2"), len(cluster.runs())
-        done = cluster.flip("move", "192.168.0.1", "flip1", *options)
+        with quiet_nodes(cluster):
+            done = cluster.flip("move", "192.168.0.1", "flip1", *options)
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
         runs = cluster.runs()[before:]
         assert_that({run.datum for run in runs if run.event == "down"}, equal_to({"192.168.0.1"}))
@@ -91,8 +94,9 @@ class ApplyTests(DaemonTestCase):
         key = cluster.root / "key"
         key.write_text(cluster.configuration.pop("key"))
         cluster.configuration["key_file"] = "key"
-        cluster.start()
-        cluster.await_row(ALL_ACTIVE)
+        with quiet_nodes(cluster):
+            cluster.start()
+            cluster.await_row(ALL_ACTIVE)
         options = ("-c", str(cluster.write()), "--id", "flip1")
         for step in ("--rotate", "--drop"):
             done = cluster.flip("key", *options, step, "--yes")
@@ -140,10 +144,11 @@ class JoinTests(DaemonTestCase):
             paths = {name: cluster.configuration[name] for name in ("state_dir", "control")}
             own = cluster.root / "own.json"
             own.write_text(json.dumps(json.loads(path.read_text()) | paths))
-            cluster.start("flip2", path=own)
-            cluster.wait(lambda: cluster.workspace.files("flip2"), 10, "flip2 serves")
-            cluster.flip("server", "remove", *options, "flip2", "--yes")
-            cluster.wait(lambda: not cluster.workspace.files("flip2"), 10, "flip2 releases")
-            cluster.await_log("flip2", "[node-removed]")
-            cluster.nodes["flip2"].send(SIGTERM)
-            cluster.nodes["flip2"].wait(10)
+            with quiet_nodes(cluster):
+                cluster.start("flip2", path=own)
+                cluster.wait(lambda: cluster.workspace.files("flip2"), 10, "flip2 serves")
+                cluster.flip("server", "remove", *options, "flip2", "--yes")
+                cluster.wait(lambda: not cluster.workspace.files("flip2"), 10, "flip2 releases")
+                cluster.await_log("flip2", "[node-removed]")
+                cluster.nodes["flip2"].send(SIGTERM)
+                cluster.nodes["flip2"].wait(10)

@@ -12,6 +12,7 @@ from hamcrest import assert_that, contains_string, equal_to
 from flip.demo.scenario import ALL_ACTIVE
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import Cluster
+from tests.quiet import quiet_nodes
 
 ONE, TWO = "192.168.0.1", "192.168.0.2"
 DEFAULT = {"flip": {ONE}, "flip1": {TWO}}
@@ -58,15 +59,17 @@ class CheckTests(DaemonTestCase):
     def test_drain_lasts_across_a_restart_until_undrain(self) -> None:
         cluster = self.start_checked()
         socket = str(cluster.root / "flip1" / "control")
-        assert_that(cluster.flip("drain", "--socket", socket).returncode, equal_to(0))
-        cluster.await_settled(MOVED)
+        with quiet_nodes(cluster):
+            assert_that(cluster.flip("drain", "--socket", socket).returncode, equal_to(0))
+            cluster.await_settled(MOVED)
         cluster.kill("flip1")
         cluster.start("flip1")
         cluster.await_settled(MOVED)
         printed = cluster.flip("status", "--socket", socket, "--json").stdout
         assert_that(json.loads(printed)["systems"]["ip"]["standing"], equal_to("drained"))
-        assert_that(cluster.flip("undrain", "--socket", socket, "ip").returncode, equal_to(0))
-        cluster.await_settled(DEFAULT)
+        with quiet_nodes(cluster):
+            assert_that(cluster.flip("undrain", "--socket", socket, "ip").returncode, equal_to(0))
+            cluster.await_settled(DEFAULT)
         self.assert_one_owner(cluster)
 
     def test_verify_restores_a_missing_resource_and_logs_its_output(self) -> None:

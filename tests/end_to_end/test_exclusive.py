@@ -38,6 +38,7 @@ from tests.end_to_end.exclusive import (
     overlaps,
     spans,
 )
+from tests.quiet import quiet_nodes
 
 MARGIN = HOOK_TIMEOUT / 1000 + RESOLUTION
 
@@ -231,9 +232,10 @@ class GuardTests(ExclusiveTestCase):
     def test_graceful_shutdown_hands_over_and_ends_the_guard(self) -> None:
         cluster = self.cluster
         datum, at = cluster.held_by("flip1"), now()
-        cluster.nodes["flip1"].send(signal.SIGTERM)
-        cluster.nodes["flip1"].wait(10)
-        cluster.await_served(without="flip1")
+        with quiet_nodes(cluster):
+            cluster.nodes["flip1"].send(signal.SIGTERM)
+            cluster.nodes["flip1"].wait(10)
+            cluster.await_served(without="flip1")
         cluster.wait(lambda: not cluster.guards("flip1"), 2, "the guard ends")
         released = cluster.seconds_until(at, node="flip1", event="down", datum=datum, phase="end")
         taken = cluster.seconds_until(at, node=None, event="alive", datum=datum, phase="begin")

@@ -11,6 +11,7 @@ from flip.demo.scenario import ALL_ACTIVE, IDS
 from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
 from tests.end_to_end.cluster import Cluster
 from tests.end_to_end.exclusive import CLOCK, ExclusiveCluster, overlaps
+from tests.quiet import quiet_nodes
 
 THREE = "192.168.0.3"
 
@@ -30,16 +31,17 @@ class ReloadTests(DaemonTestCase):
         pids = {id: cluster.nodes[id].pid for id in IDS}
         before = len(cluster.runs())
         cluster.system["data"].append(THREE)
-        self.reload(cluster)
-        cluster.wait(
-            lambda: any(run.datum == THREE and run.event == "alive" for run in cluster.runs()),
-            5,
-            "the new one is served",
-        )
-        assert_that(self.released(cluster, before) - {THREE}, empty())
-        cluster.system["data"].remove(THREE)
-        self.reload(cluster)
-        cluster.await_row(ALL_ACTIVE)
+        with quiet_nodes(cluster):
+            self.reload(cluster)
+            cluster.wait(
+                lambda: any(run.datum == THREE and run.event == "alive" for run in cluster.runs()),
+                5,
+                "the new one is served",
+            )
+            assert_that(self.released(cluster, before) - {THREE}, empty())
+            cluster.system["data"].remove(THREE)
+            self.reload(cluster)
+            cluster.await_row(ALL_ACTIVE)
         assert_that(self.released(cluster, before) - {THREE}, empty())
         assert_that({id: cluster.nodes[id].pid for id in IDS}, equal_to(pids))
         self.assert_one_owner(cluster)

@@ -13,6 +13,7 @@ from flip.demo.scenario import ALL_ACTIVE, IDS
 from flip.errors import RequestRefused
 from tests import phrases
 from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
+from tests.quiet import quiet_nodes
 
 # Simulates a different installed version: runs in every new Python process once the trigger exists.
 SABOTAGE = """
@@ -45,7 +46,8 @@ class RestartTests(DaemonTestCase):
     def test_restart_keeps_the_pid_and_resources_and_runs_no_hook(self):
         nodes = self.begin()
         runs = len(nodes.runs())
-        ended = self.restart()
+        with quiet_nodes(nodes):
+            ended = self.restart()
         assert_that((ended.returncode, ended.stderr), equal_to((0, "")), nodes.logged("flip1"))
         status = nodes.status("flip1")
         assert_that(status["boot"], is_not(self.before["boot"]))

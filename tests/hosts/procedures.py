@@ -14,6 +14,7 @@ from tests import manual
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import GATEWAY, output
 from tests.hosts.traffic import Pings, Removals
+from tests.quiet import quiet_hosts
 from tests.waiting import wait_until
 
 FILE, KEY = "/etc/flip/flip.json", "/etc/flip/flip.key"
@@ -133,7 +134,7 @@ class KeyTests(ProcedureCase):
         stored = self.assert_private()
 
         removals = Removals(self.network, self.hosts)
-        with self.pinged("rotate the key"):
+        with quiet_hosts(self.hosts), self.pinged("rotate the key"):
             self.rotate(self.hosts)
         assert_that(removals.stop(), empty())
         assert_that(self.assert_private(), is_not(stored))
@@ -240,7 +241,7 @@ class HostTests(ProcedureCase):
             del file["witness"]
             file["servers"].setdefault("web3", {"ip": self.web3.address, "systems": ["ip"]})
 
-        with self.pinged("grow a pair"):
+        with quiet_hosts(self.hosts), self.pinged("grow a pair"):
             self.add(self.web3)
             for host in self.hosts:
                 self.edit(host, edit, grown)
@@ -260,7 +261,7 @@ class HostTests(ProcedureCase):
 
         remove, disable = manual.REMOVE_NODE.commands()
         self.hosts = self.hosts[:2]
-        with self.pinged("remove a node"):
+        with quiet_hosts(self.hosts), self.pinged("remove a node"):
             for host in self.hosts:
                 self.edit(host, edit, lambda file: file.update(witness={"ping": [GATEWAY]}))
                 host.run("flip reload")

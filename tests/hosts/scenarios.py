@@ -19,6 +19,7 @@ from tests.hosts import packages
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import GATEWAY, output
 from tests.hosts.traffic import Pings
+from tests.quiet import quiet_hosts
 from tests.waiting import wait_until
 
 UPGRADE = "dpkg --install /mnt/later.deb"
@@ -113,9 +114,10 @@ class RestartTests(ClusterCase):
     def test_rolling_restart_without_a_pause_causes_only_handovers(self):
         self.set_up_cluster()
         pings = Pings(self.network, VIPS)
-        for host in self.hosts:
-            host.run("systemctl restart flip")
-        self.wait_until_healthy()
+        with quiet_hosts(self.hosts):
+            for host in self.hosts:
+                host.run("systemctl restart flip")
+            self.wait_until_healthy()
         pings.stop()
         report(f"{pings} (goal: 50 ms)")
         assert_that(pings.outage, less_than(HANDOVER))
@@ -127,18 +129,20 @@ class RestartTests(ClusterCase):
             (owner,) = self.workers()
             known = len(self.worker_history())
             pings = Pings(self.network, VIPS[:1])
-            owner.shut_down(verb)
-            self.wait_for_failover(owner, VIPS[:1])
-            wait_until(lambda owner=owner: self.workers() not in ([], [owner]), "the unit moved")
+            with quiet_hosts([host for host in self.hosts if host is not owner]):
+                owner.shut_down(verb)
+                self.wait_for_failover(owner, VIPS[:1])
+                wait_until(lambda owner=owner: self.workers() not in ([], [owner]), "the move")
             pings.stop()
             (stopped, between), (started, _) = self.worker_history()[known : known + 2]
             report(f"{verb}: VIP: {pings}; unit: stopped for {(started - stopped) * 1000:.0f} ms")
             assert_that(between, empty())
             assert_that(started - stopped, less_than(FAILOVER))
             assert_that(pings.outage, less_than(HANDOVER))
-            owner.power_on()
-            owner.wait_until_booted()
-            self.wait_until_healthy()
+            with quiet_hosts(self.hosts):
+                owner.power_on()
+                owner.wait_until_booted()
+                self.wait_until_healthy()
 
     def test_systemd_restarts_a_stopped_daemon_without_two_owners(self):
         self.set_up_worker(exclusive=True)
@@ -239,7 +243,8 @@ class UpgradeTests(ClusterCase):
                 host.run(UPGRADE)
             self.wait_until_healthy()
 
-        self.assert_undisturbed(upgrade)
+        with quiet_hosts(self.hosts):
+            self.assert_undisturbed(upgrade)
         for status in self.everywhere("flip status --json"):
             assert_that(status, contains_string(f'"version": "{packages.LATER}"'))
 

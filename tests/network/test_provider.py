@@ -15,6 +15,7 @@ from tests.network import idle
 from tests.network.address_case import AddressTestCase
 from tests.network.addresses import DATA, FOUR, AddressLan
 from tests.network.namespaces import Host
+from tests.quiet import quiet_nodes
 from tests.required import require
 
 LEASE = 2.0  # seconds; the minimum
@@ -61,15 +62,16 @@ class FailoverTests(AddressTestCase):
         """Check that a graceful stop hands over without two owners."""
         cluster.await_settled()
         at, moving = time.time(), cluster.addresses("flip1")
-        cluster.nodes["flip1"].send(signal.SIGTERM)
-        cluster.nodes["flip1"].wait(10)
-        cluster.await_on("flip", set(DATA))
-        assert_that(cluster.addresses("flip1"), empty())
-        gaps = [cluster.gap(ip, at) for ip in moving]
-        self.report(longest_gap=max(gaps))
-        assert_that(cluster.overlaps(at), empty())
-        cluster.start("flip1")
-        cluster.await_settled()
+        with quiet_nodes(cluster):
+            cluster.nodes["flip1"].send(signal.SIGTERM)
+            cluster.nodes["flip1"].wait(10)
+            cluster.await_on("flip", set(DATA))
+            assert_that(cluster.addresses("flip1"), empty())
+            gaps = [cluster.gap(ip, at) for ip in moving]
+            self.report(longest_gap=max(gaps))
+            assert_that(cluster.overlaps(at), empty())
+            cluster.start("flip1")
+            cluster.await_settled()
 
     def restart(self, cluster: AddressLan) -> None:
         """Check that a restart removes the unwanted leftovers of a killed process (R4)."""

@@ -13,6 +13,7 @@ from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.addresses import DATA, AddressLan
 from tests.network.namespaces import unavailable
+from tests.quiet import quiet_nodes
 
 ANOTHER = "10.77.0.103"
 
@@ -53,11 +54,12 @@ class ReloadTests(SynchronousTestCase):
         cluster = self.cluster
         self.await_answers()
         boots, before = self.boots(), cluster.sync_monitors()
-        self.reload(1, (*DATA, ANOTHER))
-        cluster.await_settled()
-        self.reload(2, DATA)
-        cluster.await_settled()
-        cluster.wait(lambda: not self.holders(), 20, f"{ANOTHER} is gone")
+        with quiet_nodes(cluster):
+            self.reload(1, (*DATA, ANOTHER))
+            cluster.await_settled()
+            self.reload(2, DATA)
+            cluster.await_settled()
+            cluster.wait(lambda: not self.holders(), 20, f"{ANOTHER} is gone")
         cluster.sync_monitors()
         assert_that(cluster.events()[before:], empty())
         assert_that(self.boots(), equal_to(boots))

@@ -233,6 +233,10 @@ class FakeMembership:
         """Succeed at once."""
         return succeed(None)
 
+    @property
+    def knows_all_owners(self):
+        return self.has_quorum
+
     def on_quorum_change(self, observer: Callable[[], None]) -> None:
         self._quorum_observers.append(observer)
 
