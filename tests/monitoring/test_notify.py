@@ -222,6 +222,12 @@ class NotifierTests(SynchronousTestCase):
                 assert_that(self.has_alarm_after(other))
                 assert_that(not self.has_alarm_after(succeeded))
 
+    def test_success_of_one_program_does_not_end_the_failure_of_another(self) -> None:
+        self.start(all=MAIL, ip=ROUTE)
+        self.has_alarm_after(EventDetails("ip"), "no host")
+        self.programs.end()
+        assert_that([alarm.subject for alarm in self.alarms.active()], equal_to(["mail"]))
+
     def test_marked_events_displace_neither_news_nor_other_moves(self) -> None:
         self.start(all=MAIL)
         self.note("news")
