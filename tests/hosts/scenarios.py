@@ -327,6 +327,19 @@ class PackageTests(ClusterCase):
         host.run("dpkg --purge flip-ha")
         assert_that(host.run("find /etc /run /usr /var -name '*flip*'"), equal_to(""))
 
+    def test_health_without_a_node_is_critical_if_a_unit_is_enabled_or_failed(self):
+        self.boot(1)
+        (host,) = self.hosts
+        host.run(INSTALL)
+        host.write("/etc/flip/flip.json", "{ invalid")
+        for unit in ("flip", "flip@only"):
+            steps = (f"enable {unit}", 2), (f"disable {unit}", 3), (f"start {unit}", 2)
+            for step, status in (*steps, ("reset-failed", 3)):
+                host.attempt(f"systemctl {step}")
+                for user in ("root", "flip"):
+                    done = host.attempt(f"runuser -u {user} flip health")
+                    assert_that(done.returncode, equal_to(status), f"{step}: {done.stdout}")
+
     def test_package_conflicts_with_and_replaces_debians_flip(self):
         self.boot(1)
         (host,) = self.hosts
