@@ -50,6 +50,10 @@ class DisclosureTests(ProbeCase):
         reason = self.failure_of(check("http", "http://Zq81/x@127.0.0.1/"))
         assert_that(reason, equal_to("http://...: DNS lookup failed"))
 
+    def test_answer_of_a_standby_is_hidden(self) -> None:
+        reason = self.failure_of(check("tcp", "127.0.0.1:81", answer=b"+OK", standby=b"-ERR"))
+        assert_that(reason, equal_to('127.0.0.1:81: received the string in "standby"'))
+
     def test_echo_of_the_request_is_hidden(self) -> None:
         reason = self.failure_of(check("tcp", "127.0.0.1:81", send=b"AUHT Zq8", answer=b"+OK"))
         assert_that(reason, contains_string('"-ERR unknown command ... ..."'))
