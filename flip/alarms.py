@@ -142,6 +142,16 @@ class AlarmCode(enum.StrEnum):
         "Check the switch ports and VLANs of both nodes, and drain the one that is cut off",
     )
     ADDRESS_NOT_MUTED = "address-not-muted", CRITICAL, "Restore quorum, or stop this node"
+    SUBNET_MISMATCH = (
+        "subnet-mismatch",
+        WARNING,
+        "Connect every server of the system to that subnet, or use a routed VIP",
+    )
+    VIRTUAL_MAC_CONFLICT = (
+        "virtual-mac-conflict",
+        WARNING,
+        "Give each cluster its own 'virtual_mac'",
+    )
     HOST_SETTING = "host-setting", WARNING, "Fix the sysctl or route on this host"
     INTERFACE_IS_PORT = "interface-is-port", WARNING, "Set 'interface' to the master device"
     INTERFACE_UNDETECTED = "interface-undetected", WARNING, "Fix the network, or set 'interface'"

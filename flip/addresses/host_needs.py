@@ -16,7 +16,7 @@ from flip.kernel.interface import Address, InterfaceVips, Kernel, Macvlan
 class HostNeeds:
     """The needs of the systems of one configuration; immutable.
 
-    :param vips: the VIPs of each system.
+    :ivar vips: the VIPs of each system.
     :ivar routes: the routes that each system needs.
     :ivar merged_routes: the same for all systems together, one for each interface and IP version.
     """
@@ -24,6 +24,7 @@ class HostNeeds:
     def __init__(
         self, systems: Mapping[str, System], vips: Mapping[str, Iterable[InterfaceVips]]
     ) -> None:
+        self.vips = vips
         self.routes = route_needs(systems, vips)
         self.merged_routes = list(_merge_routes(self.routes.values()))
         self._merged_vips = list(_merge_vips(vips.values()))

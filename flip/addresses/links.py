@@ -7,7 +7,7 @@ only raises an alarm. `SharedLeaseCheck` watches the settings that `shared_lease
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from contextlib import suppress
 
 from twisted.internet.interfaces import IReactorTime
@@ -171,7 +171,7 @@ class _HostSettings:
 
     def check(self) -> None:
         """Update each system's obstacle and flaw from the host's settings and routes."""
-        needs = self._current_needs()
+        needs = self.current_needs()
         if self._subnets is not None:
             self._subnets.survey(needs.merged_routes)
         may_recover = {*self.obstacles, *self._flaws, *self._reply_routes.waiting()}
@@ -180,7 +180,8 @@ class _HostSettings:
                 if name in self._systems:
                     self._judge(name, needs.routes[name])
 
-    def _current_needs(self) -> HostNeeds:
+    def current_needs(self) -> HostNeeds:
+        """Return what the VIPs of the active configuration need from the host."""
         if self._needs is None:
             for name, system in self._systems.items():
                 if name not in self._vips:
@@ -239,6 +240,8 @@ class LinkMonitor:
     :param alarm: raises and clears the alarms about a bridge or bond port, and a host setting.
     :param subnets: without it, a missing route never makes this node ineligible.
     :param owns: returns whether this node has acquired a VIP, even if the kernel lacks it now.
+    :param checked: called after each poll of the host's settings, with the systems from which this
+        monitor excludes the node.
     """
 
     def __init__(
@@ -253,7 +256,9 @@ class LinkMonitor:
         alarm: ReportAlarm,
         subnets: HostSubnets | None = None,
         owns: Callable[[Address], bool] = lambda address: False,
+        checked: Callable[[HostNeeds, Container[str]], None] = lambda needs, excluded: None,
     ) -> None:
+        self._checked = checked
         self._alarm = alarm
         self._systems = systems
         self._clock = clock
@@ -344,13 +349,18 @@ class LinkMonitor:
         if not self._evaluated:
             self._links = dict(self._kernel.links())
             self._evaluated = True
-            self._kernel.watch_settings(self._settings.check)
+            self._kernel.watch_settings(self._poll)
             if self._subnets is not None:
                 self._subnets.start(self._settings.check)
             self._lost_at = self._restore_lost() if self._resumed_first else {}
         self._settings.check()
         for name in sorted(self._users):
             self._evaluate_link(name)
+
+    def _poll(self) -> None:
+        self._settings.check()
+        excluded = {system for system, _ in self._exclusions} | self._settings.obstacles.keys()
+        self._checked(self._settings.current_needs(), excluded)
 
     def _restore_lost(self) -> dict[str, float]:
         """Return since when each link is down, from the restored memory and the first snapshot.

@@ -28,6 +28,7 @@ from flip.addresses.host import HostAddresses, set_address_alarm
 from flip.addresses.host_subnets import HostSubnets
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.links import LinkMonitor, SharedLeaseCheck
+from flip.addresses.mac_conflicts import MacConflicts
 from flip.addresses.managed import ManagedAddresses, ManagedPoint
 from flip.addresses.owner_proofs import OwnerProofs
 from flip.addresses.peer_probes import PeerProbes
@@ -35,6 +36,7 @@ from flip.addresses.probe_paths import ProbePath
 from flip.addresses.provider import AddressDryRun
 from flip.addresses.repair import OrderRepair, Repair
 from flip.addresses.routes import Routes
+from flip.addresses.subnet_mismatch import SubnetMismatchAlarm
 from flip.addresses.unmanaged import UnmanagedAddressCheck
 from flip.addresses.view import ViewHolder
 from flip.addresses.virtual_macs import VirtualMacRefresh
@@ -128,7 +130,10 @@ class AddressService:
             disputed=self._disputed,
         )
         self._reminders = Reminders(clock, announcer, managed)
-        self._virtual_macs = VirtualMacRefresh(clock, gate, managed, self._disputed)
+        self._mac_conflicts = MacConflicts(clock, kernel, self._serves, alarm)
+        self._virtual_macs = VirtualMacRefresh(
+            clock, gate, managed, self._disputed, self._mac_conflicts.poll
+        )
 
         # What keeps the addresses and their routes in place.
         self._order = OrderRepair(clock, kernel, managed, host.maintainer)
@@ -144,6 +149,7 @@ class AddressService:
         self._shared_lease = SharedLeaseCheck(clock, kernel, host.lifetimes, alarm)
         self._detection = DetectionReport(eligibility, recovered, alarm)
         subnets = HostSubnets(kernel, roster, view, publish_subnets)
+        self._subnet_mismatch = SubnetMismatchAlarm(clock, kernel, roster, view, alarm)
         self._links = LinkMonitor(
             clock,
             kernel,
@@ -154,6 +160,7 @@ class AddressService:
             alarm=alarm,
             subnets=subnets,
             owns=lambda address: managed.owner(address) is not None,
+            checked=self._subnet_mismatch.check,
         )
 
         # Other hosts that have, or probe, the same VIPs.
@@ -285,6 +292,8 @@ class AddressService:
             "links": self._links,
             "interface detection": self._detection,
             "peer probes": self._probes,
+            "virtual MAC conflicts": self._mac_conflicts,
+            "subnet mismatches": self._subnet_mismatch,
         }
 
     def stop(self) -> None:
@@ -296,6 +305,7 @@ class AddressService:
         self._announcer.stop()
         self.gate.stop()
         self._virtual_macs.stop()
+        self._mac_conflicts.stop()
         self._unmanaged.stop()
         self._routes.stop()
         self._links.stop()

@@ -6,7 +6,7 @@ interface on top of the configured one, the *parent*.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from ipaddress import ip_address, ip_network
 
 from twisted.internet.interfaces import IReactorTime
@@ -15,7 +15,7 @@ from twisted.python.failure import Failure
 from flip.addresses.gate import Transmitter
 from flip.addresses.managed import ManagedAddresses
 from flip.guard.interface import Point
-from flip.kernel.interface import Address, Kernel, is_macvlan, parent_of
+from flip.kernel.interface import Address, Kernel, Macvlan, is_macvlan, parent_of
 from flip.log import Logger
 from flip.timers import Timers
 
@@ -63,6 +63,7 @@ class VirtualMacRefresh:
 
     :param disputed: returns whether a peer also claims an address; see
         `flip.addresses.announcer.Announcer`.
+    :param refreshed: called after each round, with the first VIP of each data point by macvlan.
     """
 
     def __init__(
@@ -71,11 +72,13 @@ class VirtualMacRefresh:
         kernel: Transmitter,
         managed: ManagedAddresses,
         disputed: Callable[[Address], bool],
+        refreshed: Callable[[Mapping[Macvlan, Sequence[Address]]], None] = lambda held: None,
     ) -> None:
         self._clock = clock
         self._kernel = kernel
         self._managed = managed
         self._disputed = disputed
+        self._refreshed = refreshed
         self._points: dict[Point, None] = {}
         self._timers = Timers(clock)
         self._reported = -LOG_INTERVAL  # when a failure was last logged
@@ -102,12 +105,15 @@ class VirtualMacRefresh:
         self._points = dict.fromkeys(filter(self._has_macvlan, self._points))
         self._schedule()
         assignments = (self._managed[point].assignment for point in self._points)
-        address_by_macvlan = {  # one frame for each macvlan, however many data points share it
-            assignment.macvlan: assignment.addresses[0] for assignment in assignments
-        }
-        for macvlan, address in address_by_macvlan.items():
-            if macvlan and self._managed.is_valid(address, now) and not self._disputed(address):
+        held: dict[Macvlan, list[Address]] = {}
+        for assignment in assignments:
+            if assignment.macvlan is not None:
+                held.setdefault(assignment.macvlan, []).append(assignment.addresses[0])
+        for macvlan, addresses in held.items():
+            address = addresses[-1]  # one frame for each macvlan, however many data points share it
+            if self._managed.is_valid(address, now) and not self._disputed(address):
                 self._kernel.refresh(macvlan).addErrback(self._failed)
+        self._refreshed(held)
 
     def _failed(self, failure: Failure) -> None:
         now = self._clock.seconds()

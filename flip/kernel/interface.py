@@ -318,6 +318,15 @@ class Kernel(Protocol):
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
         """Send one frame from a macvlan, for the switches, or fail with `AddressError`."""
 
+    def foreign_refreshes(self, macvlans: Collection[Macvlan]) -> Mapping[Macvlan, str | None]:
+        """Return the macvlans whose address a second host has refreshed since the last call.
+
+        Each has that host's own MAC address, if it is known. Until the next call, listen only for
+        the given macvlans.
+
+        :raises AddressError: this host cannot listen.
+        """
+
     def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
         """Send one probe to find out whether another host has an address.
 

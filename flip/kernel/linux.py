@@ -21,7 +21,6 @@ from flip.kernel.addressing.table import Table
 from flip.kernel.addressing.watch import ChangeNotifier, KernelWatch
 from flip.kernel.arp_ndp import tokens
 from flip.kernel.arp_ndp.announcement import Gateways, announcement
-from flip.kernel.arp_ndp.frames import reverse_request
 from flip.kernel.arp_ndp.muting import Muting, close_prolonged
 from flip.kernel.arp_ndp.neighbours import cached_ips, cached_on
 from flip.kernel.arp_ndp.packets import Packets
@@ -49,6 +48,7 @@ from flip.kernel.interface import (
 )
 from flip.kernel.macvlan.deletion import MacvlanDeleter
 from flip.kernel.macvlan.devices import Macvlans, SettingsWatch
+from flip.kernel.macvlan.refreshes import ForeignRefreshes, refresh_frame
 from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.netlink.rtnetlink import pack
 from flip.kernel.readers import Reader, TimeSlicer
@@ -110,6 +110,7 @@ class LinuxKernel:
         self._sysctl: Sysctls = sysctl
         self._probes = PendingProbes(reactor, self._table.links, probe_limit)
         self._muting = Muting(lambda: self._sockets.netfilter(), self._table.links)
+        self._refreshes = ForeignRefreshes(lambda: self._sockets.rarp(), self._table.links)
         self._timers = Timers(reactor)  # of the table, which must not import Twisted
         self._readers: list[Reader] = []
 
@@ -148,6 +149,7 @@ class LinuxKernel:
             reader.close()
         self._readers.clear()
         self._packets.close()
+        self._refreshes.close()
         self._muting.close()
         self._deleter.flush()
 
@@ -180,8 +182,12 @@ class LinuxKernel:
 
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
         """Send one frame from a macvlan."""
-        frame = macvlan.name, reverse_request(macvlan.mac)
+        frame = macvlan.name, refresh_frame(macvlan, self._table.links)
         return Deferred.fromCoroutine(self._packets.send([frame]))
+
+    def foreign_refreshes(self, macvlans: Collection[Macvlan]) -> Mapping[Macvlan, str | None]:
+        """Return the macvlans whose address a second host has refreshed since the last call."""
+        return self._refreshes.read(macvlans)
 
     def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
         """Probe once for another host that has an address."""

@@ -100,6 +100,9 @@ class Sockets(Protocol):
     def arp(self) -> Sock:
         """Open a socket that receives ARP on all interfaces once `listen_to_arp` enables it."""
 
+    def rarp(self) -> Sock:
+        """Open a socket that receives RARP on all interfaces."""
+
     def advertisements(self) -> Sock:
         """Open a socket that receives ICMPv6 once `listen_to_advertisements` enables it."""
 
@@ -156,6 +159,11 @@ class HostSockets:
         sock.setblocking(False)
         _enlarge(sock)
         listen_to_arp(sock, listening=False)
+        return sock
+
+    def rarp(self) -> socket.socket:
+        sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(frames.ETHERTYPE_RARP))
+        sock.setblocking(False)
         return sock
 
     def advertisements(self) -> socket.socket:

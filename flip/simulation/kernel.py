@@ -139,6 +139,9 @@ class StackClient:
     def refresh(self, macvlan: Macvlan) -> Deferred[None]:
         return succeed(None)  # the simulated network has no switches
 
+    def foreign_refreshes(self, macvlans: Collection[Macvlan]) -> Mapping[Macvlan, str | None]:
+        return {}
+
     def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
         def queue(interface: str, mac: bytes, ip: bytes) -> None:
             if heard is not None:

@@ -30,16 +30,18 @@ from hamcrest import (
 
 import flip
 from flip.addresses import witness_routes
-from flip.cli.installation import init_settings, invitation
+from flip.cli.installation import init_settings, invitation, subnet_warnings
 from flip.config import identity, paths
 from flip.config.loading import from_document, load_cluster, read_document
 from flip.exclusive.lease import LeaseTerms
 from flip.guard import device
 from flip.guard.drivers import ITCO, SOFTDOG
 from flip.guard.fence import Inspection
+from flip.kernel.interface import Assigned
 from tests import manual
 from tests.cli.case import CommandCase
 from tests.config.case import unsafe_settings
+from tests.kernel.fake import ETH0, on
 from tests.patching import replaced
 from tests.required import require
 
@@ -61,6 +63,8 @@ class InitTests(CommandCase):
         self.patch(init_settings, "interfaces_for", lambda ip: self.interfaces)
         self.patch(init_settings, "default_gateways", lambda version: self.gateways)
         self.patch(witness_routes, "host_route", lambda ip: None)
+        self.table = SimpleNamespace(addresses={}, links={"eth0": ETH0})
+        self.patch(subnet_warnings, "listed", lambda: self.table)
         self.enterContext(replaced(identity.is_local, lambda ip: ip == self.address))
         self.move_to("192.0.2.1")
 
@@ -92,6 +96,14 @@ class InitTests(CommandCase):
         assert_that(self.err.getvalue(), contains_string(reason))
         assert_that(self.files(), equal_to(before))
         assert_that(self.out.getvalue(), empty())
+
+    def test_init_and_check_warn_about_a_node_outside_the_subnet_of_the_vip(self):
+        self.table.addresses[on("192.0.2.1", 24)] = Assigned()
+        assert_that(self.init(f"{PAIR} --node web3=198.51.100.3"), equal_to(0))
+        assert_that(self.err.getvalue(), contains_string("the 'ip' of web3 is not"))
+        self.file.write_text(self.file.read_text().replace("{", '{"bind": "0.0.0.0",', 1))
+        assert_that(self.flip("check", "-c", str(self.file)), equal_to(0))
+        assert_that(self.out.getvalue(), contains_string("the 'ip' of web3 is not"))
 
     def test_every_host_is_told_to_open_the_port(self):
         assert_that(self.init(f"{THREE} --port 2300"), equal_to(0))

@@ -142,6 +142,9 @@ class ScriptedKernel:
     def arp(self) -> FakeSocket:
         return self._open("arp")
 
+    def rarp(self) -> FakeSocket:
+        return self._open("rarp")
+
     def advertisements(self) -> FakeSocket:
         return self._open("advertisements")
 

@@ -144,6 +144,15 @@ class Session(LineOnlyReceiver):
     async def do_refresh(self, parent: str, mac: str) -> None:
         await self.kernel.refresh(Macvlan(parent, bytes.fromhex(mac.replace(":", ""))))
 
+    async def do_foreign_refreshes(self, parent: str, *macs: str) -> list[str | None]:
+        macvlans = [Macvlan(parent, bytes.fromhex(mac.replace(":", ""))) for mac in macs]
+        return list(self.kernel.foreign_refreshes(macvlans).values())
+
+    async def do_send(self, interface: str, *frames: str) -> None:
+        with HostSockets().packets() as sock:
+            for frame in frames:
+                sock.sendto(bytes.fromhex(frame), (interface, 0))
+
     async def do_renew(
         self, addresses: list[list[Any]], valid: int, anchor: str | None = None
     ) -> list[str | None]:

@@ -128,9 +128,8 @@ class MacvlanTests(KernelTestCase):
         self.add(FOUR)
         self.owner.ask("capture", "eth0")
         self.owner.ask("refresh", "eth0", MAC)
-        assert_that(
-            self.owner.ask("captured").count(reverse_request(MACVLAN.mac).hex()), equal_to(1)
-        )
+        frame = (reverse_request(MACVLAN.mac) + b"flip").hex() + self.one.mac().replace(":", "")
+        assert_that(self.owner.ask("captured").count(frame), equal_to(1))
 
     def test_probe_finds_a_second_owner_without_using_the_virtual_mac(self) -> None:
         self.add(FOUR, SIX)
@@ -139,9 +138,8 @@ class MacvlanTests(KernelTestCase):
         self.add(FOUR, SIX, by=self.agent(self.two))
         self.owner.ask("capture", "eth0")
         assert_that([self.owner.ask("probe", one) for one in probes], equal_to([MAC, MAC]))
-        assert_that(
-            self.owner.ask("captured").count(reverse_request(MACVLAN.mac).hex()), equal_to(0)
-        )
+        refresh = reverse_request(MACVLAN.mac).hex()
+        assert_that([frame for frame in self.owner.ask("captured") if refresh in frame], empty())
 
     def test_refused_macvlan_is_reported_and_leaves_nothing(self) -> None:
         name = Macvlan("lo", MACVLAN.mac).name

@@ -104,6 +104,7 @@ def _warnings(config: Config, *, valid: bool) -> list[Problem]:
 def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each thing that this host lacks to run the node."""
     from flip.addresses.witness_routes import witness_warnings
+    from flip.cli.installation.subnet_warnings import subnet_warnings
 
     address = config.bind or config.me.ip
     try:
@@ -115,6 +116,7 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
         yield ValidationIssue(where, f"{message}{Remedy.HOST_NETWORK}")
     else:  # this is the node's host, so its interfaces and routes matter
         yield from _vip_problems(config)
+        yield from subnet_warnings(config)
         yield from _exposed_routes(config)
         yield from witness_warnings(config)
         yield from unknown_sources(config, is_local)

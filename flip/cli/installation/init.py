@@ -490,6 +490,7 @@ def _report(config: Config, key_file: Path, remarks: Sequence[str]) -> None:
     """Print what was written and detected; standard output is kept for the command line."""
     from flip.addresses.witness_routes import witness_warnings
     from flip.cli.installation.ipv6_prefixes import advertisement_note
+    from flip.cli.installation.subnet_warnings import subnet_warnings
 
     lines = [f"{config.path} and {key_file.name} configure this host as node {config.id}."]
     lines += (f"  VIP {vip} on {interface}" for vip, interface in _interfaces(config).items())
@@ -499,6 +500,7 @@ def _report(config: Config, key_file: Path, remarks: Sequence[str]) -> None:
         lines.append(f"  witness {', '.join(config.witness.addresses)}, which must answer pings")
     lines += (f"warning: {warning}" for warning in (*config.warnings, *remarks))
     lines += (f"warning: {issue.problem}" for issue in witness_warnings(config))
+    lines += (f"warning: {issue.problem}" for issue in subnet_warnings(config))
     if note := advertisement_note(config):
         lines.append(f"note: {note}")
     print("\n".join(lines), file=sys.stderr)
