@@ -54,6 +54,7 @@ from flip.reconfiguration.inspection import (
     survey_units,
     unreleasable_systems,
     untried_checks,
+    vips_outside_subnets,
     with_units,
 )
 from flip.units.findings import Survey
@@ -79,7 +80,7 @@ class Findings(NamedTuple):
     :ivar address_error: why this process may not manage addresses, if it needs to.
     :ivar watchdog_problems: by system, why the watchdog device cannot protect it.
     :ivar units: the state of the new configuration's systemd units.
-    :ivar hazards: the new warnings about units, as pairs of system and text.
+    :ivar hazards: the new warnings about units and VIPs, as pairs of system and text.
     """
 
     faults_before: Sequence[InterfaceFault]
@@ -149,7 +150,7 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
         subnets=() if subnets is None else tuple(subnets.around(after.me.ip)),
         unreleasable=unreleasable_systems(host, before, after),
         units=survey_units(host, with_units(after)),
-        hazards=new_unit_hazards(host, before, after),
+        hazards=[*new_unit_hazards(host, before, after), *vips_outside_subnets(host, old, new)],
         watchdog_problems=host.watchdog_problems(after) if after.fenced_leases else {},
     )
 
@@ -497,7 +498,7 @@ class _Forecaster:
         return system == self._parts.config.systems.get(system.name)
 
     def _warnings(self, system: System) -> Iterator[str]:
-        """Yield the new hazards of a system's units and, if it changes, of its role check."""
+        """Yield the new hazards of a system and, if it changes, of its role check."""
         yield from (text for name, text in self._findings.hazards if name == system.name)
         check = system.role_check
         if check is None or self._is_unchanged(system):

@@ -19,6 +19,7 @@ from flip.consensus.host import HostAccess
 from flip.consensus.revision import Revision
 from flip.errors import HookFailed
 from flip.kernel.interface import AddAddress
+from flip.log import few
 from flip.reconciler.acquisitions import as_json, outdated
 from flip.units.findings import Survey
 
@@ -168,6 +169,31 @@ def new_unit_hazards(host: HostAccess, before: Config, after: Config) -> list[tu
     hazards = host.unit_hazards(new) if new and new != old else []
     existing = {text for _, text in host.unit_hazards(old)} if old and hazards else ()
     return [(name, text) for name, text in hazards if text not in existing]
+
+
+def vips_outside_subnets(
+    host: HostAccess, old: Mapping[str, System], new: Mapping[str, System]
+) -> Iterator[tuple[str, str]]:
+    """Yield each system that gets its first VIPs outside the host's subnets, with a warning.
+
+    They may be mistyped. A system that has such a VIP already, or has none yet, may be routed.
+
+    :param old: this node's systems before a change, with the interfaces that the host detects.
+    :param new: the same after the change.
+    """
+    changed = [name for name in new if name in old and new[name].data != old[name].data]
+    subnets = host.subnets(()) if any(sets_addresses(new[name]) for name in changed) else None
+    if subnets is None:
+        return
+    for name in changed:
+        former = [addition.address for _, addition in _additions(old[name])]
+        if not all(subnets.around(vip.ip) for vip in former):
+            continue
+        links = {(vip.interface, vip.version) for vip in former}
+        vips = {addition.address for _, addition in _additions(new[name])}.difference(former)
+        ips = sorted(vip.ip for vip in vips if (vip.interface, vip.version) in links)
+        if outside := [ip for ip in ips if not subnets.around(ip)]:
+            yield name, f"no subnet contains {few(outside)}; such a VIP works only if it is routed"
 
 
 class InterfaceFault(NamedTuple):

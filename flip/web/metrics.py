@@ -7,7 +7,7 @@ docs/reference/http-api.md.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from copy import copy
 from itertools import accumulate, product
 from typing import Any
@@ -78,6 +78,16 @@ class MoveCounter:
             outages = reported.intersection(about.data) if about.reason in PLANNED else about.data
             self._unserved[about.system] += (about.unserved or 0.0) * len(outages)
             reported.difference_update(about.data)
+
+    def retain(self, systems: Container[str]) -> None:
+        """Forget the counters of all other systems."""
+        for system, reason in list(self._moves):
+            if system not in systems:
+                del self._moves[system, reason]
+        for by_system in (self._unserved, self._reported):
+            for system in list(by_system):
+                if system not in systems:
+                    del by_system[system]
 
     def families(self, systems: Iterable[str] = ()) -> Iterator[Any]:
         """Yield the counters, including those of `systems` that are still zero."""
@@ -185,6 +195,7 @@ class Metrics:
         yield from _system_metrics(status)
         yield from owner_metrics(status)
         yield _check_metric(status)
+        self._moves.retain(node.config.systems)
         yield from self._moves.families(node.config.systems)
         yield from _traffic_metrics(status["traffic"])
         # A histogram without labels has the single key ().

@@ -255,7 +255,8 @@ class InitTests(CommandCase):
 
     def test_state_of_an_earlier_cluster_is_refused(self):
         (self.state / "agreement.json").touch()
-        self.assert_refused(THREE, "state of an earlier cluster", 1)
+        self.assert_refused(THREE, "state of another cluster", 1)
+        assert_that(self.err.getvalue(), contains_string("a different node ID"))
 
     def test_witness_of_a_pair_defaults_to_a_gateway_outside_the_cluster(self):
         self.gateways = ["192.0.2.10", "192.0.2.2"]

@@ -99,6 +99,17 @@ class MetricsTests(ClusterTestCase):
             found = scrape(world, "flip", site)
             assert_that(found['flip_unserved_seconds_total{system="ip"}'], equal_to(seconds))
 
+    def test_removed_system_has_no_series(self):
+        world = self.example_cluster()
+        site = site_of(world, "flip")
+        site.begin()
+        self.addCleanup(site.close)
+        about = EventDetails("removed", (ONE,), "flip1", "flip", "down", 1.5)
+        world["flip"].running_node.parts.journal.note_event("taken", "", about)
+        world.run(1)
+        series = [name for name in scrape(world, "flip", site) if 'system="removed"' in name]
+        assert_that(series, equal_to([]))
+
     def test_counters_start_at_zero(self):
         """A series exists before its first occurrence, so increase() counts that one."""
         reasons = re.findall(r'Cause\(\s*"([^"]+)"', getsource(move_causes) + getsource(moves))

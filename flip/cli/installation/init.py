@@ -468,9 +468,10 @@ def write(config: Config, files: Mapping[Path, str]) -> None:
     has_cluster_state = os.path.exists(config.state_dir / AGREEMENT)
     if has_cluster_state and not os.path.lexists(config.path):
         raise NotWritten(
-            f"{config.state_dir} has the state of an earlier cluster, which would take precedence"
+            f"{config.state_dir} has the state of another cluster, which would take precedence"
             " over the new files. To keep that cluster, restore its flip.json, or use 'flip join'."
-            " Only to replace it, stop that node, and move the directory away."
+            " Only to replace it, stop that node, and move the directory away. For a second"
+            " cluster on this host, choose a different node ID and --port."
         )
     try:
         private_files.create(files)
