@@ -35,19 +35,19 @@ class MacConflictsMemory(Memory, frozen=True):
 class MacConflicts:
     """Raises one alarm for each virtual MAC that a second host uses, until that host is silent.
 
-    :param serves: returns whether this node has quorum, and no other host has an address too.
-        Otherwise the frames may be a peer's, and different alarms report that.
+    :param peer_may_hold: returns whether a peer may have a VIP too. The frames may then be that
+        peer's, which different alarms report.
     """
 
     def __init__(
         self,
         clock: IReactorTime,
         kernel: Kernel,
-        serves: Callable[[Address], bool],
+        peer_may_hold: Callable[[Address], bool],
         alarm: ReportAlarm,
     ) -> None:
         self._kernel = kernel
-        self._serves = serves
+        self._peer_may_hold = peer_may_hold
         self._alarm = alarm
         self._timers = Timers(clock)
         self._sightings: Counter[str] = Counter()  # by virtual MAC
@@ -63,10 +63,10 @@ class MacConflicts:
             self._timers.start(SILENCE, self._end, mac)
             if mac in self._messages:
                 continue
-            if all(map(self._serves, held[macvlan])):
-                self._sightings[mac] += 1
-            else:
+            if any(map(self._peer_may_hold, held[macvlan])):
                 self._sightings[mac] = 0
+            else:
+                self._sightings[mac] += 1
             if self._sightings[mac] >= SIGHTINGS:
                 self._raise(mac, _describe(macvlan, sender))
 

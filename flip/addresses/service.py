@@ -47,7 +47,7 @@ from flip.guard.interface import Point
 from flip.kernel.interface import Address
 from flip.log import Logger
 from flip.membership.datagram import GossipProtocol
-from flip.membership.roster import Roster
+from flip.membership.roster import Roster, State
 from flip.observers import isolated
 from flip.process.memories import Parts
 from flip.reconciler.cluster_view import SERVING
@@ -130,7 +130,7 @@ class AddressService:
             disputed=self._disputed,
         )
         self._reminders = Reminders(clock, announcer, managed)
-        self._mac_conflicts = MacConflicts(clock, kernel, self._serves, alarm)
+        self._mac_conflicts = MacConflicts(clock, kernel, self._peer_may_hold, alarm)
         self._virtual_macs = VirtualMacRefresh(
             clock, gate, managed, self._disputed, self._mac_conflicts.poll
         )
@@ -478,6 +478,12 @@ class AddressService:
         if held is None or held.point in self._conflicts.answered:
             return False
         return self._reconciler.readiness.check_quorum() and not self._disputed(address)
+
+    def _peer_may_hold(self, address: Address) -> bool:
+        """Return whether a peer claims a held address, or may have it beyond a partition."""
+        if all(self._roster.state(member.id) is State.ALIVE for member in self._roster):
+            return self._disputed(address)
+        return not self._serves(address)
 
     def _disputed(self, address: Address) -> bool:
         """Return whether a peer also claims to serve a held address that must have one owner."""

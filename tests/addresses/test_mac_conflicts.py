@@ -61,7 +61,14 @@ class MacConflictTests(AddressesCase):
         self.hear(12)
         assert_that(self.reports(), empty())
 
-    def test_host_that_has_the_same_vip_is_only_an_address_conflict(self):
+    def test_host_with_the_same_vip_is_no_peer_while_all_peers_are_alive(self):
+        self.kernel.neighbours = {ONE: MAC}
+        self.hear(11)
+        assert_that(self.reports(), has_length(1))
+
+    def test_host_with_the_same_vip_may_be_a_peer_that_is_cut_off(self):
+        roster = self.membership.roster
+        roster.accuse("flip1", roster["flip1"].record.incarnation, [roster.me, "flip2"])
         self.kernel.neighbours = {ONE: MAC}
         self.hear(20)
         assert_that(self.reports(), empty())
