@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from itertools import islice
+from typing import ClassVar
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -28,6 +29,8 @@ _log = Logger()
 
 class MacConflictsMemory(Memory, frozen=True):
     """The virtual MAC and the message of each alarm."""
+
+    lasting: ClassVar[bool] = True
 
     messages: tuple[tuple[str, str], ...] = ()
 

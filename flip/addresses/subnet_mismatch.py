@@ -12,7 +12,7 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
 from ipaddress import ip_address, ip_network
 from itertools import islice
-from typing import NamedTuple
+from typing import ClassVar, NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -120,6 +120,8 @@ def _first_outside(host: HostNetwork, subnet: Network, vips: Iterable[Address]) 
 
 class SubnetMismatchMemory(Memory, frozen=True):
     """The system and the message of each alarm."""
+
+    lasting: ClassVar[bool] = True
 
     messages: tuple[tuple[str, str], ...] = ()
 

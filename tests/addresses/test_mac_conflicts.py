@@ -2,12 +2,14 @@
 
 from dataclasses import replace
 
+import msgspec
 from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, has_length
 from twisted.logger import capturedLogs
 
 from flip.addresses.mac_conflicts import MacConflictsMemory
 from flip.alarms import AlarmCode
 from flip.errors import AddressError
+from flip.process.memories import resume
 from flip.wire.claims import Phase
 from tests.addresses.case import addresses
 from tests.addresses.service_case import ONE, TWO, AddressesCase
@@ -76,7 +78,7 @@ class MacConflictTests(AddressesCase):
     def test_alarm_of_the_previous_run_stays_until_its_host_is_silent(self):
         conflicts = self.addresses.remembering()["virtual MAC conflicts"]
         memory = MacConflictsMemory(((MAC, "text"),))
-        conflicts.resume(memory)
+        resume({"part": conflicts}, {"part": msgspec.json.encode(memory)}, graceful=False)
         assert_that(conflicts.memory(), equal_to(memory))
         self.settle(16)
         assert_that(self.reports(), equal_to(["text", None]))
