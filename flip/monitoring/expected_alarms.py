@@ -33,17 +33,10 @@ def is_expected(node: NodeParts, alarm: Alarm) -> bool:
         case AlarmCode.JOIN_INCOMPLETE | AlarmCode.CONFIG_MISMATCH:
             return _uptime(node) < JOINING
         case AlarmCode.VOTERS_UNREACHABLE if alarm.system is not None:
-            return _awaits_voters(node, alarm.system)
+            return all(_is_excused(node, id) for id in unreachable_voters(node, alarm.system))
         case AlarmCode.NO_HEALTHY_NODE if alarm.system is not None:
             return is_recent and _awaits_primary(node, alarm.system)
     return False
-
-
-def _awaits_voters(node: NodeParts, name: str) -> bool:
-    """Return whether each silent voter is excused, or has had no time to answer since its start."""
-    system = node.config.systems.get(name)
-    starting = node.moves.handovers.started_within(system.lease) if system else frozenset()
-    return all(id in starting or _is_excused(node, id) for id in unreachable_voters(node, name))
 
 
 def _awaits_primary(node: NodeParts, name: str) -> bool:

@@ -170,11 +170,6 @@ class Handovers:
         if has_quorum and self._joined is None:
             self._joined = self._clock.seconds()
 
-    def started_within(self, seconds: float) -> frozenset[str]:
-        """Return the members that have recently started, joined or been reconfigured."""
-        cutoff = self._clock.seconds() - seconds
-        return frozenset(id for id, at in self._started.items() if at > cutoff)
-
     def remembers(self, system: str, owner: str) -> bool:
         """Return whether the previous run saw a member begin a release in a system."""
         return any((name, id) == (system, owner) for name, _, id in self._inherited_releases)
@@ -255,7 +250,7 @@ class Handovers:
             arriving=frozenset(id for id, at in self._inputs_changed.items() if at > cutoff),
             reconfigured=self._reconfigured.get(system.name, _NEVER) > cutoff,
             overdue=frozenset(overdue),
-            starting=self.started_within(now - cutoff),
+            starting=frozenset(id for id, at in self._started.items() if at > cutoff),
             narrowed=narrowed > cutoff,
             activating=self._activated > spread,
             warming=self._planned_starts.get(system.name, _NEVER) > cutoff,

@@ -221,6 +221,8 @@ class ClusterOutlook:
             for id, host in self.hosts.items()
             if host.record and host.record.status in (Status.JOINING, Status.ACTIVE)
         }
+        if any(record.config_digest != self._config.digest for record in records.values()):
+            return False  # outdated nodes may acquire nothing (R7)
         if system.exclusive and len(records.keys() & system.voters) < majority(len(system.voters)):
             return False
         servers = (records[id] for id in self._config.servers_of(system.name) if id in records)

@@ -14,6 +14,7 @@ from hamcrest import (
 from flip.alarms import AlarmCode
 from flip.durations import PLANNED_WORK
 from flip.monitoring.status import status
+from flip.simulation.distributions import Uniform
 from tests.cluster.case import CHECK
 from tests.cluster.log_case import FILES, LogCase
 from tests.reconfiguration.case import with_servers, with_system
@@ -132,7 +133,7 @@ class OutageTests(UnfinishedCase):
         self.expect_mails("n1", "alarm service-down", "alarm-ended service-down")
 
     def test_first_start_without_a_server_is_critical(self):
-        self.incomplete(with_servers(FILES["exclusive"], n0={"systems": []}, n1={"systems": []}))
+        self.incomplete(with_servers(FILES["units"], n0={"systems": []}, n1={"systems": []}))
         assert_that(self.critical("n0"), equal_to(["unserved"]))
 
     def test_first_start_is_critical_once_it_is_late(self):
@@ -153,12 +154,16 @@ class OutageTests(UnfinishedCase):
         assert_that(self.critical("n2"), equal_to(["unserved"]))
 
     def test_fenced_host_that_boots_after_a_reset_is_no_second_owner(self):
-        self.settle("fenced")
+        file = with_system(FILES["exclusive"], fence="watchdog", hook_timeout=3000)
+        self.running(file, founded=False)
+        self.world.run(MARGIN)
         self.world["n0"].disk.save(b"", "flush")
-        self.inject("reboot n0", 2 * MARGIN)
+        self.inject("reboot n0", then=2 * MARGIN)
+        self.world["n0"].hook_time = Uniform(2.0, 2.0)
+        self.world.start("n0")
         for _ in range(20):
             assert_that(self.critical("n1"), empty())
-            self.world.run(0.1)
+            self.world.run(0.2)
 
 
 class ExplanationTests(UnfinishedCase):
@@ -187,3 +192,20 @@ class ExplanationTests(UnfinishedCase):
         self.inject("upgrade n0", then=1.5)
         problems = status(self.node("n0").parts)["troubles"]
         assert_that(problems, has_item(has_entries(code="not-eligible", cure=starts_with("Wait"))))
+
+    def test_starting_node_has_time_to_get_the_configuration(self):
+        self.world = self.unchecked(WITHOUT_WITNESS)
+        self.world.agree(WITHOUT_WITNESS)
+        self.world.agree(with_system(WITHOUT_WITNESS, data=["other"]), "n1")
+        self.world.start()
+        self.world.run(25)
+        self.expect_mails("n1")
+        self.world.run(MARGIN)
+        assert_that(self.told("n1"), has_item("alarm config-mismatch"))
+
+    def test_voter_that_has_just_returned_is_not_blamed_before_it_is_asked(self):
+        self.running(with_system(FILES["exclusive"], lease=40_000), founded=False)
+        self.world.run(40)
+        self.inject("leave n2", 65, then=20)
+        assert_that(self.events("n0", "alarm"), has_item(contains_string("[voters-unreachable]")))
+        self.expect_mails("n0")
