@@ -20,6 +20,7 @@ class VirtualServerTests(ConversionCase):
         script = self.script("systemctl stop keepalived")
         for block, port in (
             (REAL % f"notify_down {script}", "3306"),
+            (REAL % f"notify_down {script};TCP_CHECK {{;connect_port 3307;}}", "3307"),
             (REAL % 'notify_down "pkill keepalived"', "3306"),
             (REAL % f"MISC_CHECK {{;misc_path {script};}}", "3306"),
             (f"virtual_server 192.0.2.10 80 {{;quorum_down {script};}}", "80"),

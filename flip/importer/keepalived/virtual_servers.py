@@ -36,8 +36,19 @@ def _scripts(directive: Directive, port: str) -> Iterator[tuple[Directive, str]]
         case (keyword, address, word) if keyword in _SERVERS and _PORT.fullmatch(word):
             if address not in ("fwmark", "group"):
                 port = word
+    port = _checked_port(directive) or port
     for inner in directive.block or ():
         yield from _scripts(inner, port)
+
+
+def _checked_port(server: Directive) -> str | None:
+    """Return the `connect_port` of a server's checker, if it has one."""
+    for checker in server.block or ():
+        for line in checker.block or ():
+            match line.words:
+                case ("connect_port", port) if _PORT.fullmatch(port):
+                    return port
+    return None
 
 
 def _review_script(ledger: Ledger, line: Directive, port: str) -> None:
