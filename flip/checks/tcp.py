@@ -59,19 +59,25 @@ class TcpProbe:
     def look(self) -> Deferred[None]:
         """Probe once; fail with `CheckFailed` on a connection error, timeout or bad response."""
         expect = self._check.answer
+        exchanges: list[SendExpectProtocol] = []  # one, once the probe has connected
         if expect is None:  # connecting is sufficient
             connected = self._connect(Protocol).addCallback(_hang_up)
         else:
             standby = self._check.standby if isinstance(self._check.standby, bytes) else None
             protocol = partial(SendExpectProtocol, self._check.send, expect, standby)
-            connected = self._connect(protocol).addCallback(_answered)
-        return within(self._reactor, self._check.timeout, connected).addErrback(self._failed)
+            connected = self._connect(protocol).addCallback(_answered, exchanges)
+        probed = within(self._reactor, self._check.timeout, connected)
+        return probed.addErrback(self._failed, exchanges)
 
     def _connect(self, protocol: Callable[[], Protocol]) -> Deferred[Any]:
         return self._endpoint.connect(quiet(Factory.forProtocol(protocol)))
 
-    def _failed(self, failure: Failure) -> None:
-        raise check_error(failure, f"{public_address(self._check.target)}: {described(failure)}")
+    def _failed(self, failure: Failure, exchanges: list[SendExpectProtocol]) -> None:
+        reason = described(failure)
+        if failure.check(CheckTimedOut) and exchanges and exchanges[0].has_response:
+            # For example, the service has rejected a password, and awaits the next command.
+            reason = f"received only {exchanges[0].response()} within {self._check.timeout:g} s"
+        raise check_error(failure, f"{public_address(self._check.target)}: {reason}")
 
 
 class SendExpectProtocol(Protocol):
@@ -121,17 +127,22 @@ class SendExpectProtocol(Protocol):
         elif expected_at >= 0:
             self._end(None)
         elif len(self._received) > LONGEST_ANSWER:
-            self._end(f"received {self._response()} and more")
+            self._end(f"received {self.response()} and more")
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Fail the check, unless a clean close is the expected response to a half-close."""
         if not self.answered.called:
             half_closed = not self._expect and not self._send
             alive = half_closed and reason.check(ConnectionDone)
-            after = f"after {self._response()}" if self._received else "without a response"
+            after = f"after {self.response()}" if self._received else "without a response"
             self._end(None if alive else f"connection closed {after}")
 
-    def _response(self) -> str:
+    @property
+    def has_response(self) -> bool:
+        """Whether the service has sent anything."""
+        return bool(self._received)
+
+    def response(self) -> str:
         """Quote the start of the response."""
         start = self._received[:LONGEST_TEXT].decode(errors="replace")
         return shown(public_response(start, self._send.decode(errors="replace")))
@@ -241,7 +252,8 @@ def described(failure: Failure) -> str:
     return os.strerror(number) if isinstance(number, int) else str(error).rstrip(".")
 
 
-def _answered(protocol: SendExpectProtocol) -> Deferred[None]:
+def _answered(protocol: SendExpectProtocol, exchanges: list[SendExpectProtocol]) -> Deferred[None]:
+    exchanges.append(protocol)
     return protocol.answered
 
 

@@ -153,6 +153,7 @@ without `voters` |
   network, broadcast, multicast or loopback address;
 - names that look identical;
 - a health check that always fails, or that a hung service passes;
+- a check whose host is not a valid name or address;
 - a role check without `standby`, or combined with `failback` or `"all_unfit": "release"`;
 - a variable in a path, which flip does not expand;
 - a variable in an argument, which only a shell would expand;

@@ -166,7 +166,7 @@ class AnswerTests(ProbeCase):
         self.protocol.dataReceived(b"2")
         self.reactor.advance(TIMEOUT)
         self.reactor.advance(0)
-        assert_that(self.reason(result), equal_to("[::1]:25: no response within 0.5 s"))
+        assert_that(self.reason(result), equal_to('[::1]:25: received only "2" within 0.5 s'))
         assert_that(self.transport.disconnected, equal_to(True))
         self.hang_up()
 

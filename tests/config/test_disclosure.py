@@ -95,6 +95,8 @@ class QuotationTests(ConfigurationCase):
             ((*SYSTEM, "units", 0), "postgresql@15-main"),
             ((*SYSTEM, "data", 3, "prefer"), "a,b"),
             ((*SYSTEM, "check", 1, "tcp"), "db.example;5432"),
+            ((*SYSTEM, "check", "tcp"), "127.0.0.1: 6379"),
+            (("servers", "a", "ip"), "192.0.2.1, 192.0.2.2"),
             ((*SYSTEM, "check", "expect"), 2000),
         ):
             assert_that(quoted(path, value), equal_to(json.dumps(value)))
@@ -121,6 +123,12 @@ class QuotationTests(ConfigurationCase):
     def test_partial_echo_in_a_different_case_is_hidden(self):
         response = public_response("-NOAUTH near 'ZQ81'", f"AUTH {TOKEN}xyz")
         assert_that(response, equal_to("-NOAUTH near '...'"))
+
+    def test_punctuation_of_an_echo_is_hidden(self):
+        assert_that(public_response("near 'p@$$!w'", "AUHT p@$$!w\r\n"), equal_to("near '...'"))
+
+    def test_password_after_a_user_is_hidden(self):
+        assert_that(quoted((*SYSTEM, "check", "user"), f"me:{TOKEN}"), equal_to('"me:..."'))
 
     def test_invalid_host_of_a_check_is_only_a_warning(self):
         for setting, kind, target, shown in (

@@ -40,7 +40,7 @@ _CUT = "..."  # in place of the hidden part of a string
 # The forms of public strings. They also admit the usual typing mistakes.
 _IPV6 = r"(?:[0-9A-Fa-f]{0,5}:){2,9}[0-9A-Fa-f.]{0,15}(?:%[\w.-]{0,15})?"
 _HOST = rf"(?:[\w.*-]*+|[\d.,]++|\[?{_IPV6}\]?)"
-_ADDRESS = re.compile(rf"\s*+{_HOST}(?:[:;,/ ]\d{{0,6}})?\s*")
+_ADDRESS = re.compile(rf"\s*+{_HOST}(?:[:;,/ ] ?\d{{0,6}})?\s*|[\d., ]{{0,80}}")
 _ORIGIN = re.compile(rf"{_HOST}(?::\d{{0,6}})?(?:/|(?=[?#]|\Z))")
 _SCHEME = re.compile(r"\s*[A-Za-z]{1,10}://")
 _PROGRAM = re.compile(r"[\w./~$%{}+-]*+(?!@)")
@@ -112,6 +112,9 @@ def public_key_path(written: str, path: Path | None = None) -> str:
 
 def public_response(response: str, request: str) -> str:
     """Return a service's response without the words of a check's `send`, which errors may echo."""
+    for argument in request.split():
+        if not argument.isalnum() and len(argument) >= _SHORTEST_ECHO:
+            response = response.replace(argument, _CUT)  # with its punctuation
     request = request.lower()
     sent = set(re.findall(r"\w+", request))
 
@@ -131,6 +134,12 @@ def _public_name(text: str) -> str:
     return text if end is None else _cut(text, end.end())
 
 
+def _public_user(text: str) -> str:
+    """Return a user's name without what follows a colon, which may be a group or a password."""
+    name, colon, _ = text.partition(":")
+    return _public_name(_cut(text, len(name + colon)))
+
+
 def _public_word(text: str) -> str:
     return text if _WORD_OR_NUMBER.fullmatch(text) else HIDDEN
 
@@ -143,7 +152,7 @@ def _cut(text: str, length: int) -> str:
 _PUBLIC: dict[str, Callable[[str], str]] = {
     **dict.fromkeys((
         "id", "hook_dir", "state_dir", "control", "watchdog_device", "systems", "system", "units",
-        "data", "members", "prefer", "order", "voters", "failback", "name", "user", "link",
+        "data", "members", "prefer", "order", "voters", "failback", "name", "link",
         "servers", "interface", "label", "virtual_mac", "unwatched_links", "ca_file", "clients",
     ), _public_name),
     **dict.fromkeys(
@@ -151,6 +160,7 @@ _PUBLIC: dict[str, Callable[[str], str]] = {
         public_address,
     ),
     **dict.fromkeys(("key_file", "certificate", "private_key"), public_key_path),
+    "user": _public_user,
 }  # fmt: skip
 
 

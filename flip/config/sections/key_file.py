@@ -8,7 +8,7 @@ import stat
 from collections.abc import Sequence
 from pathlib import Path
 
-from flip.config.changes.disclosure import public_key_path
+from flip.config.changes.disclosure import HIDDEN, public_key_path
 from flip.config.locations import ValidationIssue, is_text
 from flip.config.parsing.document import Document
 from flip.config.parsing.encoding import UndecodableFile, decode
@@ -40,6 +40,8 @@ def with_key(document: Document, directory: Path) -> Document:
     if is_misplaced_key(setting, path):
         return _failed(document, MISPLACED_KEY)
     name = public_key_path(setting, path)
+    if name == HIDDEN:
+        name = f"the name, relative to {directory}, may be a key {HIDDEN}"
     try:
         keys, mode = _read(path)
     except OSError as error:
