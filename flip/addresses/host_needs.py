@@ -7,10 +7,12 @@ interface are judged together. Only then does `flip.addresses.links` judge its s
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from ipaddress import ip_address
 
 from flip.addresses.reply_routes import RouteNeed, is_unmet, route_needs
 from flip.config import System
 from flip.kernel.interface import Address, InterfaceVips, Kernel, Macvlan
+from flip.kernel.subnets import Network
 
 
 class HostNeeds:
@@ -32,6 +34,12 @@ class HostNeeds:
         for name, groups in vips.items():
             for group in groups:
                 self._users.setdefault(group.interface, set()).add(name)
+
+    def has_vip_in(self, interface: str, subnet: Network) -> bool:
+        """Return whether a subnet contains any VIP of an interface."""
+        groups = (group for group in self._merged_vips if group.interface == interface)
+        vips = (vip for group in groups for vip in group.of(subnet.version))
+        return any(ip_address(vip.ip) in subnet for vip in vips)
 
     def doubtful(self, kernel: Kernel) -> set[str]:
         """Return the systems on the interfaces that have a harmful setting or lack a route."""

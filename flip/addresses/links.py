@@ -173,7 +173,7 @@ class _HostSettings:
         """Update each system's obstacle and flaw from the host's settings and routes."""
         needs = self.current_needs()
         if self._subnets is not None:
-            self._subnets.survey(needs.merged_routes)
+            self._subnets.survey(needs)
         may_recover = {*self.obstacles, *self._flaws, *self._reply_routes.waiting()}
         with self._kernel.cached_settings(), self._eligibility.batch():
             for name in sorted(needs.doubtful(self._kernel) | may_recover):

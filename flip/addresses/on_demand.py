@@ -139,7 +139,9 @@ class OnDemandAddresses:
             keys=membership.keys,
             ask_witness=membership.ask_witness,
             has_own_address=membership.own_address.is_present,
-            publish_subnets=lambda encoded: membership.own.amend(subnets=encoded),
+            publish_subnets=lambda subnets, others: membership.own.amend(
+                subnets=subnets, other_subnets=others
+            ),
         )
         self.service.on_conflicts(self.conflicts_changed)
         self.service.resume(anchors, muted)

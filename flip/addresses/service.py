@@ -75,7 +75,7 @@ class AddressService:
     :param keys: returns the cluster keys; without any, R12 does not apply.
     :param ask_witness: returns whether a witness has answered a ping that was sent since the given
         time; if not, it pings again.
-    :param publish_subnets: sets `subnets` in this node's record.
+    :param publish_subnets: sets `subnets` and `other_subnets` in this node's record.
     :param has_own_address: returns whether this host has the node's own address.
     :ivar proofs: answers the challenges of a peer without gossip.
     :ivar gate: holds back announcements, and mutes VIPs, while this node has no quorum.
@@ -96,7 +96,7 @@ class AddressService:
         configs: Iterable[str] = (),
         keys: Callable[[], Sequence[bytes]] = tuple,
         ask_witness: Callable[[float], bool] = lambda since: True,
-        publish_subnets: Callable[[bytes], None] = lambda encoded: None,
+        publish_subnets: Callable[[bytes, bytes], None] = lambda subnets, others: None,
         has_own_address: Callable[[], bool] = lambda: True,
     ) -> None:
         kernel = host.kernel

@@ -81,33 +81,18 @@ def mismatch(
 ) -> str | None:
     """Describe the first mismatch among the `lan_vips` of a system, or return None.
 
-    :param reported: the subnets that servers are known to have, by ID. Nodes report none for a VIP
-        with a prefix length, but that names its own subnet, which may contain a server's address.
+    :param reported: the subnets that servers are known to have, by ID.
     """
-    lengths = {(vip.version, vip.prefix) for vip in vips}
     for peer in config.servers_of(name):
         if peer == config.id:
             continue
-        candidates = [(subnet, vips) for subnet in sorted(reported.get(peer, ()), key=str)]
-        candidates += _implied(config.servers[peer].ip, vips, lengths)
-        for subnet, concerned in candidates:
-            if ip := _first_outside(host, subnet, concerned):
+        for subnet in sorted(reported.get(peer, ()), key=str):
+            if ip := _first_outside(host, subnet, vips):
                 return (
                     f"{ip} is in the subnet {subnet} of {peer}, but in no subnet of {config.id},"
                     f" so clients may not reach it on {config.id}"
                 )
     return None
-
-
-def _implied(
-    server_ip: str, vips: Collection[Address], lengths: Iterable[tuple[int, int]]
-) -> Iterator[tuple[Network, Collection[Address]]]:
-    """Yield a server's subnet for each IP version and prefix length, with its VIPs."""
-    for version, length in sorted(lengths):
-        is_single = length == (32 if version == 4 else 128)
-        if not is_single and version == ip_address(server_ip).version:
-            subnet = ip_network((server_ip, length), strict=False)
-            yield subnet, [vip for vip in vips if vip.prefix == length]
 
 
 def _first_outside(host: HostNetwork, subnet: Network, vips: Iterable[Address]) -> str | None:
@@ -180,14 +165,22 @@ class SubnetMismatchAlarm:
     def _find(self, needs: HostNeeds) -> None:
         view = self._view.current
         host = HostNetwork.of(self._kernel.addresses(), self._kernel.links(), view.cluster_vips)
-        encoded = {member.id: member.record.subnets for member in self._roster if member.record}
+        encoded = {
+            member.id: (member.record.subnets, member.record.other_subnets)
+            for member in self._roster
+            if member.record
+        }
         inputs = needs, host, encoded
         if inputs == self._inputs:
             return
         self._inputs = inputs
         reported = {
-            id: [subnet for subnet in decode_subnets(subnets) if not host.covers(subnet)]
-            for id, subnets in encoded.items()
+            id: [
+                subnet
+                for subnet in decode_subnets(subnets) | decode_subnets(others)
+                if not host.covers(subnet)
+            ]
+            for id, (subnets, others) in encoded.items()
         }
         self._found = {}
         for name in needs.vips.keys() & view.config.me.systems:

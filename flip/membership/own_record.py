@@ -86,6 +86,7 @@ class OwnRecord:
         subnets: bytes | None = None,
         files: bytes | None = None,
         comparisons: bytes | None = None,
+        other_subnets: bytes | None = None,
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed.
 
@@ -104,6 +105,7 @@ class OwnRecord:
             "subnets": subnets,
             "files": files,
             "comparisons": comparisons,
+            "other_subnets": other_subnets,
         }
         changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding

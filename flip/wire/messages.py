@@ -101,6 +101,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     subnets: LongBytes = b""  # encoded by `flip.wire.subnets`
     files: ShortBytes = b""  # encoded by `flip.wire.files`
     comparisons: LongBytes = b""  # encoded by `flip.wire.summaries`
+    other_subnets: LongBytes = b""  # like `subnets`, but without effect on eligibility
 
     @property
     def stamp(self) -> tuple[int, int]:

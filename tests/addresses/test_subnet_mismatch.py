@@ -76,4 +76,4 @@ class CommandWarningTests(SynchronousTestCase):
         assert_that(self.warnings("10.1.0.10/24"), contains_exactly(contains_string("/24 of a")))
 
     def test_vips_that_may_be_routed_or_on_a_second_lan_are_quiet(self):
-        assert_that(self.warnings("10.1.0.10", "10.9.0.10/24", "fd02::10"), empty())
+        assert_that(self.warnings("10.1.0.10", "10.9.0.10/24", "fd02::10", "fd09::10/64"), empty())

@@ -1,10 +1,13 @@
 """A node warns about a VIP that is in a subnet of a peer, but in none of its own host."""
 
+from ipaddress import ip_network
+
 from hamcrest import assert_that, empty, equal_to
 
 from flip.addresses.subnet_mismatch import SETTLING
 from flip.kernel.interface import Address
 from flip.simulation.kernel import SimulatedKernel
+from flip.wire.subnets import MAX_SUBNETS, decode_subnets
 from tests.cluster.peer_probe_case import VIP, PeerProbeCase, described
 
 LATER = SETTLING + 6
@@ -35,6 +38,9 @@ class SubnetMismatchTests(PeerProbeCase):
         world.run(seconds)
         return world
 
+    def record(self):
+        return self.world["n0"].running_node.parts.membership.own.record
+
     def reports(self):
         return [
             (id, event.kind)
@@ -60,6 +66,35 @@ class SubnetMismatchTests(PeerProbeCase):
         self.change(described(["fd00::101"], serving=1))
         world.run(10)
         assert_that(self.reports(), equal_to([("n1", "alarm"), ("n1", "alarm-ended")]))
+
+    def test_prefix_lengths_and_routes_hide_nothing(self):
+        for description in (
+            described([f"{VIP}/24"]),
+            described(["fd00::101/64"]),
+            described([VIP, "10.98.0.1/29"]),
+            described([VIP], routes=["10.55.0.0/24 dev eth0"]),
+        ):
+            world = self.begin(description, prepare=two_subnets)
+            world.run(LATER)
+            assert_that(self.reports(), equal_to([("n1", "alarm")]))
+            assert_that(self.record().subnets, equal_to(b""))  # it would affect eligibility
+
+    def test_record_omits_link_local_subnets_and_those_of_other_interfaces(self):
+        own = Address("eth0", "fe80::1", 64), Address("eth1", "172.17.0.1", 16), INSIDE
+        description = described(["fe80::101/64", "172.17.5.5/24"])
+        systems = description["cluster"]["system"]
+        systems["other"] = systems["ip"] | {"data": ["10.9.0.1"], "config": {"interface": "eth1"}}
+        description["servers"]["n0"]["systems"] = [*systems]
+        self.begin(description, prepare=lambda world: world["n0"].stack.configure(*own))
+        assert_that(self.record().other_subnets, equal_to(b""))
+
+    def test_other_subnets_get_the_remaining_room_in_the_record(self):
+        numbers = range(1, MAX_SUBNETS + 1)
+        own = INSIDE, *(Address("eth0", f"fd00:{number}::1", 64) for number in numbers)
+        description = described([VIP, *(f"fd00:{number}::101/64" for number in numbers)])
+        self.begin(description, prepare=lambda world: world["n0"].stack.configure(*own))
+        expected = {ip_network(f"fd00:{number}::/64") for number in numbers[:-1]}
+        assert_that(decode_subnets(self.record().other_subnets), equal_to(expected))
 
     def test_late_address_is_quiet(self):
         world = self.run_with(VIP, 20)

@@ -90,6 +90,7 @@ class CodecTests(SynchronousTestCase):
             b"",
             b"",
             b"",
+            b"",
         ]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
@@ -166,6 +167,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             b"",
             b"",
             b"",
+            b"",
             {"new": "field"},
         ]
         update = ["a", record, None, 0, [], b"new", ["field"]]
@@ -180,6 +182,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             {"features": 1},
             {"comparisons": bytes(8)},
             {"subnets": b"\x90"},
+            {"other_subnets": b"\x90"},
             {"files": bytes(8)},
             {"revision": 1},
             {"revision": 1 << 40},

@@ -6,8 +6,8 @@ These commands see only this host and the servers' addresses. Running nodes know
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
-from ipaddress import ip_address
+from collections.abc import Collection, Iterable, Iterator
+from ipaddress import ip_address, ip_network
 
 from flip.addresses.links import vips_by_interface
 from flip.addresses.subnet_mismatch import HostNetwork, mismatch
@@ -35,10 +35,27 @@ def subnet_warnings(config: Config) -> Iterator[ValidationIssue]:
     for name in names:
         system = config.systems[name]
         vips = list(host.lan_vips(system, vips_by_interface(system)))
-        problem = mismatch(config, name, vips, host, {}) or _distant_peers(config, name, vips, host)
+        problem = _by_prefix(config, name, vips, host) or _distant_peers(config, name, vips, host)
         if problem:
             message = with_remedy(problem, AlarmCode.SUBNET_MISMATCH.remedy)
             yield ValidationIssue(("cluster", "system", name, "data"), message)
+
+
+def _by_prefix(
+    config: Config, name: str, vips: Collection[Address], host: HostNetwork
+) -> str | None:
+    """Describe a VIP whose prefix contains the address of a peer, but none of this host."""
+    ips = {id: ip_address(config.servers[id].ip) for id in config.servers_of(name)}
+    for length in sorted({vip.prefix for vip in vips}):
+        assumed = {
+            id: [ip_network((ip, length), strict=False)]
+            for id, ip in ips.items()
+            if length < ip.max_prefixlen
+        }
+        concerned = [vip for vip in vips if vip.prefix == length]
+        if problem := mismatch(config, name, concerned, host, assumed):
+            return problem
+    return None
 
 
 def _distant_peers(
