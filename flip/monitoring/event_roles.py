@@ -92,7 +92,7 @@ def signature(kind: str, about: EventDetails) -> str:
     """Return what the repetitions of an event have in common within their scope."""
     is_move = kind in (TAKEN, RELEASED, UNSERVED)
     if is_move and about.reason not in _HOST_REASONS:
-        return f"{kind} {about.routine}"
+        return f"{kind} {about.routine} {about.source}"
     return f"{kind} {about.routine} {about.source} {about.reason} {about.code} {about.subject}"
 
 

@@ -8,7 +8,8 @@ These rules keep the last told event true:
 
 - The end of a condition is told exactly if its beginning was.
 - The third occurrence of a failure is `repeated`, and a `repeating` event says so. From then on,
-  only the first occurrence of anything in that scope is told, until `repeating-ended`.
+  only the first occurrence of anything in that scope is told, until `repeating-ended`. Critical
+  failures get their second occurrence and their own notice all the same.
 - An *echo* is `repeated` without that notice: a known failure of a resource while `quarantined` is
   raised, or just after a similar one, as when many data points fail together.
 - An untold condition that lasts much longer than its predecessors is told, as `persists`.
@@ -28,6 +29,7 @@ from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.monitoring import event_roles
 from flip.monitoring.event_roles import ATTEMPTS, CHECK, FAILED
+from flip.monitoring.wording import exit_status
 from flip.plurals import quantity
 from flip.process.memories import Memory
 from flip.timers import Timers
@@ -59,13 +61,17 @@ class _Tally(Struct):
 
     def knows(self, wording: str) -> bool:
         """Return whether a wording has occurred, or counts as one that has."""
-        return wording in self.counts or len(self.counts) >= WORDINGS
+        return self._key(wording) in self.counts
+
+    def _key(self, wording: str) -> str:
+        """Return the wording or, beyond `WORDINGS`, only how a program has ended."""
+        if wording in self.counts or len(self.counts) < WORDINGS:
+            return wording
+        return exit_status(wording) or "*"
 
     def add(self, wording: str, data: tuple[str, ...]) -> int:
         """Count an event; return how often it has occurred for the rarest of its data points."""
-        if wording not in self.counts and len(self.counts) >= WORDINGS:
-            wording = "*"
-        counts = self.counts.setdefault(wording, {})
+        counts = self.counts.setdefault(self._key(wording), {})
         names = data or ("*",)
         for name in names:
             counts[name] = counts.get(name, 0) + 1
@@ -97,7 +103,8 @@ class _Incident(Struct):
     conditions: dict[str, _Condition] = field(default_factory=dict)
     lengths: dict[str, float] = field(default_factory=dict)
     repeats: int = 0
-    recurring: str = ""  # the text of the failure that began the repetition
+    recurring: str = ""  # the text of the failure that the last notice named
+    is_critical: bool = False  # whether that failure is
     has_repeated: bool = False
     last_failure: float | None = None
     longest_gap: float = 0.0
@@ -136,6 +143,13 @@ class _Incident(Struct):
             tallies = self.tallies.items()
             self.tallies = {key: tally for key, tally in tallies if tally.kind not in ATTEMPTS}
         return list(ended.values())
+
+    def follow_checks(self, names: set[str]) -> None:
+        """After a change of the checks, keep only the told failures of those that remain."""
+        for name, condition in list(self.conditions.items()):
+            remains = (condition.about.subject or "") in names
+            if name.startswith(CHECK) and not (remains and condition.told):
+                del self.conditions[name]
 
     def has_calmed(self, now: float) -> bool:
         """Return whether a repetition is over."""
@@ -213,9 +227,7 @@ class Incidents:
             if system is None:
                 incident.conditions.clear()
             elif former is not None and former.checks != system.checks:
-                for name, condition in list(incident.conditions.items()):
-                    if name.startswith(CHECK) and not condition.told:
-                        del incident.conditions[name]
+                incident.follow_checks({check.name for check in system.checks})
 
     def memory(self) -> IncidentsMemory:
         """Return the state for the next run."""
@@ -261,25 +273,29 @@ class Incidents:
         if kind in ATTEMPTS and last_similar is not None:
             fails_together = occurrences <= TOLD and now - last_similar < ECHO
             is_echo = fails_together or incident.is_quarantined
-        told = not is_echo and occurrences <= (1 if incident.repeats else TOLD)
+        is_critical = event_roles.is_critical(kind, about)
+        has_notice = bool(incident.repeats) and (incident.is_critical or not is_critical)
+        told = not is_echo and occurrences <= (1 if has_notice else TOLD)
         if (name := event_roles.begun_condition(kind, about)) is not None:
             begun = _Condition(now, kind, text, about, told)
             incident.conditions.setdefault(name, begun).told |= told
         if told:
             self._on_news()
-        elif incident.repeats:
+        elif has_notice:
             incident.repeats += 1
         elif not is_echo:
-            self._begin_repetition(incident, text)
+            self._give_notice(incident, text, is_critical=is_critical)
         return replace(about, repeated=not told)
 
-    def _begin_repetition(self, incident: _Incident, text: str) -> None:
-        incident.repeats = 1
+    def _give_notice(self, incident: _Incident, text: str, *, is_critical: bool) -> None:
+        incident.repeats += 1
+        incident.is_critical = is_critical
         incident.recurring = text
         incident.has_repeated = True
         notice = f"a failure keeps recurring, and is not reported each time: {text}"
         # The notice follows the event, which is not recorded yet.
-        self._timers.ensure(0, self._warn, REPEATING, notice, incident.scope)
+        about = replace(incident.scope, severity="critical" if is_critical else "warning")
+        self._timers.ensure(0, self._warn, REPEATING, notice, about)
 
     def _tell_persisting(self, incident: _Incident, now: float) -> None:
         for name, condition in incident.conditions.items():

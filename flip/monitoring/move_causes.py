@@ -277,12 +277,14 @@ class MoveCauses:
         failure = self.of_loss(change, system)
         if failure == before and failure.reason == LAPSED:
             return before  # the former owner has stopped asking for a new lease
-        text = f"{before.text}; then {failure.text}"
+        text = before.text
+        if failure.text not in text:  # or it would grow with each retry
+            text += f"; then {failure.text}"
         if displayed_state(change.record, system) in STATE_CAUSES:
             return failure._replace(text=text)
         # These reasons describe the previous owner, so only the text can name the next one.
         died = failure.reason == "restarted" or change.state is State.DOWN
-        if died and failure.text not in before.text:
+        if died:
             return before._replace(text=text)
         return before
 

@@ -41,6 +41,7 @@ class CostTests(LastingCase):
             events = self.node(id).journal.events(10_000)
             raised = [event.about.code for event in events if event.kind == "alarm"]
             assert_that(raised.count("quarantined"), equal_to(1))
+            assert_that(max(len(event.text) for event in events), less_than_or_equal_to(500))
 
     def test_failing_verify_on_a_sole_server(self):
         file = described(**VERIFIED["cluster"]["system"]["ip"]) | RARE_GOSSIP

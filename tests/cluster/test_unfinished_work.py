@@ -74,6 +74,16 @@ class AbsenceTests(UnfinishedCase):
         self.expect_mails("a", "alarm node-down")
         assert_that(self.warnings(), contains_exactly(contains_string("[node-down]")))
 
+    def test_node_without_quorum_after_a_power_failure(self):
+        self.settle("hooks")
+        self.inject("reboot n0,n1,n2", then=1)
+        self.world.start("n0")
+        self.world.run(40)
+        assert_that(self.alarms("n0")["node-down"], contains_string("no quorum"))
+        self.world.start("n1")
+        self.world.run(10)
+        self.expect_mails("n0", "alarm node-down", "alarm node-down", "alarm-ended node-down")
+
     def test_added_server_that_never_joins(self):
         self.running(WITHOUT_WITNESS)
         self.apply(with_servers(self.file, n2=FILES["hooks"]["servers"]["n2"]))

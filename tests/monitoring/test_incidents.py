@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_length
+from hamcrest import assert_that, contains_string, empty, equal_to, has_length, not_
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -139,14 +139,14 @@ class RepetitionTests(IncidentsCase):
         self.expect()
 
     def test_different_failure_is_told_once(self):
-        self.flap(3, "alarm", "alarm-ended", **SERVICE_DOWN)
+        self.flap(3, "alarm", "alarm-ended", code="no-healthy-node", severity="warning")
         self.expect("alarm", "alarm-ended")
         for different in ({"subject": "other check"}, {"text": "refused"}, {"system": "web"}):
             self.flap(1, **different)
             self.expect("unfit", "fit")
 
     def test_failed_host_is_told_among_the_moves_of_a_flapping_check(self):
-        for source, reason in (("a", "check"), ("b", "failing"), ("a", "down"), ("b", "down")):
+        for source, reason in (("a", "check"), ("a", "failing"), ("a", "down"), ("b", "down")):
             self.note("taken", source=source, reason=reason)
         self.expect(*["taken"] * 3)
 
@@ -154,9 +154,15 @@ class RepetitionTests(IncidentsCase):
         for number in range(50):
             self.note("unfit", f"cannot open tmp{number}x")
         self.expect(*["unfit"] * 3)
+        self.note("unfit", "exit status 28")
+        self.expect("unfit")
+
+    def test_notice_about_a_check_does_not_cover_outages(self):
+        self.flap(5, "alarm", "alarm-ended", **SERVICE_DOWN)
+        self.expect("alarm", "alarm-ended", "alarm", "alarm-ended", "repeating")
 
     def test_outage_that_stays_is_told_with_its_end(self):
-        self.flap(1, "alarm", "alarm-ended", **SERVICE_DOWN)
+        self.flap(3, "alarm", "alarm-ended", **SERVICE_DOWN)
         self.mailed()
         self.note("alarm", **SERVICE_DOWN)
         self.wait(CRITICAL_PATIENCE)
@@ -191,9 +197,11 @@ class RepetitionTests(IncidentsCase):
 
     def test_failure_of_a_removed_check_does_not_persist(self):
         self.note("unfit")
+        self.note("unfit", subject="other")
         self.incidents.switch(validated(system()))
         self.wait(QUIET)
-        self.expect("repeating-ended")
+        self.expect("unfit", "repeating-ended")
+        assert_that(self.journal.events(1)[0].text, not_(contains_string("lasts")))
 
     def test_failure_of_a_removed_system_or_node_does_not_persist(self):
         self.flap(3, "down", "alive", system=None, source="flip1")
