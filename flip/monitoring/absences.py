@@ -28,6 +28,7 @@ class AbsencesMemory(Memory, frozen=True):
     :ivar since: each of them, and when the wait began.
     :ivar stopped: those that are known to have stopped gracefully.
     :ivar urgent: those that were missing for quorum after a crash.
+    :ivar is_recovering: whether the node has lacked quorum ever since a crash.
     """
 
     lasting: ClassVar[bool] = True
@@ -35,6 +36,7 @@ class AbsencesMemory(Memory, frozen=True):
     since: tuple[tuple[str, float], ...] = ()
     stopped: tuple[str, ...] = ()
     urgent: tuple[str, ...] = ()
+    is_recovering: bool = False
 
 
 class Absences:
@@ -53,7 +55,10 @@ class Absences:
         """Return the current state."""
         self._update()
         return AbsencesMemory(
-            tuple(self._since.items()), tuple(sorted(self._stopped)), tuple(sorted(self._urgent))
+            tuple(self._since.items()),
+            tuple(sorted(self._stopped)),
+            tuple(sorted(self._urgent)),
+            self._is_recovering,
         )
 
     def resume(self, memory: AbsencesMemory) -> None:
@@ -62,7 +67,7 @@ class Absences:
         self._since |= memory.since
         self._stopped = {*memory.stopped}
         self._urgent = {*memory.urgent}
-        self._is_recovering = False
+        self._is_recovering = memory.is_recovering
 
     def alarms(self) -> Iterator[Alarm]:
         """Yield an alarm for each peer that has been awaited for too long."""
@@ -85,8 +90,8 @@ class Absences:
         self._peers = peers
         if node.membership.has_quorum:
             self._is_recovering = False
-        if self._is_recovering and now - node.started >= AFTER_CRASH:
-            self._urgent = {*self._since}
+        if self._is_recovering:
+            self._urgent = {id for id, since in self._since.items() if now - since >= AFTER_CRASH}
         self._urgent &= self._since.keys()
 
     def _configured_peers(self) -> set[str]:
