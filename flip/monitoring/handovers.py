@@ -77,14 +77,15 @@ class HandoversMemory(Memory, frozen=True):
 
     :ivar releases: the system, data point, owner and beginning of each release in progress.
     :ivar turned: each member, and when it last returned or its `_placement_inputs` changed.
-    :ivar gaps: the system, data point and beginning of each planned acquisition in progress.
+    :ivar gaps: the system, data point and beginning of each planned acquisition in progress;
+        None in the ticket of a release that did not have this field.
     :ivar initial: the system and name of each initial data point.
     :ivar joined: when the time for those began.
     """
 
     releases: tuple[tuple[str, str, str, float], ...] = ()
     turned: tuple[tuple[str, float], ...] = ()
-    gaps: tuple[tuple[str, str, float], ...] = ()
+    gaps: tuple[tuple[str, str, float], ...] | None = None
     initial: tuple[tuple[str, str], ...] = ()
     joined: float | None = None
 
@@ -155,12 +156,21 @@ class Handovers:
         }
         self._inputs_changed = dict(memory.turned)
         self._resumed = self._clock.seconds()
+        if memory.gaps is None:
+            self._assume_handover()
+            return
         for name, datum, since in memory.gaps:
             self._added.setdefault(name, {})[datum] = since
         self._initial = {}
         for name, datum in memory.initial:
             self._initial.setdefault(name, set()).add(datum)
         self._joined = memory.joined
+
+    def _assume_handover(self) -> None:
+        """Allow the exclusive systems time from when the previous run may have handed them over."""
+        systems = (self._config.systems[name] for name in self._config.me.systems)
+        self._initial = {system.name: set(system.data) for system in systems if system.exclusive}
+        self._joined = self._inputs_changed.get(self._config.id)
 
     def quorum_changed(self, has_quorum: bool) -> None:
         """Start the time for the initial data points with quorum, and end it with its loss."""

@@ -13,6 +13,7 @@ from hamcrest import (
 
 from flip.alarms import AlarmCode
 from flip.durations import PLANNED_WORK
+from flip.monitoring.handovers import Handovers, HandoversMemory
 from flip.monitoring.status import status
 from flip.simulation.distributions import Uniform
 from tests.cluster.case import CHECK
@@ -196,6 +197,19 @@ class ExplanationTests(UnfinishedCase):
         events = self.node("n0").journal.events(99)
         marks = [event.about.routine for event in events if event.kind == "standing"]
         assert_that(marks, equal_to([True, True, False]))
+
+    def test_handover_for_an_upgrade_from_a_version_without_gaps_is_no_outage(self):
+        remember = Handovers.memory
+
+        def remember_like_0_2_0(handovers):
+            memory = remember(handovers)
+            return HandoversMemory(memory.releases, memory.turned)
+
+        self.patch(Handovers, "memory", remember_like_0_2_0)
+        self.settle("fenced")
+        self.inject("slow-start n0,n1/db.service:20s")
+        self.inject("upgrade n0", then=8)
+        assert_that("unserved" not in self.problems("n0"))
 
     def test_handover_for_a_restart_needs_no_repair(self):
         self.settle("fenced")
