@@ -1,7 +1,7 @@
 """The alarms that planned work explains.
 
 Such an *expected* alarm counts for `flip health` like any other, but is logged as information, and
-its events are routine. No explanation hides a problem for good: either it ends, or a different
+its events are routine. No explanation hides a problem permanently: either it ends, or a different
 alarm takes over (`flip.monitoring.absences`).
 """
 
