@@ -1,0 +1,1 @@
+"""What connection draining needs from Linux; `flip.addresses.draining` decides when."""
