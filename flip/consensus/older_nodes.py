@@ -10,6 +10,7 @@ which one it runs. Oldest first:
     SERVICES       the feature bit `SERVICES`
     ROLE_ANSWERS   that bit, and the bit `ROLE_ANSWERS`
     EXCLUSIVE_HOLD those bits, and the bit `EXCLUSIVE_HOLD`
+    MAINTENANCE    those bits, and the bit `MAINTENANCE`
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from flip.log import few
 from flip.membership.roster import Roster
 from flip.wire.messages import (
     EXCLUSIVE_HOLD,
+    MAINTENANCE,
     ROLE_ANSWERS,
     SERVICES,
     ConsensusResponse,
@@ -61,7 +63,9 @@ def _by_features(features: int) -> Generation:
         return Generation.SERVICES
     if not features & EXCLUSIVE_HOLD:
         return Generation.ROLE_ANSWERS
-    return Generation.EXCLUSIVE_HOLD
+    if not features & MAINTENANCE:
+        return Generation.EXCLUSIVE_HOLD
+    return Generation.MAINTENANCE
 
 
 def older_members(

@@ -51,6 +51,7 @@ from flip.wire.messages import (
     FORMER_LISTS,
     GRANT_POLLS,
     INCARNATIONS,
+    MAINTENANCE,
     MANUAL_FAILBACK,
     PEER_PROBES,
     ROLE_ANSWERS,
@@ -620,5 +621,5 @@ def _addresses(config: Config) -> dict[str, tuple[str, int]]:
 
 def _features() -> int:
     """Return the bits of `Record.features` that this version understands."""
-    settings = SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK | EXCLUSIVE_HOLD
+    settings = SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK | EXCLUSIVE_HOLD | MAINTENANCE
     return settings | PEER_PROBES | GRANT_POLLS | CONFIG_SUMMARIES | FORMER_LISTS

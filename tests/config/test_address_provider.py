@@ -190,7 +190,7 @@ class ErrorTests(ProviderCase):
             " virtual_mac; set this in the system's config",
             f"{place}.vlan: unknown setting; available: interface, prefix, label, virtual_mac,"
             " kernel_lease, wait_for_lease, shared_lease, announce, on_conflict,"
-            " peer_probes, reset_connections,"
+            " peer_probes, reset_connections, connection_draining,"
             " unwatched_links, routes,"
             " rules",
         )

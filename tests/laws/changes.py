@@ -388,6 +388,7 @@ GENERATORS = {
         "peer_probes": one_of(True, False),
         "unwatched_links": one_of([], ["eth9"]),
         "reset_connections": one_of(True, False),
+        "connection_draining": one_of(False, 1000, 8000),
         "routes": one_of(["203.0.113.0/24 via 198.18.0.254 dev eth0"]),
         "rules": one_of(["to 203.0.113.0/24 table 100"]),
     },

@@ -44,6 +44,7 @@ class Generation(enum.IntEnum):
     SERVICES = 2
     ROLE_ANSWERS = 3
     EXCLUSIVE_HOLD = 4
+    MAINTENANCE = 5
 
 
 class Form(enum.Flag):
@@ -92,13 +93,15 @@ _SERVICES = AcceptedSettings(
     notify_entry=NOTIFY_ENTRY | {"user"},
 )
 _ROLE_ANSWERS = _SERVICES._replace(check=_SERVICES.check | {"standby", "timeout_penalty"})
-# What the latest generation accepts. The functions below need only the earlier ones.
-CURRENT = _ROLE_ANSWERS._replace(
+_EXCLUSIVE_HOLD = _ROLE_ANSWERS._replace(
     check=_ROLE_ANSWERS.check | {"shared"}, forms=_ROLE_ANSWERS.forms | Form.EXCLUSIVE_HOLD
 )
+# What the latest generation accepts. The functions below need only the earlier ones.
+CURRENT = _EXCLUSIVE_HOLD._replace(addresses=_EXCLUSIVE_HOLD.addresses | {"connection_draining"})
 
 # Newest first, so that an addition is attributed to the last generation that lacks it.
 RELEASES = {
+    Generation.EXCLUSIVE_HOLD: _EXCLUSIVE_HOLD,  # released at commit 2358fcfe
     Generation.ROLE_ANSWERS: _ROLE_ANSWERS,  # released at commit 61165770
     Generation.SERVICES: _SERVICES,  # released at commit f0a11edb
     Generation.RESTARTS: _RESTARTS,  # released at commit 7c2254b

@@ -67,6 +67,7 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
         routes_and_rules=routes.routes_and_rules(system, config),
         shared_lease=bool(config.get("shared_lease")),
         peer_probes=bool(value_of(SHARED, config, "peer_probes")),
+        connection_draining=value_of(SHARED, config, "connection_draining") / 1000,
     )
 
 

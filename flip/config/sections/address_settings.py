@@ -42,6 +42,10 @@ KERNEL_LEASE = {
     "anyOf": [NEVER, milliseconds(2000)],
     "description": "false, or a number of milliseconds from 2000 to 86400000",
 }
+CONNECTION_DRAINING = {
+    "anyOf": [NEVER, milliseconds(1000, 3_600_000)],
+    "description": "false, or a number of milliseconds from 1000 to 3600000",
+}
 VIRTUAL_MAC = {
     "anyOf": [
         NEVER,
@@ -165,6 +169,13 @@ SHARED = (
         " reconnect immediately. Forwarded connections, as with DNAT, are not reset.",
     ),
     Setting(
+        "connection_draining",
+        CONNECTION_DRAINING,
+        False,
+        "How long established TCP connections may finish on the old owner after a planned move,"
+        " while new ones go to the new owner. Those that remain are then reset.",
+    ),
+    Setting(
         "unwatched_links",
         TEXTS,
         [],
@@ -189,7 +200,7 @@ SHARED = (
 )
 CONFIG = (*OWN, *SHARED)
 # Peers and clients rely on these being the same on every node, so a server cannot override them.
-UNIFORM = ("kernel_lease", "wait_for_lease", "virtual_mac")
+UNIFORM = ("kernel_lease", "wait_for_lease", "virtual_mac", "connection_draining")
 # Settings that a system with the provider can have only if it also has hooks or units.
 NEEDLESS = ("alive", "down", "hook_timeout", "hook_concurrency")
 SWEEP = 15e-9  # seconds that the kernel spends per remaining address when it removes one
