@@ -24,11 +24,15 @@ _ATTRIBUTE = struct.Struct("=HH")
 NEW, GONE, GET = 20, 21, 22  # RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR
 GROUPS = 0x10 | 0x100  # RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR
 DUMP = 0x301  # NLM_F_REQUEST, NLM_F_DUMP
+LOOPBACK = 1  # its interface index
 LOCAL = {socket.AF_INET: 2, socket.AF_INET6: 1}  # IFA_LOCAL, IFA_ADDRESS
 
 
 def changes(data: bytes) -> Iterator[tuple[bool, str]]:
-    """Yield (present, address) for each address in a buffer of netlink messages."""
+    """Yield (present, address) for each address in a buffer of netlink messages.
+
+    Loopback is left out: a node that keeps a VIP there to drain its connections is not an owner.
+    """
     offset = 0
     while offset + _HEADER.size <= len(data):
         length, kind, *_ = _HEADER.unpack_from(data, offset)
@@ -36,9 +40,9 @@ def changes(data: bytes) -> Iterator[tuple[bool, str]]:
             raise ValueError(f"a netlink message of {length} octets")
         if kind in (NEW, GONE):
             message = data[offset + _HEADER.size : offset + length]
-            family = message[0]
+            family, *_, interface = _ADDRESS.unpack_from(message)
             for name, value in _attributes(message[_ADDRESS.size :]):
-                if name == LOCAL.get(socket.AddressFamily(family)):
+                if interface != LOOPBACK and name == LOCAL.get(socket.AddressFamily(family)):
                     yield kind == NEW, socket.inet_ntop(family, value)
         offset += _aligned(length)
 

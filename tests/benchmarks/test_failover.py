@@ -36,7 +36,7 @@ from benchmarks.failover.measures import (
 from benchmarks.failover.network import Network, addresses
 from benchmarks.failover.prober import PERIOD, Record, Schedule, silences
 from benchmarks.failover.programs import missing, owner_order
-from benchmarks.failover.responder import GONE, NEW, changes
+from benchmarks.failover.responder import GONE, LOOPBACK, NEW, changes
 from benchmarks.failover.serf import Serf
 from benchmarks.failover.service_check import report_lines
 from benchmarks.failover.table import lines, seconds
@@ -185,17 +185,21 @@ class SilencesTests(SynchronousTestCase):
 class ChangesTests(SynchronousTestCase):
     """Parsing the kernel's address notifications."""
 
-    def message(self, kind: int, address: str) -> bytes:
+    def message(self, kind: int, address: str, interface: int = 2) -> bytes:
         """Build a netlink message with a label, and the address as IFA_LOCAL."""
         attributes = struct.pack("=HH5s3x", 9, 3, b"eth0\0")
         attributes += struct.pack("=HH4s", 8, 2, socket.inet_aton(address))
-        body = struct.pack("=BBBBI", socket.AF_INET, 32, 0, 0, 2) + attributes
+        body = struct.pack("=BBBBI", socket.AF_INET, 32, 0, 0, interface) + attributes
         return struct.pack("=IHHII", 16 + len(body), kind, 0, 0, 0) + body
 
     def test_all_messages_in_a_datagram_are_reported_in_order(self) -> None:
         data = self.message(NEW, ONE) + struct.pack("=IHHII", 16, 3, 0, 0, 0)
         data += self.message(GONE, TWO)
         assert_that(list(changes(data)), equal_to([(True, ONE), (False, TWO)]))
+
+    def test_copy_on_loopback_is_not_reported(self) -> None:
+        data = self.message(NEW, ONE) + self.message(GONE, ONE, LOOPBACK)
+        assert_that(list(changes(data)), equal_to([(True, ONE)]))
 
     def test_zero_length_message_is_an_error_not_an_endless_loop(self) -> None:
         with self.assertRaises(ValueError):
