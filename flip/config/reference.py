@@ -104,10 +104,10 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
         "addresses",
         'These settings go in the `config` of a system with `"provider": "address"`. A data'
         " point can override `interface`, `prefix`, `label` and `virtual_mac` in its own"
-        " `config`. A server can override every setting except `kernel_lease`, `wait_for_lease`"
-        " and `virtual_mac`. Other keys are errors, except in `cluster.config` and a server's"
-        " `config`, which also apply to systems with hooks. [Virtual"
-        " IPs](../guides/virtual-ips.md) explains the trade-offs.",
+        " `config`. A server can override every setting except `kernel_lease`, `wait_for_lease`,"
+        " `virtual_mac` and `connection_draining`. Other keys are errors, except in"
+        " `cluster.config` and a server's `config`, which also apply to systems with hooks."
+        " [Virtual IPs](../guides/virtual-ips.md) explains the trade-offs.",
         CONFIG,
     ),
 )

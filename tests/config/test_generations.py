@@ -44,7 +44,11 @@ def differences(first, second):
 
 class GenerationTests(SynchronousTestCase):
     def test_every_declared_setting_belongs_to_the_current_generation(self):
-        assert_that(differences(declared(), accepted(CURRENT)), empty())
+        """The gate refuses a new setting by its name, which covers all of its values."""
+        *_, latest = pins.read().values()
+        new_settings = differences(accepted(CURRENT), released(latest))
+        gated = {place: names for place, names in declared().items() if place not in new_settings}
+        assert_that(differences(gated, accepted(CURRENT)), empty())
 
     def test_released_generation_lists_exactly_what_its_release_accepts(self):
         generations = RELEASES | {max(Generation): CURRENT}

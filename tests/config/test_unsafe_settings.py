@@ -65,6 +65,12 @@ class ParameterTests(WarningCase):
             self.expect("", system, config={"kernel_lease": False})
         self.expect("", VIPS, config={"kernel_lease": 3000})
 
+    def test_connection_draining_requires_the_provider(self):
+        for system in (IP_UP, HOOKS, UNITS):
+            self.expect("config.connection_draining", system, config={"connection_draining": "1m"})
+            self.assert_says('"provider": "address"')
+        self.expect("", VIPS, config={"connection_draining": 30_000})
+
     def test_default_that_one_system_uses_warns_only_if_other_vips_lack_it(self):
         self.description["cluster"]["config"] = {"kernel_lease": 3000}
         self.systems["web"] = VIPS | {"data": ["192.168.0.9"]}

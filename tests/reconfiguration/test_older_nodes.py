@@ -13,7 +13,13 @@ from hamcrest import (
 from flip.membership import service
 from flip.wire.messages import RestartState
 from tests import phrases
-from tests.reconfiguration.case import ReconfigurationCase, with_data, with_servers, with_system
+from tests.reconfiguration.case import (
+    ReconfigurationCase,
+    addresses,
+    with_data,
+    with_servers,
+    with_system,
+)
 
 VERIFY = {"run": "test"}
 REFUSED = string_contains_in_order("cluster.system.ip.order", "version on n2", phrases.UNSUPPORTED)
@@ -103,6 +109,17 @@ class OlderNodeTests(ReconfigurationCase):
         changed = with_system(self.file, check={"tcp": "127.0.0.1:80", "shared": True})
         refusal = string_contains_in_order("check.shared", "n2", phrases.UNSUPPORTED)
         assert_that(self.refused(self.apply, changed, force=True), refusal)
+
+    def test_connection_draining_is_refused_until_the_last_node_is_upgraded(self):
+        self.running(addresses())
+        older = self.patch(service, "MAINTENANCE", 0)
+        self.restart("n2")
+        changed = with_system(self.file, config={"interface": "eth0", "connection_draining": 5000})
+        refusal = string_contains_in_order("config.connection_draining", "n2", phrases.UNSUPPORTED)
+        assert_that(self.refused(self.apply, changed, force=True), refusal)
+        older.restore()
+        self.restart("n2")
+        assert_that(self.apply(changed)["outcome"], equal_to("decided"))
 
     def assert_unordered(self):
         assert_that(self.node().config.systems["ip"].order, equal_to(()))

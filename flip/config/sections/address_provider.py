@@ -17,7 +17,7 @@ from flip.config.changes.disclosure import quoted
 from flip.config.declarations import HOOK, ONE_OWNER, TYPES, Setting, value_of
 from flip.config.hosts import HostAddress, host, never_of_one
 from flip.config.locations import JsonPath, ValidationIssue, closest, place, shown, suggestion
-from flip.config.sections import per_server, routes
+from flip.config.sections import connection_draining, per_server, routes
 from flip.config.sections.address_settings import (
     ANNOUNCE,
     CONFIG,
@@ -167,6 +167,7 @@ def _config_faults(
     if not wrong:
         yield from _lease_faults(system, config, path)
         yield from routes.faults(system, config, places)
+        yield from connection_draining.faults(system, config, places, path)
     yield from _data_faults(system, config, path)
 
 

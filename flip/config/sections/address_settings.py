@@ -173,7 +173,9 @@ SHARED = (
         CONNECTION_DRAINING,
         False,
         "How long established TCP connections may finish on the old owner after a planned move,"
-        " while new ones go to the new owner. Those that remain are then reset.",
+        " while new ones go to the new owner. Those that remain are then reset. Not allowed with"
+        " `exclusive`, `replicate`, a role check, `units`, `alive` and `down`, `wait_for_lease`,"
+        ' `routes`, `rules`, `"reset_connections": false`, link-local VIPs or VIPs on `lo`.',
     ),
     Setting(
         "unwatched_links",

@@ -35,8 +35,8 @@ OTHER_SETTINGS = {
 }
 # The names that a program's own parameter is unlikely to have.
 DISTINCT_NAMES = frozenset((
-    "alive_attempts", "all_unfit", "exclusive", "failback", "fall_after", "fence",
-    "gossip_interval", "hook_concurrency", "hook_dir", "hook_timeout", "keepalived_notify",
+    "alive_attempts", "all_unfit", "connection_draining", "exclusive", "failback", "fall_after",
+    "fence", "gossip_interval", "hook_concurrency", "hook_dir", "hook_timeout", "keepalived_notify",
     "kernel_lease", "on_acquire", "on_conflict", "on_isolation", "on_release", "peer_probes",
     "ping_per_interval", "ping_timeout", "remove_on_start", "reset_connections", "rise_after",
     "rise_on_start", "shared_lease", "system_config", "timeout_penalty", "unwatched_links",
