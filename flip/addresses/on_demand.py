@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Protocol
 
@@ -28,10 +29,12 @@ from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
 
 if TYPE_CHECKING:
-    from flip.addresses.conflicts import ConditionLog
+    from flip.addresses.draining.reports import DrainingLog
+    from flip.addresses.draining.service import ConnectionDraining
     from flip.addresses.host import HostAddresses
     from flip.addresses.provider import Results
     from flip.addresses.service import AddressService
+    from flip.addresses.view import ViewHolder
 
 
 def import_provider() -> None:
@@ -64,7 +67,7 @@ class OnDemandAddresses:
         journal: Journal,
         processes: HookProcesses,
         *,
-        events: ConditionLog,
+        events: DrainingLog,
         alarm: ReportAlarm,
         watch_expiry: Callable[[float | None, float], None] = lambda begin, end: None,
     ) -> None:
@@ -142,6 +145,7 @@ class OnDemandAddresses:
             publish_subnets=lambda subnets, others: membership.own.amend(
                 subnets=subnets, other_subnets=others
             ),
+            create_draining=partial(self._draining, self._host.kernel, reconciler, membership),
         )
         self.service.on_conflicts(self.conflicts_changed)
         self.service.resume(anchors, muted)
@@ -154,10 +158,30 @@ class OnDemandAddresses:
         else:
             self.service.switched()
 
-    def stop(self) -> None:
+    async def stop(self) -> None:
         """Stop the provider, if there is one."""
-        if self.service is not None:
+        if self.service is None:
+            return
+        try:
+            if self.service.draining is not None:
+                await self.service.draining.stop()
+        finally:
             self.service.stop()
+
+    def _draining(
+        self, kernel: Kernel, reconciler: Reconciler, membership: Membership, view: ViewHolder
+    ) -> ConnectionDraining:
+        from flip.addresses.draining.service import ConnectionDraining
+
+        return ConnectionDraining(
+            self._clock,
+            kernel,
+            reconciler,
+            membership.roster,
+            view,
+            log=self._events,
+            publish=lambda offers: membership.own.amend(draining=offers),
+        )
 
 
 class _Prober(Protocol):

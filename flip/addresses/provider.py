@@ -17,7 +17,7 @@ and a data point, and a *cohost* is another node on the same host.
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from errno import ETIME
 from typing import NamedTuple, Protocol
@@ -97,6 +97,10 @@ class _Announcer(Protocol):
     def announce(self, points: Sequence[ManagedPoint]) -> None: ...
 
 
+class _Draining(Protocol):
+    def prepare(self, jobs: Sequence[AddressJob], held: Container[Point]) -> None: ...
+
+
 class _Successes(NamedTuple):
     """The jobs of one flush that have succeeded, and the data points that they have acquired."""
 
@@ -126,6 +130,8 @@ class AddressProvider:
     :ivar ready: whether the kernel is available.
     :ivar cohosts: returns the config with which each cohost acquires a data point, by node.
         `flip.addresses.service` sets it.
+    :ivar draining: sees the jobs before the kernel does. That module sets it too, if a system has
+        `connection_draining`.
     """
 
     def __init__(
@@ -144,6 +150,7 @@ class AddressProvider:
     ) -> None:
         self.ready = False
         self.cohosts: Callable[[str, str], Mapping[str, object]] = lambda system, datum: {}
+        self.draining: _Draining | None = None
         self._acquired = acquired
         self._released = released
         self._config_of = config_of
@@ -245,7 +252,12 @@ class AddressProvider:
         if self._refusal is not None:
             self._refuse(jobs, self._refusal)
             return
-        prepared = self._prepare_all(jobs)
+        if self.draining is None:
+            prepared = self._prepare_all(jobs)
+        else:
+            held = {job.point for job in jobs if job.point in self._managed}
+            prepared = self._prepare_all(jobs)
+            self.draining.prepare(prepared, held)
         if prepared:
             self._send(prepared)
 

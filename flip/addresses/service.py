@@ -13,7 +13,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -22,6 +22,7 @@ from twisted.python.failure import Failure
 from flip.addresses.announcer import Announcer, Reminders
 from flip.addresses.conflicts import ConditionLog, ConflictDetector
 from flip.addresses.detection import DetectionReport, InterfaceDetector
+from flip.addresses.draining.progress import DrainingProgress
 from flip.addresses.duplicates import DuplicateWatch
 from flip.addresses.gate import AnnouncementGate
 from flip.addresses.host import HostAddresses, set_address_alarm
@@ -57,6 +58,9 @@ from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause
 from flip.wire.impairments import Defects
 
+if TYPE_CHECKING:
+    from flip.addresses.draining.service import ConnectionDraining
+
 RETRY = 5.0  # seconds between attempts to reach the kernel
 
 _log = Logger()
@@ -77,6 +81,8 @@ class AddressService:
         time; if not, it pings again.
     :param publish_subnets: sets `subnets` and `other_subnets` in this node's record.
     :param has_own_address: returns whether this host has the node's own address.
+    :param create_draining: builds `draining`, given the view of the configuration.
+    :ivar draining: None until a system has `connection_draining`. Stop it before this service.
     :ivar proofs: answers the challenges of a peer without gossip.
     :ivar gate: holds back announcements, and mutes VIPs, while this node has no quorum.
     """
@@ -98,6 +104,7 @@ class AddressService:
         ask_witness: Callable[[float], bool] = lambda since: True,
         publish_subnets: Callable[[bytes, bytes], None] = lambda subnets, others: None,
         has_own_address: Callable[[], bool] = lambda: True,
+        create_draining: Callable[[ViewHolder], ConnectionDraining] | None = None,
     ) -> None:
         kernel = host.kernel
         systems = host.systems
@@ -107,6 +114,8 @@ class AddressService:
         events = _IsolatedLog(isolated(events.warn), isolated(events.note))
         self.provider = host.provider
         self.guard = host.guard
+        self.draining: ConnectionDraining | None = None
+        self._create_draining = create_draining
         self._clock = clock
         self._host = host
         self._kernel = kernel
@@ -364,6 +373,10 @@ class AddressService:
             "unanswered": sorted(address.ip for address in self._probes.unanswered.get(point, ())),
         }
 
+    def draining_progress(self) -> DrainingProgress:
+        """Return the connections that drain on this node, and those that it forwards."""
+        return DrainingProgress() if self.draining is None else self.draining.progress()
+
     def unanswered(self) -> dict[str, list[str]]:
         """Return the VIPs for which peers get no answer, by system."""
         ips_by_system: dict[str, list[str]] = {}
@@ -453,6 +466,15 @@ class AddressService:
         self._host.detector.evaluate()  # calls `detected`, which evaluates the links and routes
         self.gate.evaluate()
         self._shared_lease.watch(self._host.systems)
+        isolated(self._enable_draining)()  # VIPs must move even if this fails
+
+    def _enable_draining(self) -> None:
+        if self.draining is not None or self._create_draining is None:
+            return
+        if any(system.drains_connections for system in self._host.systems.values()):
+            self.draining = self._create_draining(self._view)
+            self.provider.draining = self.draining
+            self.draining.start()
 
     def _watch_vips(self) -> None:
         """Listen for neighbours that announce or ask for the configured VIPs.

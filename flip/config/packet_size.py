@@ -13,6 +13,7 @@ from flip.config.sections.checks import penalty_size
 from flip.config.values import Config, System
 
 RECORD_SIZE = 200  # bytes of a packet with one record, excluding the parts below
+DRAINING_SIZE = 400  # bytes for the VIPs whose connections drain; further ones do not drain
 _IDS_PER_PACKET = 5  # server IDs in such a packet
 _IMPAIRMENTS_SIZE = 66  # bytes for four kinds of defect at once
 _ENTRY_SIZE = 4  # bytes per ineligible system besides its name: the length, state and cause
@@ -36,6 +37,8 @@ def needed_packet_size(config: Config) -> int:
             size += penalty_size(name)
         if system.role_check is not None:
             size += len(name.encode()) + _ROLE_SIZE + longest_id
+    if any(system.drains_connections for system in config.systems.values()):
+        size += DRAINING_SIZE
     return size + _subnets_size(config.systems.values())
 
 

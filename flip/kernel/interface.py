@@ -19,6 +19,7 @@ from flip.kernel.arp_ndp.frames import BROADCAST
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred  # the hooks must not import Twisted
 
+    from flip.kernel.draining.interface import DrainingKernel
     from flip.kernel.fib.routing import Routing
 
 # The mark on flip's IPv4 and IPv6 addresses (IFA_PROTO, since Linux 5.18). Values up to 3 are
@@ -443,6 +444,9 @@ class Kernel(Protocol):
         :param removed: called for every change of a route or rule, not only for a removal.
         :raises AddressError: the notification socket cannot be opened.
         """
+
+    def draining(self) -> DrainingKernel:
+        """Return what connection draining needs; the caller closes it before `stop`."""
 
 
 def is_macvlan(interface: str) -> bool:

@@ -87,6 +87,7 @@ class OwnRecord:
         files: bytes | None = None,
         comparisons: bytes | None = None,
         other_subnets: bytes | None = None,
+        draining: bytes | None = None,
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed.
 
@@ -106,6 +107,7 @@ class OwnRecord:
             "files": files,
             "comparisons": comparisons,
             "other_subnets": other_subnets,
+            "draining": draining,
         }
         changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding

@@ -21,6 +21,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.errors import AddressError
 from flip.kernel.addressing.watch import ChangeNotifier
+from flip.kernel.draining.interface import DrainingKernel
 from flip.kernel.fib.routing import Entry, Reroute, Route, Routing, RoutingState
 from flip.kernel.interface import (
     AddAddress,
@@ -93,6 +94,7 @@ class StackClient:
     def _disconnect(self) -> None:
         """Undo what the process's sockets do in the stack; `Stack.prolonged` outlasts them."""
         self._stack.unwatch(self)
+        self._stack.draining.close()
         self._stack.muted = ()
         self._stack.requested = None
         self._stack.token_heard = None
@@ -220,6 +222,9 @@ class StackClient:
 
     def routing(self, removed: Callable[[], None]) -> Routing:
         return SimulatedRoutes()
+
+    def draining(self) -> DrainingKernel:
+        return self._stack.draining
 
     def assigned(self, address: Address, assigned: Assigned) -> None:
         """Queue a notification of an added or renewed address (`stack.Watcher`)."""

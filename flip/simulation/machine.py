@@ -310,6 +310,8 @@ class Machine:
             if name not in self.interfaces | self.lacks:  # do not restore an unplugged one
                 self.interfaces.add(name)
                 self.stack.plug_in(name)
+        if any(system.drains_connections for system in config.systems.values()):
+            self.stack.plug_in("lo")
 
     def stop(self) -> None:
         """Record that the node exited on its own, and end its process."""

@@ -28,6 +28,7 @@ from flip.kernel.interface import (
     parent_of,
 )
 from flip.simulation.clock import Agenda, Clock
+from flip.simulation.draining import SimulatedDraining
 from flip.simulation.lifetimes import SimulatedLifetimes
 
 
@@ -77,6 +78,7 @@ class Stack:
     :ivar token_heard: called with the interface, the IP and the token of each challenge or proof of
         ownership (R12) that the host hears.
     :ivar lapsing: called with an expired address just before it is removed.
+    :ivar draining: the connections, and the state of connection draining.
     """
 
     def __init__(
@@ -94,6 +96,7 @@ class Stack:
         self.filtered: set[str] = set()
         self.requested: Callable[[str, bytes, bytes], None] | None = None
         self.token_heard: Callable[[str, str, bytes], None] | None = None
+        self.draining = SimulatedDraining()
         self._descriptors = 0  # the last key given out for `prolonged`
         self._agenda = agenda
         self._clock = clock
@@ -128,6 +131,8 @@ class Stack:
             return None
         for address in self._entries:
             if address.ip != ip:
+                continue
+            if address.interface == "lo" and (address.version == 6 or self.draining.hidden):
                 continue
             if link not in (None, parent_of(address.interface, self._links)):
                 continue  # it is on a different link, counting a macvlan as its parent
@@ -166,6 +171,8 @@ class Stack:
             return AddressError(f"({address}: no buffer space available)", errno.ENOBUFS)
         if isinstance(change, RemoveAddress):
             self.remove(address)
+            if change.resets:
+                self._reset_connections(address.ip)
             self.remove_empty_macvlans()
             return None
         device = change.macvlan.parent if change.macvlan else address.interface
@@ -178,6 +185,11 @@ class Stack:
             self._create(change.macvlan)
         self._add(change, valid)
         return None
+
+    def _reset_connections(self, ip: str) -> None:
+        connections = self.draining.connections
+        if ip in connections and not any(address.ip == ip for address in self._entries):
+            self.draining.reset += connections.pop(ip)
 
     def _create(self, macvlan: Macvlan) -> None:
         index = self._new_index()
@@ -293,6 +305,7 @@ class Stack:
     def lose_power(self) -> None:
         """Remove all addresses and macvlans except the host's own, as a power loss does."""
         self.prolonged.clear()
+        self.draining = SimulatedDraining()
         for address in [address for address in self._entries if address not in self._own]:
             self.remove(address)
         self.remove_empty_macvlans()

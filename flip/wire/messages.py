@@ -103,6 +103,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     files: ShortBytes = b""  # encoded by `flip.wire.files`
     comparisons: LongBytes = b""  # encoded by `flip.wire.summaries`
     other_subnets: LongBytes = b""  # like `subnets`, but without effect on eligibility
+    draining: LongBytes = b""  # encoded by `flip.wire.draining`
 
     @property
     def stamp(self) -> tuple[int, int]:

@@ -91,6 +91,7 @@ class CodecTests(SynchronousTestCase):
             b"",
             b"",
             b"",
+            b"",
         ]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
@@ -168,6 +169,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             b"",
             b"",
             b"",
+            b"",
             {"new": "field"},
         ]
         update = ["a", record, None, 0, [], b"new", ["field"]]
@@ -183,6 +185,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             {"comparisons": bytes(8)},
             {"subnets": b"\x90"},
             {"other_subnets": b"\x90"},
+            {"draining": b"\x78"},
             {"files": bytes(8)},
             {"revision": 1},
             {"revision": 1 << 40},

@@ -1,0 +1,316 @@
+"""The old owner's side: keeps a copy of each released VIP on the loopback interface.
+
+Connections live as long as their IP is anywhere on the host. A copy also serves whatever reaches
+this host until the neighbours have learnt of the new owner. The node *offers* each copy in its
+record: from before it drops its claim, until after it has reset the remaining connections.
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Callable, Collection, Container, Iterable, Sequence
+from dataclasses import dataclass
+
+from twisted.internet.interfaces import IReactorTime
+
+from flip.addresses.draining.conditions import DrainingConditions
+from flip.addresses.draining.offers import PeerOffers
+from flip.addresses.draining.progress import DrainingVips
+from flip.addresses.draining.reports import DrainingLog, report_end, report_failures
+from flip.addresses.jobs import AddressJob
+from flip.config.packet_size import DRAINING_SIZE
+from flip.errors import AddressError
+from flip.guard.interface import Point
+from flip.kernel.draining.interface import DrainingKernel
+from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress, link_problem
+from flip.log import Logger
+from flip.wire.claims import Phase
+from flip.wire.draining import MOST_IPS, DrainingOffer, encode_draining
+
+# Seconds that a copy stays after the new owner's start, even without connections: a handshake with
+# a SYN cookie has no socket, and a neighbour may miss the first announcement.
+SETTLING = 3.0
+SPARE_LIFETIME = 3  # seconds after the deadline, at which the kernel removes a copy by itself
+COPY_LABEL = "drain"  # of IPv4 copies
+
+_log = Logger()
+
+
+def copy_of(ip: str) -> Address:
+    """Return the copy of a VIP."""
+    return Address("lo", ip, 128 if ":" in ip else 32)
+
+
+@dataclass(eq=False)
+class _Copy:
+    """One IP that drains here; times are in reactor seconds.
+
+    :ivar seconds: the setting at the release. It fixes the lifetime, so it can only be lowered.
+    :ivar ownerless: the last time at which no peer held the VIP.
+    :ivar connections: at the last count; None if there was none, or it failed.
+    :ivar in_place: whether the kernel has added it, and has not been asked to remove it.
+    """
+
+    point: Point
+    address: Address
+    offer: DrainingOffer
+    released: float
+    seconds: float
+    ownerless: float
+    connections: int | None = None
+    in_place: bool = False
+
+    @property
+    def system(self) -> str:
+        return self.point[0]
+
+    @property
+    def addition(self) -> AddAddress:
+        label = COPY_LABEL if self.address.version == 4 else None
+        return AddAddress(self.address, math.ceil(self.seconds) + SPARE_LIFETIME, label)
+
+
+class LoopbackCopies:
+    """Adds, offers and removes the copies.
+
+    :param publish: sets `draining` in this node's record.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        draining: DrainingKernel,
+        conditions: DrainingConditions,
+        *,
+        log: DrainingLog,
+        publish: Callable[[bytes], None],
+    ) -> None:
+        self._clock = clock
+        self._kernel = kernel
+        self._draining = draining
+        self._conditions = conditions
+        self._log = log
+        self._publish = publish
+        self._copies: dict[str, _Copy] = {}  # by IP
+        self._hidden: set[Address] = set()  # the copies for which ARP settings are changed
+
+    def __contains__(self, ip: object) -> bool:
+        return ip in self._copies
+
+    @property
+    def busy(self) -> bool:
+        """True while `review` has work to do."""
+        return bool(self._copies or self._hidden)
+
+    def keep(self, jobs: Sequence[AddressJob], offers: PeerOffers) -> None:
+        """Add copies for planned releases, before the provider asks to remove their VIPs.
+
+        The kernel works in order, and spares the connections of an IP only if the host still has
+        it. A copy that fails therefore leaves an ordinary release.
+        """
+        now = self._clock.seconds()
+        new: dict[str, _Copy] = {}
+        for job, ip in self._prepare_interfaces(jobs):
+            mac = self._kernel.links()[job.assignment.interface].mac
+            offer = DrainingOffer(offers.next_turn(ip), mac)
+            seconds = self._conditions.seconds(job.call.system)
+            new[ip] = _Copy(job.point, copy_of(ip), offer, now, seconds, ownerless=now)
+        if not new:
+            return
+        added = list(new.values())
+        combined = self._copies | new
+        if len(combined) > MOST_IPS or len(_encode(combined.values())) > DRAINING_SIZE:
+            reason = "too many VIPs, or too scattered ones, would drain on this node at once"
+            report_failures(self._log, ((copy.point, reason) for copy in added))
+            return
+        self._copies = combined
+        self._publish_offers()
+        applied = self._kernel.apply([copy.addition for copy in added])
+        applied.addCallback(self._record_additions, added)
+
+    def take_back(self, jobs: Sequence[AddressJob]) -> None:
+        """Have acquisitions remove the copies of their VIPs last, which keeps the connections."""
+        returned = []
+        for job in jobs:
+            for address in job.assignment.addresses:
+                copy = self._copies.get(address.ip)
+                if copy is None:
+                    continue
+                returned.append(copy)
+                if RemoveAddress(copy.address) not in job.changes:
+                    job.changes = [*job.changes, RemoveAddress(copy.address)]
+        self._withdraw(returned)
+
+    def remove_leftovers(self, ips: Iterable[str]) -> None:
+        """Reset the connections to a previous run's copies, because no peer forwards them now."""
+        removals = []
+        for copy in map(copy_of, ips):
+            assigned = self._kernel.addresses().get(copy)
+            if assigned is None or copy.ip in self._copies:
+                continue
+            if assigned.marked or assigned.label == COPY_LABEL:
+                removals.append(RemoveAddress(copy, resets=True))
+        if removals:
+            self._kernel.apply(removals)  # they expire if this fails
+
+    async def review(self, relayed: Container[str], objection: str | None) -> None:
+        """Count the connections, and remove the copies whose draining is over.
+
+        :param relayed: the IPs for which this node is on the way to an earlier owner.
+        :param objection: a reason to remove all copies.
+        """
+        await self._count(list(self._copies.values()))
+        endings: defaultdict[tuple[str, str], list[_Copy]] = defaultdict(list)
+        for system, copies in self._by_system().items():
+            # Idle VIPs wait for the others, so that a move has one event and one new record.
+            in_use = [copy for copy in copies if self._is_in_use(copy, relayed)]
+            finished = None if in_use else "all connections have finished"
+            for copy in copies:
+                reason = objection or self._reason_to_end(copy) or finished
+                if reason and copy.in_place:
+                    endings[system, reason].append(copy)
+        await self._remove([copy for copies in endings.values() for copy in copies])
+        for (system, reason), copies in endings.items():
+            data = list(dict.fromkeys(copy.point[1] for copy in copies))
+            report_end(self._log, system, data, reason, _connections(copies))
+        self._restore_arp()
+
+    def progress(self) -> tuple[DrainingVips, ...]:
+        """Return what drains here, by system."""
+        return tuple(
+            DrainingVips(
+                system,
+                tuple(copy.address.ip for copy in copies),
+                _connections(copies),
+                max(map(self._seconds_left, copies)),
+            )
+            for system, copies in sorted(self._by_system().items())
+        )
+
+    def _prepare_interfaces(self, jobs: Sequence[AddressJob]) -> list[tuple[AddressJob, str]]:
+        """Return the IPs that can drain, each with its job, and warn about the others."""
+        problems: dict[tuple[str, int], str | None] = {}
+        prepared = []
+        failures = []
+        for job in jobs:
+            for address in job.assignment.addresses:
+                place = job.assignment.interface, address.version
+                if place not in problems:
+                    problems[place] = self._prepare_interface(*place)
+                if address.version == 4:
+                    self._hidden.add(copy_of(address.ip))
+                if problem := problems[place]:
+                    failures.append((job.point, problem))
+                else:
+                    prepared.append((job, address.ip))
+        report_failures(self._log, failures)
+        return prepared
+
+    def _prepare_interface(self, interface: str, version: int) -> str | None:
+        """Make an interface ready for copies, or return why that is impossible."""
+        problem = link_problem(interface, self._kernel.links().get(interface))
+        problem = problem or self._draining.obstacle(interface, version)
+        if problem is None and version == 4:  # IPv6 answers only on an address's own interface
+            try:
+                self._draining.hide_copies(interface)
+            except AddressError as error:
+                return error.details
+        return problem
+
+    def _record_additions(
+        self, errors: Sequence[AddressError | None], copies: Sequence[_Copy]
+    ) -> None:
+        failed = []
+        for copy, error in zip(copies, errors, strict=True):
+            copy.in_place = error is None
+            if error is not None:
+                failed.append(copy)
+        self._withdraw(failed)
+        if first := next(filter(None, errors), None):
+            report_failures(self._log, ((copy.point, first.details) for copy in failed))
+
+    async def _count(self, copies: Collection[_Copy]) -> None:
+        if not copies:
+            return
+        try:
+            counts = await self._draining.count_connections([copy.address.ip for copy in copies])
+        except AddressError:  # draining then lasts until the deadline
+            counts = None
+        for copy in copies:
+            copy.connections = None if counts is None else counts.get(copy.address.ip, 0)
+
+    def _is_in_use(self, copy: _Copy, relayed: Container[str]) -> bool:
+        """Return whether a client may still need a copy, and note if its VIP has no owner."""
+        now = self._clock.seconds()
+        if Phase.HELD not in self._conditions.peer_claims(copy.point).values():
+            copy.ownerless = now
+        is_settling = now < copy.ownerless + SETTLING
+        return is_settling or copy.connections != 0 or copy.address.ip in relayed
+
+    def _reason_to_end(self, copy: _Copy) -> str | None:
+        """Return why a copy must go, even if it is in use."""
+        if objection := self._conditions.objection(copy.point):
+            return objection
+        if not self._seconds_left(copy):
+            return "the time is up"
+        if copy.address not in self._kernel.addresses():
+            return "its copy on lo was removed"
+        return None
+
+    def _seconds_left(self, copy: _Copy) -> float:
+        seconds = min(copy.seconds, self._conditions.seconds(copy.system))
+        return max(0.0, copy.released + seconds - self._clock.seconds())
+
+    async def _remove(self, copies: Sequence[_Copy]) -> None:
+        if not copies:
+            return
+        for copy in copies:
+            copy.in_place = False
+        removals = [RemoveAddress(copy.address, resets=True) for copy in copies]
+        errors = await self._kernel.apply(removals)
+        self._withdraw(copies)
+        if error := next(filter(None, errors), None):
+            _log.warn("a VIP's copy stays until it expires: {error}", error=error.details)
+
+    def _withdraw(self, copies: Sequence[_Copy]) -> None:
+        for copy in copies:
+            if self._copies.get(copy.address.ip) is copy:  # and not that of a later release
+                del self._copies[copy.address.ip]
+        if copies:
+            self._publish_offers()
+
+    def _publish_offers(self) -> None:
+        self._publish(_encode(self._copies.values()))
+
+    def _restore_arp(self) -> None:
+        """Restore the ARP settings once the last copy is gone, even one that could only expire."""
+        present = self._kernel.addresses()
+        if self._copies or not self._hidden or any(copy in present for copy in self._hidden):
+            return
+        self._hidden.clear()
+        try:
+            self._draining.restore_arp()
+        except AddressError as error:
+            _log.warn("the ARP settings of connection draining stay: {error}", error=error.details)
+
+    def _by_system(self) -> dict[str, list[_Copy]]:
+        by_system = defaultdict(list)
+        for copy in self._copies.values():
+            by_system[copy.system].append(copy)
+        return by_system
+
+
+def _encode(copies: Iterable[_Copy]) -> bytes:
+    return encode_draining({copy.address.ip: copy.offer for copy in copies})
+
+
+def _connections(copies: Iterable[_Copy]) -> int | None:
+    """Return the sum of the last counts, or None if one is unknown."""
+    total = 0
+    for copy in copies:
+        if copy.connections is None:
+            return None
+        total += copy.connections
+    return total

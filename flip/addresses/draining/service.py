@@ -1,0 +1,117 @@
+"""Connects both sides of connection draining to the address provider.
+
+Only the start of draining is urgent. Everything else happens in a regular review, which keeps that
+work out of failovers, and runs only while something drains.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container, Sequence
+
+from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.interfaces import IReactorTime
+
+from flip.addresses.draining.conditions import DrainingConditions
+from flip.addresses.draining.copies import LoopbackCopies
+from flip.addresses.draining.forwarding import SegmentForwarding
+from flip.addresses.draining.offers import PeerOffers
+from flip.addresses.draining.progress import DrainingProgress
+from flip.addresses.draining.reports import DrainingLog
+from flip.addresses.jobs import AddressJob
+from flip.addresses.view import ViewHolder, data_of
+from flip.guard.interface import Point
+from flip.kernel.interface import Kernel
+from flip.log import Logger
+from flip.membership.roster import Roster
+from flip.observers import isolated
+from flip.reconciler.reconciler import Reconciler
+from flip.timers import Timers
+
+INTERVAL = 0.5  # seconds between reviews
+
+_log = Logger()
+
+
+class ConnectionDraining:
+    """Drains the connections of the systems that have `connection_draining`.
+
+    :param publish: sets `draining` in this node's record.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        kernel: Kernel,
+        reconciler: Reconciler,
+        roster: Roster,
+        view: ViewHolder,
+        *,
+        log: DrainingLog,
+        publish: Callable[[bytes], None],
+    ) -> None:
+        self._roster = roster
+        self._view = view
+        self._draining = draining = kernel.draining()
+        self._conditions = conditions = DrainingConditions(clock, reconciler, view)
+        self._copies = LoopbackCopies(clock, kernel, draining, conditions, log=log, publish=publish)
+        self._forwarding = SegmentForwarding(clock, draining, conditions, self._copies, log)
+        self._reviewing = DeferredLock()
+        self._timers = Timers(clock)
+
+    def start(self) -> None:
+        """Remove what a previous run has left; call once the kernel is available."""
+        for name, system in self._view.current.systems.items():
+            if self._conditions.seconds(name):
+                self._copies.remove_leftovers(ip for ip, _ in data_of(system))
+
+    def prepare(self, jobs: Sequence[AddressJob], held: Container[Point]) -> None:
+        """Do what must precede the provider's jobs. Not even a bug here may stop those.
+
+        :param held: those of their data points that this node has held until now.
+        """
+        isolated(self._prepare)(jobs, held)
+        self._schedule_review()
+
+    def progress(self) -> DrainingProgress:
+        """Return what drains on this node, and what it forwards."""
+        return DrainingProgress(self._copies.progress(), self._forwarding.progress())
+
+    async def stop(self) -> None:
+        """Reset the connections that still drain here, and stop forwarding."""
+        self._timers.stop()
+        try:
+            async with self._reviewing:
+                await self._copies.review(relayed=(), objection="flip is stopping")
+        finally:
+            self._draining.close()
+
+    def _prepare(self, jobs: Sequence[AddressJob], held: Container[Point]) -> None:
+        conditions = self._conditions
+        acquired = [job for job in jobs if job.call.event == "alive" and job.point not in held]
+        released = [job for job in jobs if job.call.event == "down" and job.point in held]
+        offers = PeerOffers(self._roster)
+        self._copies.take_back(acquired)
+        self._copies.keep([job for job in released if conditions.is_planned(job.point)], offers)
+        self._forwarding.start(
+            [job for job in acquired if conditions.seconds(job.call.system)], offers
+        )
+
+    def _schedule_review(self) -> None:
+        if self._copies.busy or self._forwarding.busy:
+            self._timers.ensure(INTERVAL, self._start_review)
+        else:
+            self._conditions.forget_doubt()
+
+    def _start_review(self) -> None:
+        reviewed = Deferred.fromCoroutine(self._review())
+        reviewed.addErrback(
+            lambda failure: _log.failure("unexpected error in connection draining", failure)
+        )
+        reviewed.addCallback(lambda _: self._schedule_review())
+
+    async def _review(self) -> None:
+        async with self._reviewing:
+            offers = PeerOffers(self._roster)
+            self._forwarding.review(offers)
+            relayed = self._forwarding.relayed(offers)
+            await self._copies.review(relayed, self._conditions.lasting_doubt())
