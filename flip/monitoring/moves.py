@@ -37,18 +37,15 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence, Sized
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from functools import cache
-from typing import NamedTuple, TypeVar
+from typing import TypeVar
 
-from msgspec import structs
 from twisted.internet.interfaces import IReactorTime
-from twisted.logger import LogLevel
 
 from flip.config import Config, ConfigHolder
 from flip.config.declarations import ONE_OWNER
 from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Claims, State
 from flip.membership.service import Membership
 from flip.monitoring.handovers import (
@@ -60,17 +57,15 @@ from flip.monitoring.handovers import (
 )
 from flip.monitoring.move_causes import (
     REANNOUNCED,
-    RECOMPUTED,
     Cause,
     FailbackWaits,
     MoveCauses,
     restarted,
 )
-from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, log_level, message
+from flip.monitoring.move_events import MoveEvents
+from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED
 from flip.monitoring.outage_starts import LastPasses, OutageStarts, has_fault
-from flip.monitoring.problems import with_shortages
 from flip.monitoring.status_types import DataStatus
-from flip.observers import call_each
 from flip.timers import Timers
 from flip.wire.claims import Phase, differing
 from flip.wire.messages import Status
@@ -78,33 +73,11 @@ from flip.wire.messages import Status
 GATHER = 1.0  # seconds to wait for similar moves, in total
 PAUSE = 0.1  # seconds between two checks for similar moves
 LATE = 5.0  # seconds without service before an `unserved` event
-REBALANCING = frozenset({"back", "division", "fit", "undrained"})  # reasons for a move
 
 T = TypeVar("T")
 Holders = Callable[[str, str], Mapping[str, Phase]]
 
 _Transition = tuple[str, Phase | None, Phase | None, Sequence[str]]  # system, old, new, data
-
-_log = Logger()
-
-
-class _Key(NamedTuple):
-    """What the data points of one event have in common; see `MoveTracker._note`."""
-
-    kind: str
-    system: str
-    source: str | None
-    target: str | None
-    cause: Cause
-
-
-@dataclass(slots=True)
-class _Move:
-    """A pending event to which more data points may be added."""
-
-    data: list[str] = field(default_factory=list)
-    unserved: float | None = None
-    release: float = 0.0  # the longest, in seconds
 
 
 class MoveTracker:
@@ -138,9 +111,8 @@ class MoveTracker:
         is_removed: Callable[[], bool] = lambda: False,
     ) -> None:
         self._is_removed = is_removed
-        self.observers: list[Callable[[str, EventDetails], None]] = []
         self._me = config.id
-        self._former = config  # has the members of data points that were removed
+        self._former = config  # before the last switch
         self._config = ConfigHolder(config)
         self._clock = clock
         self._membership = membership
@@ -158,8 +130,9 @@ class MoveTracker:
         has_crashed = previous_run_crashed(journal, config.id)
         self.handovers = Handovers(config, clock, self._losses, has_crashed)
         membership.on_quorum_change(lambda: self.handovers.quorum_changed(membership.has_quorum))
-        self._gathering: dict[_Key, _Move] = {}  # the events that `_flush` has yet to record
-        self._gathered = 0.0  # seconds for which `_gathering` have waited for similar ones
+        self._events = MoveEvents(config, membership, journal, self._causes, service)
+        self.observers = self._events.observers
+        self._gathered = 0.0  # seconds for which the pending events have waited for similar ones
         self._timers = Timers(clock)
 
     def start(self) -> None:
@@ -182,6 +155,7 @@ class MoveTracker:
         """Apply a new configuration."""
         self._former = self._config.current
         self._config.current = config
+        self._events.switch(config)
         self.handovers.switch(config)
         for system, losses in self._losses.items():
             configured = self._points(system)
@@ -203,8 +177,7 @@ class MoveTracker:
         """
         published = self._membership.own.claims.get(system, {})
         unpublished = set(differing(published, claims))
-        gathered = (move.data for key, move in self._gathering.items() if key.system == system)
-        return unpublished.union(*gathered)
+        return unpublished.union(self._events.pending_data(system))
 
     def report_released(self, system: str, members: Mapping[str, str]) -> None:
         """Report that this node released resources whose next owner is unknown.
@@ -215,7 +188,7 @@ class MoveTracker:
         for cause, part in _grouped(list(members), causes):
             data = tuple(dict.fromkeys(members[member] for member in part))
             about = EventDetails(system, data, self._me, members=tuple(part))
-            self._record(RELEASED, about, cause)
+            self._events.record(RELEASED, about, cause)
 
     def _release_cause(self, system: str, datum: str) -> Cause:
         if (system, datum) in self._abandoned:
@@ -227,7 +200,7 @@ class MoveTracker:
         """Report that this node announced resources again."""
         data = tuple(dict.fromkeys(members.values()))
         about = EventDetails(system, data, self._me, self._me, members=tuple(members))
-        self._record(TAKEN, about, REANNOUNCED)
+        self._events.record(TAKEN, about, REANNOUNCED)
 
     def _changed(self, change: Change) -> None:
         if self._timers.stopped:
@@ -241,7 +214,7 @@ class MoveTracker:
         if before is after and change.state.present is change.state_before.present:
             return  # the same claims still count, or still do not, so nothing has moved
         self._compare_claims(change, before, after)
-        if self._gathering and not self._timers.pending(self._flush_soon):
+        if self._events and not self._timers.pending(self._flush_soon):
             self._flush_soon()
 
     def _known_claims(self, change: Change) -> tuple[Claims | None, Claims | None]:
@@ -341,7 +314,7 @@ class MoveTracker:
         """Report the end of a split brain; the first owner has kept the data points."""
         self._forget(system, data)
         cause = _split_brain(member, loss.owner)
-        self._note(RELEASED, system, data, cause, source=member, target=loss.owner)
+        self._events.note(RELEASED, system, data, cause, source=member, target=loss.owner)
 
     def _arrived(
         self,
@@ -368,10 +341,16 @@ class MoveTracker:
         elif loss is not None:
             self._forget(system, data)
             unserved = None if loss.outage_start is None else now - loss.outage_start
-            move = self._note(
-                TAKEN, system, data, loss.cause, source=loss.owner, target=member, unserved=unserved
+            self._events.note(
+                TAKEN,
+                system,
+                data,
+                loss.cause,
+                source=loss.owner,
+                target=member,
+                unserved=unserved,
+                release=loss.release_time,
             )
-            move.release = max(move.release, loss.release_time)
         else:
             for owner, part in _grouped(data, self._owners(system, data, member)):
                 if owner is not None:
@@ -382,7 +361,7 @@ class MoveTracker:
                     self._store_loss(system, part, OwnerLoss(owner, cause, taken=(member, now)))
                 elif was_known:
                     first = self._causes.of_first()
-                    self._note(TAKEN, system, part, first, source=None, target=member)
+                    self._events.note(TAKEN, system, part, first, source=None, target=member)
 
     def _lost(
         self, change: Change, system: str, data: Sequence[str], loss: OwnerLoss | None
@@ -404,14 +383,16 @@ class MoveTracker:
             had_two_owners = cause.reason == "double"
             if start is not None and self._starts.has_watched_since(start) and not had_two_owners:
                 unserved = max(0.0, at - start)
-            self._note(TAKEN, system, data, cause, source=member, target=target, unserved=unserved)
+            self._events.note(
+                TAKEN, system, data, cause, source=member, target=target, unserved=unserved
+            )
         elif data:
             # Without quorum this node learns of the next owner too late, if at all.
             alone = member == self._me and not self._membership.has_quorum
             if alone:
                 missing = self._membership.quorum_tracker.unreachable()
                 cause = self._causes.of_lone_release(change, system, cause, missing)
-                self._note(RELEASED, system, data, cause, source=member, target=None)
+                self._events.note(RELEASED, system, data, cause, source=member, target=None)
             began = self._clock.seconds() if since is None else since
             known = release or OwnerLoss(member, cause, began=began, outage_start=start)
             self._store_loss(system, data, replace(known, cause=cause, since=since, released=alone))
@@ -430,7 +411,7 @@ class MoveTracker:
         if not gone:
             return data
         self._forget(system, gone)
-        self._note(RELEASED, system, gone, cause, source=member, target=None)
+        self._events.note(RELEASED, system, gone, cause, source=member, target=None)
         return [datum for datum in data if datum in movable]
 
     def _movable(self, member: str, system: str, data: Sequence[str]) -> Container[str]:
@@ -460,7 +441,7 @@ class MoveTracker:
         released = [datum for datum in yielded if self._losses[system][datum].owner == self._me]
         if released:
             split_brain = _split_brain(self._me, peer)
-            self._note(RELEASED, system, released, split_brain, source=self._me, target=peer)
+            self._events.note(RELEASED, system, released, split_brain, source=self._me, target=peer)
         gossip_failed = Cause("down", f"gossip with {peer} failed")
         self._store_loss(system, yielded, OwnerLoss(peer, gossip_failed, since=None))
 
@@ -535,40 +516,9 @@ class MoveTracker:
         self._store_loss(system, data, replace(loss, reported=True))
         start = noticed if loss.outage_start is None else loss.outage_start
         seconds = self._clock.seconds() - start
-        self._note(
+        self._events.note(
             UNSERVED, system, data, loss.cause, source=loss.owner, target=None, unserved=seconds
         )
-
-    def _note(
-        self,
-        kind: str,
-        system: str,
-        data: Sequence[str],
-        cause: Cause | None,
-        *,
-        source: str | None,
-        target: str | None,
-        unserved: float | None = None,
-    ) -> _Move:
-        """Add data points to the pending event with the same kind, source, target and cause.
-
-        :param source: the previous owner, if there was one.
-        :param target: the new owner, or the one that remains after a split brain.
-        :param unserved: the seconds without service, if known.
-        """
-        if source == target and cause is not None and cause.reason in REBALANCING:
-            cause = RECOMPUTED  # that would have led to a different owner
-        elif kind == TAKEN and cause is RECOMPUTED:
-            # The gossip about a release can overtake that about its cause.
-            cause = self._causes.of_placement(system)
-        key = _Key(kind, system, source, target, cause or RECOMPUTED)
-        move = self._gathering.setdefault(key, _Move(unserved=unserved))
-        move.data += data
-        if unserved is None or move.unserved is None:
-            move.unserved = None
-        else:
-            move.unserved = max(unserved, move.unserved)
-        return move
 
     def _flush_soon(self) -> None:
         """Record the pending events now, unless similar moves are expected shortly."""
@@ -580,25 +530,11 @@ class MoveTracker:
 
     def _is_growing(self) -> bool:
         """Return whether more acquisitions, releases or losses may join a pending event."""
-        return any(map(self._has_more_under_way, self._gathering)) or self._has_similar_loss()
-
-    def _has_more_under_way(self, key: _Key) -> bool:
-        """Return whether the member of a pending event has claims that lead to the same event."""
-        if key.target is None:
-            member = key.source
-            coming = {Phase.RELEASING}
-        else:
-            member = key.target
-            coming = {Phase.TAKING, Phase.UNSURE}
-        roster = self._membership.roster
-        if member is None or member not in roster:
-            return False
-        claims = roster[member].claims or NO_CLAIMS
-        return not coming.isdisjoint(claims.get(key.system, {}).values())
+        return self._events.expects_more() or self._has_similar_loss()
 
     def _has_similar_loss(self) -> bool:
         """Return whether a loss with the cause of a pending event may still become a move."""
-        causes = {key.cause for key in self._gathering}
+        causes = self._events.pending_causes()
         for losses in self._losses.values():
             distinct = set(losses.values())  # thousands of data points may share one loss
             if any(loss.cause in causes and not loss.released for loss in distinct):
@@ -607,45 +543,8 @@ class MoveTracker:
 
     def _flush(self) -> None:
         self._timers.cancel(self._flush_soon)
-        moves = self._gathering
-        self._gathering = {}
         self._gathered = 0.0
-        service = cache(self._service)
-        for (kind, system, source, target, cause), move in moves.items():
-            data = tuple(move.data)
-            members = self._members(system, move.data)
-            about = EventDetails(
-                system, data, source, target, unserved=move.unserved, members=members
-            )
-            if kind == UNSERVED and system in service():
-                cause = cause._replace(text=with_shortages(cause.text, service()[system]))
-            self._record(kind, about, cause, move.release)
-
-    def _members(self, name: str, data: Sequence[str]) -> tuple[str, ...]:
-        """Return the resources that data points name, with each group replaced by its members."""
-        current = self._config.current.systems.get(name)
-        before = self._former.systems.get(name)
-        members: list[str] = []
-        for datum in data:
-            system = current if current is not None and datum in current.points else before
-            point = system.special.get(datum) if system is not None else None
-            members += point.members if point is not None else (datum,)
-        return tuple(members)
-
-    def _record(self, kind: str, about: EventDetails, cause: Cause, release: float = 0.0) -> None:
-        # An event lists the members only if they differ from the data points.
-        members = () if about.members == about.data else about.members
-        about = structs.replace(about, reason=cause.reason, members=members)
-        system = self._config.current.systems.get(about.system or "")
-        text = message(kind, about, cause.text, verifies=bool(system and system.confirms_starts))
-        if release >= LATE:
-            text += f"; the release took {release:.0f} s"
-        level = log_level(kind, about, is_demotion=self._causes.is_demotion(cause))
-        _log.emit(level, "{text}", text=text)
-        about = structs.replace(about, routine=level is LogLevel.info)
-        is_coalescing = bool(self._membership.backoff())  # this node lags, or its cluster starts
-        self._journal.note_event(kind, text, about, defer=is_coalescing)
-        call_each(self.observers, kind, about)
+        self._events.flush()
 
 
 def _transitions(had: Claims, has: Claims, lost: Mapping[str, Sized]) -> Iterator[_Transition]:
