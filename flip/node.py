@@ -35,6 +35,7 @@ from flip.membership.witness import Echo
 from flip.monitoring.absences import Absences
 from flip.monitoring.alarm_conditions import derived_alarms
 from flip.monitoring.alarm_registry import AlarmRegistry
+from flip.monitoring.draining_status import awaited_connections
 from flip.monitoring.events import EventLog
 from flip.monitoring.expected_alarms import is_expected
 from flip.monitoring.impairments import ImpairmentReporter
@@ -196,7 +197,14 @@ class Node(OrderedService):
         self._scripts = scripts = NotifyScriptRunner(reactor, runner, reconciler, membership, alarm)
         parts.notifiers.append(scripts)
         self.restart = GracefulRestart(
-            reactor, self._rng, membership, reconciler, parts.state_hooks, self.journal, scripts
+            reactor,
+            self._rng,
+            membership,
+            reconciler,
+            parts.state_hooks,
+            self.journal,
+            scripts,
+            partial(awaited_connections, parts),
         )
         self.add(self._components(), memories, graceful=self._ticket is not None)
         super().startService()

@@ -14,10 +14,12 @@ from typing import Any
 
 from flip.errors import ControlUnavailable
 from flip.escaping import escape_line
+from flip.monitoring.wording import without_countdown
 
 EXIT_STATUSES = {"served": 0, "unknown": 3, "failed": 5}  # by final state
 POLL = 0.1  # seconds between requests for the progress
 REMINDER = 10.0  # seconds after which an unchanged progress is printed again
+REFRESH = 2.0  # seconds after which a terminal gets the new figures of a countdown
 PATIENCE = 30.0  # seconds for which the node may be silent or without quorum, as in a restart
 
 # A `text`, and a `state`: "moving", or a key of `EXIT_STATUSES`. A move may also have the number of
@@ -48,7 +50,7 @@ def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) 
     began = time.monotonic()
     last_known_at = began
     printed_at = began
-    printed_text = None
+    printed_text = ""
     stall = _Stall()
     while True:
         try:
@@ -63,13 +65,20 @@ def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) 
         unknown_for = time.monotonic() - last_known_at
         if progress["state"] == "failed" or unknown_for > PATIENCE:
             return progress
-        if not quiet and (text != printed_text or time.monotonic() - printed_at > REMINDER):
+        if not quiet and _is_due(text, printed_text, time.monotonic() - printed_at):
             printed_text = text
             printed_at = time.monotonic()
             print(escape_line(f"{name}: {text} ({printed_at - began:.1f} s)"), flush=True)
         if progress["state"] == "served":
             return progress
         time.sleep(POLL)
+
+
+def _is_due(text: str, printed: str, age: float) -> bool:
+    """Return whether to print a text, `age` seconds after the last one."""
+    if age > REMINDER or without_countdown(text) != without_countdown(printed):
+        return True
+    return text != printed and age > REFRESH and sys.stdout.isatty()
 
 
 class _Stall:

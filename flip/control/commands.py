@@ -18,6 +18,7 @@ from flip.control.events_page import read_events
 from flip.control.server import Command
 from flip.errors import BadRequest, CannotConfirm, CannotRelease
 from flip.monitoring.drain_progress import drain_progress
+from flip.monitoring.draining_status import expected_drain_time
 from flip.monitoring.ownership import where
 from flip.monitoring.parts import RunningNode
 from flip.monitoring.status import status
@@ -46,6 +47,7 @@ def commands(
         "retry": node.retry,
         "drain": node.drain,
         "drain-progress": node.drain_progress,
+        "drain-time": node.drain_time,
         "undrain": node.undrain,
         "pause": node.pause,
         "resume": node.resume,
@@ -87,6 +89,10 @@ class _NodeCommands:
         if type(waited) not in (int, float) or not 0 <= waited <= sys.float_info.max:
             raise BadRequest(f"waited must be a number of seconds, not {waited!r}.")
         return drain_progress(self._running.parts, self._named_systems(request), waited)._asdict()
+
+    def drain_time(self, request: Mapping[str, Any]) -> float:
+        """Return the seconds of connection draining that may follow a drain; 0 for none."""
+        return expected_drain_time(self._running.parts, self._named_systems(request))
 
     def undrain(self, request: Mapping[str, Any]) -> Deferred[bool]:
         """End a drain; the result says whether that will survive a restart."""

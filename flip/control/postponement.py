@@ -16,6 +16,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.errors import LeasesPending, StopInProgress
+from flip.monitoring.wording import without_countdown
 from flip.timers import Timers
 
 PAUSE = 1.0  # seconds between attempts
@@ -102,8 +103,8 @@ class Postponement:
     def _waited_for(self, awaited: str) -> float:
         """Return the seconds for which the attempts have awaited the same thing."""
         now = self._clock.seconds()
-        if awaited != self._awaited:
-            self._awaited = awaited
+        if self._awaited is None or without_countdown(awaited) != without_countdown(self._awaited):
             self._awaited_since = now
             self._next_report = now
+        self._awaited = awaited
         return now - self._awaited_since

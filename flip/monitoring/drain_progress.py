@@ -3,6 +3,8 @@
 A command that waits for a drain asks repeatedly. An *obstacle* needs an operator, and makes the
 drain "blocked"; anything else that is still *awaited* makes it "moving". An *outdated* node is one
 whose configuration a peer outranks (R7 in docs/internals/design.md).
+
+A drain is not complete while connections finish on the node, or it forwards those of a peer.
 """
 
 from __future__ import annotations
@@ -14,6 +16,7 @@ from typing import Literal, NamedTuple
 from flip.config.declarations import ONE_OWNER
 from flip.log import few
 from flip.monitoring.arrivals import step_allowance
+from flip.monitoring.draining_status import awaited_connections
 from flip.monitoring.handover_progress import (
     HandoverProgress,
     HandoverStage,
@@ -48,6 +51,18 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
 
     :param only: the drained systems; None for the whole node, including its former systems.
     """
+    handover = _handover_progress(node, only, waited)
+    connections = awaited_connections(node, only)
+    if connections is None or handover.state == "blocked":
+        return handover
+    text = handover.text if handover.state == "moving" else f"waiting for {connections.text}"
+    # The end of the connections is a step, so that what follows it gets its own allowance.
+    steps = handover.steps + 1
+    return DrainProgress("moving", text, steps, handover.allowance + connections.drain_time)
+
+
+def _handover_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -> DrainProgress:
+    """Return the progress of a drain, apart from connection draining."""
     reconciler = node.reconciler
     # A removed system has a reconciler until it is released, and only its claims count.
     names = [name for name in only or reconciler.systems if name in node.config.systems]

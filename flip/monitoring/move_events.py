@@ -14,6 +14,7 @@ from msgspec import structs
 from twisted.logger import LogLevel
 
 from flip.config import Config
+from flip.config.resources import resource_of
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS
@@ -28,7 +29,11 @@ from flip.monitoring.problems import with_shortages
 from flip.monitoring.status_types import DataStatus
 from flip.observers import call_each
 from flip.wire.claims import Phase
+from flip.wire.draining import decode_draining
 
+# Seconds without an owner that connection draining bridges. The old owner answers no ARP request,
+# so in a longer gap a new neighbour also misses its first retry.
+BRIDGED = 1.0
 SLOW_RELEASE = 5.0  # seconds from which an event says how long the release took
 REBALANCING = frozenset({"back", "division", "fit", "undrained"})  # reasons for a move
 
@@ -43,6 +48,7 @@ class _Key(NamedTuple):
     source: str | None
     target: str | None
     cause: Cause
+    kept_serving: bool
 
 
 @dataclass(slots=True)
@@ -120,7 +126,41 @@ class MoveEvents:
         elif kind == TAKEN and cause is RECOMPUTED:
             # The gossip about a release can overtake that about its cause.
             cause = self._causes.of_placement(system)
-        key = _Key(kind, system, source, target, cause or RECOMPUTED)
+        key = _Key(kind, system, source, target, cause or RECOMPUTED, kept_serving=False)
+        if served := self._kept_serving(key, data, unserved):
+            gapless = key._replace(kept_serving=True)
+            self._merge(gapless, [datum for datum in data if datum in served], 0.0, release)
+            data = [datum for datum in data if datum not in served]
+        if data:
+            self._merge(key, data, unserved, release)
+
+    def _kept_serving(self, key: _Key, data: Sequence[str], gap: float | None) -> set[str]:
+        """Return the data points that connection draining has kept in service during their move.
+
+        A virtual MAC leaves the old owner at the release, so its VIPs are never among them.
+
+        :param gap: the seconds since the release began, if known.
+        """
+        roster = self._membership.roster
+        system = self._config.systems.get(key.system)
+        is_prompt = key.kind == TAKEN and gap is not None and gap < BRIDGED
+        if not is_prompt or system is None or key.source is None or key.source not in roster:
+            return set()
+        record = roster[key.source].record
+        if record is None or not record.draining or not roster.present(key.source):
+            return set()
+        draining = set(map(resource_of, decode_draining(record.draining)))
+        points = (system.points[datum] for datum in data if datum in system.points)
+        return {
+            point.id
+            for point in points
+            if draining.issuperset(map(resource_of, point.members))
+            and not point.config.get("virtual_mac")
+        }
+
+    def _merge(
+        self, key: _Key, data: Sequence[str], unserved: float | None, release: float
+    ) -> None:
         move = self._gathering.setdefault(key, _Move(unserved=unserved))
         move.data += data
         if unserved is None or move.unserved is None:
@@ -152,7 +192,7 @@ class MoveEvents:
         moves = self._gathering
         self._gathering = {}
         service = cache(self._service)
-        for (kind, system, source, target, cause), move in moves.items():
+        for (kind, system, source, target, cause, _), move in moves.items():
             data = tuple(move.data)
             members = self._members(system, move.data)
             about = EventDetails(

@@ -22,6 +22,7 @@ from flip.config.validation.insecure_keys import published_key_note
 from flip.membership.roster import Claims, Member, State
 from flip.membership.service import Membership
 from flip.monitoring import address_status, lease_status
+from flip.monitoring.draining_status import draining_status
 from flip.monitoring.impairments import impairments
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.problems import find_problems
@@ -112,6 +113,8 @@ def status(node: NodeParts) -> NodeStatus:
             for event in node.journal.events(EVENTS)
         ],
     }
+    if draining := draining_status(node):
+        document["connection_draining"] = draining
     document["troubles"] = [problem.plain() for problem in find_problems(document)]
     return document
 

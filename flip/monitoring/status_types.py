@@ -118,6 +118,28 @@ class KeptStatus(TypedDict):
     unanswered: NotRequired[list[str]]  # addresses for which peers get no answer
 
 
+class FinishingStatus(TypedDict):
+    """The released VIPs whose connections are finishing on this node."""
+
+    vips: list[str]
+    connections: int | None  # those that are open; None if they have not been counted
+    left: float  # time until the last of them is reset
+
+
+class ForwardingStatus(TypedDict):
+    """The VIPs whose earlier connections this node forwards to one old owner."""
+
+    vips: list[str]
+    left: float  # time until that ends at the latest
+
+
+class ConnectionDrainingStatus(TypedDict):
+    """This node's part in the connection draining of one system."""
+
+    finishing: FinishingStatus | None
+    forwarding: dict[str, ForwardingStatus]  # by the ID of the old owner
+
+
 class SystemStatus(TypedDict):
     """The desired and the actual state of one system on this node."""
 
@@ -262,6 +284,8 @@ class NodeStatus(TypedDict):
     risks: NotRequired[list[AlarmFields]]  # what would be missing after the loss of one host
     systems: dict[str, SystemStatus]  # this node's systems, by name
     muted: NotRequired[list[str]]  # VIPs that this node does not answer for (R10)
+    # By system; present only if one of this node's systems has that setting.
+    connection_draining: NotRequired[dict[str, ConnectionDrainingStatus]]
     voting: Voting
     guard: GuardStatus | None  # None if no system needs a lease watchdog
     alarms: list[str]  # `active_alarms` as text

@@ -2,10 +2,23 @@
 
 from __future__ import annotations
 
+import math
 import re
 
 # A number that stands alone, unlike one in a name or an address. A status tells failures apart.
 _FIGURE = re.compile(r"(?<![\w.:/-])(?<!status )\d+(\.\d+)?(?![\w-]|[.:]\w)")
+_COUNTDOWN = re.compile(r"\d+(?= open, at most | s left$)")
+
+
+def countdown(seconds: float, connections: int | None = None) -> str:
+    """Describe what remains of connection draining, for the end of a message."""
+    left = f"at most {math.ceil(seconds)} s left"
+    return left if connections is None else f"{connections} open, {left}"
+
+
+def without_countdown(message: str) -> str:
+    """Return what stays the same while the `countdown` of a message runs."""
+    return _COUNTDOWN.sub("#", message)
 
 
 def without_figures(message: str) -> str:

@@ -11,8 +11,10 @@ To *vacate* a system is to release all its resources, and to be ineligible for i
 from __future__ import annotations
 
 import enum
+import math
 import random
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
+from typing import NamedTuple
 
 from twisted.internet.defer import Deferred, gatherResults, succeed
 from twisted.internet.interfaces import IReactorTime
@@ -43,10 +45,23 @@ TCP_LIMIT = 0.5  # seconds of that time for telling the peers that answer no pin
 BACKOFF = 1.0  # maximum seconds to wait after two nodes have announced a restart at once
 QUICKEST = 1.0  # seconds that a node is assumed to be away at least
 POLL = 0.02  # seconds
+DRAINING_POLL = 0.2  # seconds
+DRAININGS = 2  # drain times that a restart waits for: those of a move and of a move back
 
 # Tests whether the next run could start. It may return a function that tells whether its result has
 # since become stale.
 StartupCheck = Callable[[], Awaitable[Callable[[], bool] | None]]
+
+
+class AwaitedConnections(NamedTuple):
+    """The connection draining that the end of this process would cut short.
+
+    :ivar text: the words that follow "waiting for".
+    :ivar drain_time: the seconds for which connections may drain after one move.
+    """
+
+    text: str
+    drain_time: float
 
 
 class Stage(enum.Enum):
@@ -57,7 +72,7 @@ class Stage(enum.Enum):
     """
 
     IDLE = enum.auto()
-    CHECKING = enum.auto()  # whether the installed version can start
+    CHECKING = enum.auto()  # whether the installed version can start, once no connection drains
     WAITING = enum.auto()  # for its turn, and for running programs
     ANNOUNCED = enum.auto()  # and waiting for the acknowledgements
     BACKING_OFF = enum.auto()  # because a peer may have announced a restart at the same time
@@ -321,6 +336,7 @@ class RestartConditions:
 class GracefulRestart:
     """Brings a node into a state in which it can exit without releasing its resources.
 
+    :param connections: returns the connection draining in which this node takes part, or None.
     :ivar stage: how far the restart has come.
     :ivar awaited: what `prepare` waits for, as a phrase; None during the `StartupCheck`.
     """
@@ -334,6 +350,7 @@ class GracefulRestart:
         state_hooks: StateHooks,
         journal: Journal,
         notify_scripts: NotifyScriptRunner,
+        connections: Callable[[], AwaitedConnections | None] = lambda: None,
     ) -> None:
         self.stage = Stage.IDLE
         self.awaited: str | None = None
@@ -346,6 +363,8 @@ class GracefulRestart:
         self._conditions = RestartConditions(
             membership, reconciler, state_hooks, journal, notify_scripts
         )
+        self._connections = connections
+        self._draining_limit = math.inf  # when this restart gives up waiting for connections
         self._vacated: frozenset[str] = frozenset()
         self._is_check_stale: Callable[[], bool] | None = None  # from the last `StartupCheck`
         self._halted: list[str] = []  # the paused systems whose service is down
@@ -386,11 +405,14 @@ class GracefulRestart:
             Stage.ANNOUNCED: self._confirm,
             Stage.BACKING_OFF: self._back_off,
         }
+        self._draining_limit = math.inf
         self._feed(Input.REQUESTED)
         try:
             while self.stage.preparing:
                 inputs_before = self._input_count  # `_feed` counts every input
                 result = await steps[self.stage]()
+                if self._awaited_connections():  # they have begun to drain during the step
+                    result = Input.RECONFIGURED  # withdraws any announcement, and starts again
                 if result is None or inputs_before != self._input_count:
                     continue  # no result, or a later input has made it obsolete
                 is_last_step = advance(self.stage, result).replaces
@@ -505,8 +527,34 @@ class GracefulRestart:
                 " and stopped. Start the service, or run 'flip resume', first."
             )
 
-    async def _check(self, check: StartupCheck) -> Input:
+    def _awaited_connections(self) -> AwaitedConnections | None:
+        """Return the connections to wait for, unless the wait would prolong an outage."""
+        if not self.stage.preparing or any(map(self._reconciler.cluster_view.alone, self._vacated)):
+            return None
+        return self._connections()
+
+    async def _await_connections(self) -> None:
+        """Wait until connection draining has ended.
+
+        :raises CannotRestart: further moves keep it from ending.
+        """
+        while connections := self._awaited_connections():
+            now = self._clock.seconds()
+            if self._draining_limit == math.inf:
+                self._draining_limit = now + DRAININGS * connections.drain_time + PREPARE_LIMIT
+            if now >= self._draining_limit:
+                raise CannotRestart(
+                    "Connection draining has not ended in time, and a restart would break the"
+                    " connections. Try again when 'flip events' shows no further moves."
+                )
+            self.awaited = connections.text
+            await self._pause(DRAINING_POLL)
+
+    async def _check(self, check: StartupCheck) -> Input | None:
         """Run the startup check, and set the limits of the wait that follows."""
+        await self._await_connections()  # first, because the result could be an hour old otherwise
+        if not self.stage.preparing:
+            return None
         began = self._clock.seconds()
         self.awaited = None
         self._is_check_stale = await check()

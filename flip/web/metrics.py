@@ -31,6 +31,7 @@ from flip.monitoring.move_messages import UNSERVED, is_takeover
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.problems import failing_data
 from flip.monitoring.status_types import MemberStatus, NodeStatus
+from flip.web.draining_metrics import draining_metrics
 from flip.web.owner_metrics import owner_metrics
 from flip.web.response import Response, Steps
 from flip.wire.eligibility import ExclusionCause
@@ -194,6 +195,7 @@ class Metrics:
         yield from _maintenance_metrics(node, status)
         yield from _system_metrics(status)
         yield from owner_metrics(status)
+        yield from draining_metrics(status)
         yield _check_metric(status)
         self._moves.retain(node.config.systems)
         yield from self._moves.families(node.config.systems)

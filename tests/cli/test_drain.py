@@ -34,6 +34,7 @@ class DrainTests(CommandCase):
 
         def serve() -> None:
             connection, _ = listening.accept()
+            listening.close()
             with connection:
                 self.requests.append(json.loads(connection.recv(1000)))
                 connection.sendall(json.dumps(answer).encode() + b"\n")

@@ -5,6 +5,7 @@ import io
 from itertools import chain, count, repeat
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 from hamcrest import assert_that, equal_to, less_than
 from twisted.internet.task import Clock
@@ -40,6 +41,13 @@ class ProgressTests(SynchronousTestCase):
     def test_time_limit_begins_after_a_slow_handover(self):
         lines = self.printed((100, {"boot": "1", "awaited": ["a hook"]}))
         assert_that(lines[:2], equal_to(["a hook (1 s)", "a hook (11 s)"]))
+
+    def test_interruption_says_that_the_restart_continues(self):
+        self.patch(client, "request", Mock(side_effect=[{"settled": True}, KeyboardInterrupt]))
+        self.patch(restart, "control_socket", Path)
+        with contextlib.redirect_stderr(io.StringIO()) as printed:
+            self.assertRaises(KeyboardInterrupt, restart.run, "socket")
+        self.assertIn("still restarts", printed.getvalue())
 
     def test_quick_restart_prints_no_wait(self):
         assert_that(self.printed((0.8, None)), equal_to([]))

@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.control.postponement import ExplainedWait
 from flip.control.server import ControlFactory
 from flip.errors import LeasesPending, StopInProgress
+from flip.monitoring.wording import countdown
 
 LEASE_PATIENCE = 30
 COMMITTED = {"ok": True, "result": "committed"}
@@ -104,6 +105,15 @@ class ExplainedWaitTests(ConnectionCase):
         assert_that(self.lines_after(30), empty())
         self.result.callback("committed")
         assert_that(self.lines_after(0), equal_to([COMMITTED]))
+
+    def test_countdown_is_reported_only_as_a_reminder(self):
+        self.send(None, progress=True)
+        lines = []
+        for left in range(30, 18, -1):
+            self.awaited = countdown(left, left)
+            lines += self.lines_after(1)
+        waits = (f"{countdown(30, 30)} (1 s)", f"{countdown(20, 20)} (11 s)")
+        assert_that(lines, equal_to([{"progress": f"waiting for {wait}"} for wait in waits]))
 
     def test_command_continues_without_its_client(self):
         self.send(None, progress=True)

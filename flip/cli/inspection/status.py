@@ -36,6 +36,7 @@ from flip.config.quorum import nodes_needed
 from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.monitoring.check_status import checks_of, demotion, title
+from flip.monitoring.wording import countdown
 from flip.plurals import quantity
 
 if TYPE_CHECKING:
@@ -144,6 +145,7 @@ def show(status: Status, page: Page, *, verbose: bool = False) -> None:
     _show_members(status, unreached(status), page)
     _show_systems(status, page)
     show_addresses(status, page, brief=brief)
+    _show_connection_draining(status, page)
     if brief:
         page.line("--verbose shows the addresses and leases of each system.")
     page.line()
@@ -434,6 +436,20 @@ def show_addresses(status: Mapping[str, Any], page: Page, *, brief: bool = False
     if muted := status.get("muted"):
         text = f"{few(muted, MOST_LINES)}; another host answers, and this node has no quorum"
         page.paragraph(Cell("muted:", "red"), text)
+
+
+def _show_connection_draining(status: Status, page: Page) -> None:
+    """Print the connections that finish on this node, and those that it forwards."""
+    for name, system in status.get("connection_draining", {}).items():
+        lead = Cell(f"{name}:", "yellow")
+        if finishing := system["finishing"]:
+            vips = few(finishing["vips"], MOST_LINES)
+            rest = countdown(finishing["left"], finishing["connections"])
+            page.paragraph(lead, f"connections to {vips} are finishing on this node: {rest}")
+        for peer, forward in system["forwarding"].items():
+            vips = few(forward["vips"], MOST_LINES)
+            rest = countdown(forward["left"])
+            page.paragraph(lead, f"earlier connections to {vips} are forwarded to {peer}: {rest}")
 
 
 def _describe_units(system: Mapping[str, Any]) -> str:

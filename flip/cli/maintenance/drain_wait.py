@@ -1,16 +1,31 @@
-"""``flip drain --wait``: wait until other nodes serve the resources."""
+"""``flip drain --wait``: wait until other nodes serve the resources, and connections have ended."""
 
 from __future__ import annotations
 
+import shlex
 import sys
 from pathlib import Path
 
 from flip.cli.progress import EXIT_STATUSES, Progress, follow
 from flip.control import client
-from flip.errors import RequestRefused
+from flip.errors import ControlUnavailable, RequestRefused
 from flip.escaping import escape_line, escape_text
 
 GRACE = 5.0  # seconds for an obstacle to clear by a retry, or by news of a peer's undrain
+
+
+def advise_waiting(path: Path, system: str | None) -> None:
+    """Print how to wait, if connections may depend on a node that was just drained."""
+    try:
+        seconds = client.request(path, "drain-time", system=system)
+    except (ControlUnavailable, RequestRefused):  # an older version drains no connections
+        return
+    if seconds:
+        command = f"flip drain {shlex.quote(system)} --wait" if system else "flip drain --wait"
+        print(
+            f"Open connections may take {seconds:.0f} s to finish. A stop or reboot breaks them, so"
+            f" run '{command}' first."
+        )
 
 
 def wait_for_drain(path: Path, system: str | None) -> int:

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from flip.cli.arguments import add_node, control_socket, duration
 from flip.cli.help_text import add_command
-from flip.cli.maintenance.drain_wait import wait_for_drain
+from flip.cli.maintenance.drain_wait import advise_waiting, wait_for_drain
 from flip.cli.page import lasted
 from flip.cli.progress import print_interruption, print_wait
 from flip.control import client
@@ -75,8 +75,9 @@ def _add_drain_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--wait",
         action="store_true",
-        help="wait until the resources have left this node and other nodes serve them; the exit"
-        " status is 5 if that fails, and 3 if the result is unknown",
+        help="wait until the resources have left this node, other nodes serve them, and any"
+        " connection draining has ended; the exit status is 5 if that fails, and 3 if the result is"
+        " unknown",
     )
 
 
@@ -239,4 +240,8 @@ def run(name: str, args: argparse.Namespace) -> int:
     if may_be_lost:
         print(FORGOTTEN, file=sys.stderr)
         return _NOT_SAVED
-    return wait_for_drain(path, args.system) if given.get("wait") else 0
+    if given.get("wait"):
+        return wait_for_drain(path, args.system)
+    if name == "drain":
+        advise_waiting(path, args.system)
+    return 0

@@ -75,7 +75,8 @@ def add(subparsers: Any) -> None:
         description="Replace the running daemon with the installed version, after checking that"
         " it can start, and that no service would be lost. The node keeps its resources; they"
         " fail over if it is not back within 10 s. Resources of exclusive systems are handed over,"
-        " and so is everything while a peer runs a version without this command.",
+        " and so is everything while a peer runs a version without this command. The restart"
+        " waits until connection draining has ended on this node.",
         notes=[
             "Exit status: 0 the new process is running; 1 the restart was refused, or the node did"
             f" not come back; {UNSUPPORTED} the running version does not support this command."
@@ -99,6 +100,13 @@ def run(args: argparse.Namespace) -> int:
             on_progress=printer.report,
             on_silence=printer.silence,
         )
+    except KeyboardInterrupt:
+        print(
+            "flip restart: interrupted, but the node still restarts when its wait ends;"
+            " 'flip events' shows when it has.",
+            file=sys.stderr,
+        )
+        raise
     except RequestRefused as error:
         if not _is_unknown_command(error):
             raise

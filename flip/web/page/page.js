@@ -144,7 +144,23 @@ function system([name, data]) {
   }
   made.append(list);
   if (owners.length > MOST_OWNERS) made.append(element("div", "The other owners are under Nodes.", "dim"));
+  made.append(...drainingLines(name).map((line) => element("div", line, "dim")));
   return made;
+}
+
+// Describe this node's part in a system's connection draining, as `flip status` does.
+function drainingLines(name) {
+  const { finishing, forwarding = {} } = status.connection_draining?.[name] ?? {};
+  const left = (part) => `at most ${Math.ceil(part.left)} s left`;
+  const lines = [];
+  if (finishing) {
+    const open = finishing.connections === null ? "" : `${number.format(finishing.connections)} open, `;
+    lines.push(`connections to ${few(finishing.vips)} are finishing on this node: ${open}${left(finishing)}`);
+  }
+  for (const [peer, forward] of Object.entries(forwarding)) {
+    lines.push(`earlier connections to ${few(forward.vips)} are forwarded to ${peer}: ${left(forward)}`);
+  }
+  return lines;
 }
 
 // Return who has a system's data points: a row for each node and condition, with outages first.
