@@ -10,7 +10,7 @@ reply tuple is the VIP. Entries and their parts are handled as netlink attribute
 
 An entry is replaced by deleting it and adding it again, so a refused addition would lose the
 connection. A *rehearsal* therefore first adds a copy to a spare zone (a separate part of the
-table), and deletes it again. The constants are from linux/netfilter/nfnetlink_conntrack.h.
+table), and deletes it again.
 """
 
 from __future__ import annotations
@@ -24,6 +24,42 @@ from typing import NamedTuple
 
 from flip.errors import AddressError
 from flip.kernel.blocking import BlockingRequests
+from flip.kernel.netlink.conntrack import (
+    ADDRESSES,
+    DELETE,
+    DESTINATION_IP,
+    DESTINATION_PORT,
+    ECHO_ID,
+    GET,
+    HEADER,
+    HELPER,
+    ID,
+    LABELS,
+    LIBERAL,
+    LOWEST_PORT,
+    MARK,
+    MASTER,
+    NAT_IP,
+    NAT_PORTS,
+    NEW,
+    OFFLOADED,
+    ORIGINAL,
+    PORTS,
+    PROTOCOL,
+    PROTOCOL_INFO,
+    REPLY,
+    SOURCE_IP,
+    SOURCE_NAT,
+    SOURCE_PORT,
+    STATUS,
+    TCP,
+    TCP_FLAGS,
+    TIMEOUT,
+    TRANSLATED_DESTINATION,
+    TRANSLATED_SOURCE,
+    TUPLE_ZONE,
+    ZONE,
+)
 from flip.kernel.netlink.rtnetlink import (
     ACK,
     CREATE,
@@ -41,48 +77,6 @@ from flip.kernel.sockets import NETLINK_NETFILTER, HostSockets
 
 ATTENTION = 0.005  # seconds between two calls of `attend`
 SPARE_ZONE = b"\xf1\x1b"  # a conntrack zone that no packet is expected to be in
-# The message types (IPCTNL_MSG_CT_*).
-NEW = 0x100
-GET = 0x101
-DELETE = 0x102
-HEADER = 4  # bytes of nfgenmsg, which begins with the address family
-# The attributes of an entry (CTA_*), of which MASTER marks a related connection.
-ORIGINAL = 1
-REPLY = 2
-STATUS = 3
-PROTOCOL_INFO = 4
-HELPER = 5
-SOURCE_NAT = 6
-TIMEOUT = 7
-MARK = 8
-ID = 12
-MASTER = 14
-ZONE = 18
-LABELS = 22
-# The bits of its status (IPS_SRC_NAT, IPS_DST_NAT and IPS_OFFLOAD).
-TRANSLATED_SOURCE = 1 << 4
-TRANSLATED_DESTINATION = 1 << 5
-OFFLOADED = 1 << 14
-# The attributes of a tuple (CTA_TUPLE_*).
-ADDRESSES = 1
-PORTS = 2
-TUPLE_ZONE = 3
-# Within PORTS (CTA_PROTO_*). Here and below, a dictionary has the type for each address family.
-PROTOCOL = 1
-SOURCE_PORT = 2
-_DESTINATION_PORT = 3
-ECHO_ID = {socket.AF_INET.value: 4, socket.AF_INET6.value: 7}
-# Within ADDRESSES (CTA_IP_*).
-SOURCE_IP = {socket.AF_INET.value: 1, socket.AF_INET6.value: 3}
-_DESTINATION_IP = {socket.AF_INET.value: 2, socket.AF_INET6.value: 4}
-# The attributes of a translation: its lowest address, and its range of ports.
-NAT_IP = {socket.AF_INET.value: 1, socket.AF_INET6.value: 4}
-NAT_PORTS = 3
-LOWEST_PORT = 1
-# The state of TCP within PROTOCOL_INFO, and the flags of its two directions.
-TCP = 1
-TCP_FLAGS = (4, 5)
-LIBERAL = 0x08  # accept any window, which a new entry cannot know
 
 
 class _NetfilterSockets(HostSockets):
@@ -191,7 +185,7 @@ def _is_replaceable(ips: Collection[bytes], message: Message, entry: dict[int, m
         return False
     family = message.payload[0]
     reply_addresses = attributes(attributes(entry[REPLY])[ADDRESSES])
-    translated = bytes(reply_addresses[_DESTINATION_IP[family]])
+    translated = bytes(reply_addresses[DESTINATION_IP[family]])
     return translated in ips and HELPER not in entry and MASTER not in entry
 
 
@@ -250,12 +244,12 @@ def _split_translation(
     addresses = attributes(reply[ADDRESSES])
     ports = attributes(reply[PORTS])
     source = SOURCE_IP[family]
-    destination = _DESTINATION_IP[family]
+    destination = DESTINATION_IP[family]
     translation = attribute(NAT_IP[family], bytes(addresses[destination]))
     addresses[destination] = attributes(original[ADDRESSES])[source]
     # Do the same for the port, or for the ID that a ping has instead.
     echo_id = ECHO_ID[family]
-    for in_reply, in_original in ((_DESTINATION_PORT, SOURCE_PORT), (echo_id, echo_id)):
+    for in_reply, in_original in ((DESTINATION_PORT, SOURCE_PORT), (echo_id, echo_id)):
         if in_reply in ports:
             lowest_port = attribute(LOWEST_PORT, bytes(ports[in_reply]))
             translation += attribute(NAT_PORTS | NESTED, lowest_port)

@@ -9,7 +9,7 @@ import errno
 import socket
 import struct
 import sys
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import closing
 from typing import NamedTuple
 
@@ -53,7 +53,10 @@ NO_SOCKET = bytes(48)  # an identity with port 0
 # and fails with EOPNOTSUPP before Linux 6.0.
 TIME_WAIT = 3
 # Parts of an identity (inet_diag_sockid): two ports, two addresses, the interface and a cookie.
+OWN_PORT = slice(0, 2)
+REMOTE_PORT = slice(2, 4)
 OWN_ADDRESS = slice(4, 20)
+REMOTE_ADDRESS = slice(20, 36)
 INTERFACE = slice(36, 40)
 MAPPED = bytes(10) + b"\xff\xff"  # prefix of an IPv4-mapped address on a dual-stack socket
 # States in which a reset notifies the remote end: ESTABLISHED, SYN_RECV, FIN_WAIT1, FIN_WAIT2 and
@@ -67,6 +70,7 @@ JUMP = 1  # INET_DIAG_BC_JMP
 OWN_ADDRESS_IS = 7  # INET_DIAG_BC_S_COND
 HOST = struct.Struct("=BBxxi")  # inet_diag_hostcond: family, prefix length, port; then the address
 ANY_PORT = -1
+_GROUP = 22  # addresses; the square root of `TOGETHER` needs the fewest steps for each socket
 
 _log = Logger()
 
@@ -107,10 +111,8 @@ class TcpConnections:
         :param skipped: connections that must not take the place of others, although they remain.
         """
         connections: list[TcpConnection] = []
-        for start in range(0, len(ips), TOGETHER):
+        for request in socket_dumps(ips, STATES):
             if self._supported and len(connections) < MOST:
-                program = attribute(PROGRAM, matching(ips[start : start + TOGETHER]))
-                request = Request(DESCRIBE, DUMP, WANTED.pack(STATES, 0) + program)
                 connections += self._dump(request, skipped)
         return connections[:MOST]
 
@@ -177,6 +179,13 @@ def _result(error: OSError | MalformedMessage) -> RequestResult:
     return RequestResult(getattr(error, "errno", None) or errno.EIO, str(error))
 
 
+def socket_dumps(ips: Sequence[str], states: int) -> Iterator[Request]:
+    """Yield the requests that list the TCP sockets with these local addresses and state bits."""
+    for start in range(0, len(ips), TOGETHER):
+        program = attribute(PROGRAM, matching(ips[start : start + TOGETHER]))
+        yield Request(DESCRIBE, DUMP, WANTED.pack(states, 0) + program)
+
+
 def matching(ips: Sequence[str]) -> bytes:
     """Return bytecode that selects the sockets whose local address is one of these.
 
@@ -186,16 +195,30 @@ def matching(ips: Sequence[str]) -> bytes:
         1: OWN_ADDRESS_IS A    true: go to 2      false: go to 3
         2: JUMP                always takes its "false" offset: go to the end
         3: OWN_ADDRESS_IS B    true: go to the end    false: go one step beyond the end
+
+    Each group of addresses follows a test of their common prefix, which skips it if it fails.
     """
+    packed = sorted(map(pack, ips), key=lambda ip: (len(ip), ip))
     program = b""
-    for ip in reversed(ips):
-        packed = pack(ip)
-        family = socket.AF_INET6 if len(packed) == 16 else socket.AF_INET
-        host = HOST.pack(family, 8 * len(packed), ANY_PORT) + packed
-        size = STEP.size + len(host)
-        jump_to_end = STEP.pack(JUMP, STEP.size, STEP.size + len(program)) if program else b""
-        program = STEP.pack(OWN_ADDRESS_IS, size, size + STEP.size) + host + jump_to_end + program
+    for start in reversed(range(0, len(packed), _GROUP)):
+        group = packed[start : start + _GROUP]
+        # The last group has no successor to skip to, so its test jumps beyond the end.
+        rest = len(program) or -STEP.size
+        for ip in reversed(group):
+            jump_to_end = STEP.pack(JUMP, STEP.size, STEP.size + len(program)) if program else b""
+            program = _condition(ip, 8 * len(ip), skip=STEP.size) + jump_to_end + program
+        first, last = group[0], group[-1]
+        if len(group) > 1 and len(first) == len(last):
+            differing = (int.from_bytes(first, "big") ^ int.from_bytes(last, "big")).bit_length()
+            program = _condition(first, 8 * len(first) - differing, len(program) - rest) + program
     return program
+
+
+def _condition(ip: bytes, prefix: int, skip: int) -> bytes:
+    """Return a step that skips some bytes unless the local address has this prefix."""
+    host = HOST.pack(socket.AF_INET6 if len(ip) == 16 else socket.AF_INET, prefix, ANY_PORT) + ip
+    size = STEP.size + len(host)
+    return STEP.pack(OWN_ADDRESS_IS, size, size + skip) + host
 
 
 def read(message: Message) -> TcpConnection | None:

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import contextmanager
 from functools import cache
 from ipaddress import ip_address
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
 
@@ -54,6 +54,10 @@ from flip.kernel.netlink.rtnetlink import pack
 from flip.kernel.readers import Reader, TimeSlicer
 from flip.kernel.sockets import HostSockets, Sockets, socket_error
 from flip.timers import Timers
+
+if TYPE_CHECKING:
+    from flip.kernel.draining.arp import ArpChanges
+    from flip.kernel.draining.interface import DrainingKernel
 
 PROBE_LIMIT = 0.2  # seconds; a neighbour on the same Ethernet answers within a few milliseconds
 
@@ -113,6 +117,7 @@ class LinuxKernel:
         self._refreshes = ForeignRefreshes(lambda: self._sockets.rarp(), self._table.links)
         self._timers = Timers(reactor)  # of the table, which must not import Twisted
         self._readers: list[Reader] = []
+        self._arp_changes: ArpChanges = {}  # those of connection draining, which are temporary
 
     def start(self) -> Deferred[None]:
         """Open the sockets, and dump the current addresses and interfaces."""
@@ -321,10 +326,11 @@ class LinuxKernel:
         for name in ("all", interface):
             if is_promoting(name):
                 return f"the sysctl {sysctl_name(name, 'promote_secondaries')} is on"
-        if not answers_for_host(interface):
+        link = self._table.links.get(interface)
+        is_temporary = link is not None and "arp_ignore" in self._arp_changes.get(link.number, ())
+        if not answers_for_host(interface) and not is_temporary:
             name = interface if answers_for_host("all") else "all"
             return f"the sysctl {sysctl_name(name, 'arp_ignore')} is 3"
-        link = self._table.links.get(interface)
         if link is not None and link.up and self._table.order.sources.needs_vip(link.number, 4):
             return f"{interface} has no address of its own, so its VIPs must be source addresses"
         if anchor in self._table.anchor_index.broken:
@@ -365,6 +371,12 @@ class LinuxKernel:
         return LinuxRouting(
             self._reactor, self._sockets, self._exchange, self._table.links, removed
         )
+
+    def draining(self) -> DrainingKernel:
+        """Return a new object for connection draining, which the caller closes."""
+        from flip.kernel.draining.linux import LinuxDraining
+
+        return LinuxDraining(self._reactor, self._sockets, self._table, self._arp_changes)
 
     def _open_packets(self) -> None:
         try:

@@ -125,6 +125,13 @@ def _passes(program: bytes, own: bytes) -> bool:
     while at < len(program):
         operation, yes, no = struct.unpack_from("=BBH", program, at)
         assert operation in (JUMP, OWN_ADDRESS_IS)
-        matches = operation == OWN_ADDRESS_IS and program[at + 12 : at + yes] == own
+        matches = operation == OWN_ADDRESS_IS and _has_prefix(
+            own, program[at + 12 : at + yes], program[at + 5]
+        )
         at += yes if matches else no
     return at == len(program)
+
+
+def _has_prefix(ip: bytes, prefix: bytes, length: int) -> bool:
+    differing = int.from_bytes(ip, "big") ^ int.from_bytes(prefix, "big")
+    return len(ip) == len(prefix) and not differing >> (8 * len(ip) - length)

@@ -21,6 +21,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 
 from flip.errors import AddressError
+from flip.kernel.addressing.order import is_draining_copy
 from flip.kernel.addressing.plans import Plan, planner
 from flip.kernel.addressing.recording import ChangeResults, ResultRecorder
 from flip.kernel.addressing.renewing import FEWEST, Bulk, alike, bulk
@@ -102,7 +103,8 @@ class BatchSender:
         packed = batch.packed
         if packed is None:  # nothing was sent
             return None
-        if succeeded and isinstance(packed.plan.change, AddAddress):
+        change = packed.plan.change
+        if succeeded and isinstance(change, AddAddress) and not is_draining_copy(change):
             self._recorder.record_order(packed)
         self._watch.drain()
         if succeeded and not batch.was_disturbed():

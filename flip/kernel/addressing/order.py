@@ -7,7 +7,8 @@ none on that interface, unless `flip.kernel.addressing.sources` finds that the i
 a source. Scope and position only change when an address is deleted and added again.
 
 An *anchor* (see `table.AnchorIndex`) is placed like a VIP. The addresses that share its lifetime
-are secondaries, and have no position of their own.
+are secondaries, and have no position of their own. Nor has the copy of a VIP whose connections
+drain: it always has scope "host", which hides it from ARP and from source selection.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ from itertools import count
 from typing import NamedTuple
 
 from flip.kernel.addressing.sources import SourceRule
+from flip.kernel.interface import AddAddress
 from flip.kernel.netlink.rtnetlink import HOST, SECONDARY, UNIVERSE, AddressMessage
+
+DRAINING_COPY = "lo:drain"  # the whole label of such a copy
 
 
 class _Position(NamedTuple):
@@ -148,6 +152,14 @@ class AddressOrder:
         return self._virtual[number].keys() & self._claimed
 
 
+def is_draining_copy(change: AddAddress) -> bool:
+    """Return whether an addition is that of the IPv4 copy of a VIP whose connections drain."""
+    address = change.address
+    return address.prefix == 32 and f"{address.interface}:{change.label}" == DRAINING_COPY
+
+
 def _is_primary_ipv4(message: AddressMessage) -> bool:
     """Return whether an address has a position of its own in the IPv4 list."""
+    if message.label == DRAINING_COPY:
+        return False
     return not (":" in message.ip or message.anchor or message.flags & SECONDARY)

@@ -19,12 +19,14 @@ from collections.abc import Callable, Hashable, Iterator, Sequence
 from functools import cache, partial
 from typing import NamedTuple
 
+from flip.kernel.addressing.order import is_draining_copy
 from flip.kernel.addressing.scope import answers_for_host, promotes
 from flip.kernel.addressing.subnet_routes import Surrounding
 from flip.kernel.addressing.table import Table
 from flip.kernel.capabilities import no_interface, other_prefix, too_late
 from flip.kernel.interface import AddAddress, Address, RemoveAddress
 from flip.kernel.netlink.rtnetlink import (
+    HOST,
     UNIVERSE,
     Request,
     RequestResult,
@@ -195,7 +197,9 @@ def _plan_add(
     scope = UNIVERSE
     anchor = None
     is_source = False
-    if address.version == 4 and address.prefix == 32:
+    if is_draining_copy(change):
+        scope = HOST
+    elif address.version == 4 and address.prefix == 32:
         hideable = answers(address.interface)
         table.order.claim(number, address.ip)
         scope = table.order.scope(number, hideable)

@@ -47,8 +47,13 @@ def sysctl(version: int, interface: str, name: str) -> int | None:
 
     :param version: the IP version, 4 or 6.
     """
+    return read_sysctl(f"{CONF6 if version == 6 else CONF}/{interface}/{name}")
+
+
+def read_sysctl(path: str) -> int | None:
+    """Return the number in a file of /proc/sys; None if it cannot be read."""
     try:
-        descriptor = os.open(f"{CONF6 if version == 6 else CONF}/{interface}/{name}", os.O_RDONLY)
+        descriptor = os.open(path, os.O_RDONLY)
         try:
             return int(os.read(descriptor, 32))
         finally:

@@ -84,6 +84,10 @@ class SourceRule:
         awaited = (link.name, version) in self._waits or (EVERY_INTERFACE, version) in self._waits
         return not awaited and not self.has_shared(link, version)
 
+    def has_own(self, link: Link, version: int) -> bool:
+        """Return whether the host has an address of its own to use on an interface."""
+        return bool(self._own[link.number, version]) or self.has_shared(link, version)
+
     def has_shared(self, link: Link, version: int) -> bool:
         """Return whether an interface can use an address of the host on `lo` or a dummy."""
         holders = (

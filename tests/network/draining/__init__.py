@@ -1,0 +1,1 @@
+"""`DrainingKernel` on the real kernel."""
