@@ -119,9 +119,10 @@ test-managers: $(STAMP)  ## failures under real Patroni and Sentinel, with their
 test-import: $(STAMP)  ## `flip import` against the real keepalived, on generated files and timed faults (root; about 12 minutes)
 	PYTHONPATH=. $(BIN)/python -m tests.differential
 
-test-kernel: $(STAMP)  ## a bond, a VLAN and a VRF, on this kernel or through KERNEL_WRAPPER (root)
+test-kernel: $(STAMP)  ## a bond, a VLAN, a VRF and connection draining, on this kernel or through KERNEL_WRAPPER (root)
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # a virtual machine may be slow
-	$(KERNEL_WRAPPER) env PYTHONPATH=$(CURDIR) $(BIN)/trial tests.drivers.scenarios
+	$(KERNEL_WRAPPER) env PYTHONPATH=$(CURDIR) $(BIN)/trial tests.drivers.scenarios \
+		tests.drivers.draining tests.network.draining
 
 test-watchdog: $(STAMP)  ## real watchdog drivers, which reset the virtual machine of KERNEL_WRAPPER
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 # The mark on flip's IPv4 and IPv6 addresses (IFA_PROTO, since Linux 5.18). Values up to 3 are
 # reserved for the kernel; see iproute2's rt_addrprotos.
 PROTOCOL = 0xF1
+COPY_LABEL = "drain"  # of the copy on `lo` of an IPv4 VIP whose connections drain
 LONGEST_LABEL = 15  # bytes of "INTERFACE:LABEL" (IFNAMSIZ without the terminating NUL)
 
 _LINK_LOCAL = re.compile(r"fe[89ab][0-9a-f]:|169\.254\.")

@@ -23,7 +23,14 @@ from flip.config.packet_size import DRAINING_SIZE
 from flip.errors import AddressError
 from flip.guard.interface import Point
 from flip.kernel.draining.interface import DrainingKernel
-from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress, link_problem
+from flip.kernel.interface import (
+    COPY_LABEL,
+    AddAddress,
+    Address,
+    Kernel,
+    RemoveAddress,
+    link_problem,
+)
 from flip.log import Logger
 from flip.wire.claims import Phase
 from flip.wire.draining import MOST_IPS, DrainingOffer, encode_draining
@@ -32,7 +39,6 @@ from flip.wire.draining import MOST_IPS, DrainingOffer, encode_draining
 # a SYN cookie has no socket, and a neighbour may miss the first announcement.
 SETTLING = 3.0
 SPARE_LIFETIME = 3  # seconds after the deadline, at which the kernel removes a copy by itself
-COPY_LABEL = "drain"  # of IPv4 copies
 
 _log = Logger()
 

@@ -19,10 +19,10 @@ from itertools import count
 from typing import NamedTuple
 
 from flip.kernel.addressing.sources import SourceRule
-from flip.kernel.interface import AddAddress
+from flip.kernel.interface import COPY_LABEL, AddAddress
 from flip.kernel.netlink.rtnetlink import HOST, SECONDARY, UNIVERSE, AddressMessage
 
-DRAINING_COPY = "lo:drain"  # the whole label of such a copy
+DRAINING_COPY = f"lo:{COPY_LABEL}"  # the whole label of such a copy
 
 
 class _Position(NamedTuple):

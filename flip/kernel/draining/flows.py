@@ -18,7 +18,7 @@ from flip.kernel.netlink.rtnetlink import Message, attributes, pack
 from flip.kernel.readers import TimeSlicer
 from flip.kernel.sockets import Sockets
 
-MOST_LISTED = 20_000  # sockets and conntrack entries that are read without a pause
+MOST_LISTED = 10_000  # entries in a snapshot; each delays the handover by about 10 microseconds
 OPEN_STATES = connections.STATES | 1 << 2 | 1 << 9 | 1 << 11  # also SYN_SENT, LAST_ACK and CLOSING
 TRACKED = "/proc/sys/net/netfilter/nf_conntrack_count"
 

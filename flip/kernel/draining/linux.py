@@ -14,7 +14,7 @@ from flip.kernel.draining.arp import ArpChanges, ArpSettings
 from flip.kernel.draining.flows import OpenFlows
 from flip.kernel.draining.forwarding import ForwardingTables
 from flip.kernel.draining.interface import Forward
-from flip.kernel.interface import can_probe
+from flip.kernel.interface import COPY_LABEL, can_probe
 from flip.kernel.readers import TimeSlicer
 from flip.kernel.sockets import Sockets
 
@@ -52,8 +52,13 @@ class LinuxDraining:
         self._arp.hide(interface)
 
     def restore_arp(self) -> None:
-        """Undo every `hide_copies`."""
-        self._arp.restore()
+        """Undo every `hide_copies`, unless a second node on this host relies on it."""
+        labels = (
+            (address.interface, assigned.label)
+            for address, assigned in self._table.addresses.items()
+        )
+        if ("lo", COPY_LABEL) not in labels:
+            self._arp.restore()
 
     def count_connections(self, ips: Collection[str]) -> Deferred[Mapping[str, int]]:
         """Count the open TCP connections by IP."""

@@ -22,9 +22,9 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.draining.copies import COPY_LABEL, copy_of
+from flip.addresses.draining.copies import copy_of
 from flip.kernel.draining.interface import Forward
-from flip.kernel.interface import AddAddress, Address, Macvlan, RemoveAddress
+from flip.kernel.interface import COPY_LABEL, AddAddress, Address, Macvlan, RemoveAddress
 from flip.kernel.linux import LinuxKernel
 from tests.network.namespaces import Lan, unavailable
 from tests.required import require

@@ -134,9 +134,11 @@ class ArpTests(DrainingKernelCase):
         )
         self.release(a)
         self.hide()
+        self.restore()  # too early
         names = ("eth0", "same", "bare")
         assert_that(self.answered(V4, OTHER), equal_to({OTHER}))
         assert_that([*map(self.settings, names)], equal_to([[3, 2], [3, 2], [3, 0]]))
+        a.apply([RemoveAddress(single(V4, "lo"))])
         self.restore()
         assert_that([*map(self.settings, names)], equal_to([[0, 0]] * 3))
 
