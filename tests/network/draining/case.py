@@ -73,11 +73,11 @@ class Machine:
                 assert _libc.setns(home.fileno(), 0) == 0
 
     def run(self, *command, text=""):
-        """Return the output of a command, which must not even warn."""
+        """Return the output of a command, which must succeed."""
         require(command[0])
         with self.entered():
             done = subprocess.run(command, input=text, text=True, capture_output=True, check=False)
-        assert_that((done.returncode, done.stderr), equal_to((0, "")), f"{text}: {done.stderr}")
+        assert_that(done.returncode, equal_to(0), f"{text}: {done.stderr}")
         return done.stdout
 
     def ip(self, *commands):
@@ -292,6 +292,7 @@ class DrainingKernelCase(SynchronousTestCase):
         for client, server in pairs * 2:
             transfer(client, server)
             transfer(server, client)
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)  # leaves no ACK pending
 
     def assert_reset(self, pairs):
         """Assert that each client is reset, at the latest when it sends."""

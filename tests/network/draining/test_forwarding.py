@@ -254,8 +254,6 @@ class EndTests(DrainingKernelCase):
         b = self.b
         b.nft("table inet t { chain c { type filter hook input priority 0; ct state new; }; }")
         old = self.connect(self.a)
-        for client, _ in old:  # send the delayed ACK now, because nothing forwards it yet
-            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_QUICKACK, 1)
         self.release(self.a)
         self.acquire(b)
         new = self.connect(b)
