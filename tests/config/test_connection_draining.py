@@ -120,6 +120,11 @@ class RefusalTests(DrainingSettingCase):
         self.config["connection_draining"] = False
         assert_that(self.problems(), empty())
 
+    def test_all_reasons_are_reported_at_once(self):
+        self.system |= {"exclusive": True, "data": ["169.254.0.1"]}
+        self.config["reset_connections"] = False
+        assert_that(len(self.problems()), equal_to(3))
+
     def test_invalid_vip_is_the_only_error(self):
         self.system["data"] = ["web"]
         self.assert_error("data[0]", "expected an IPv4 or IPv6 address")

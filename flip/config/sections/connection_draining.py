@@ -30,18 +30,16 @@ def faults(
     if not config.get(SETTING):
         return
     where = places[SETTING]
-    if where[0] == "servers":
-        return  # the override is an error by itself
     own = (*path, "config", SETTING)
     remedy = "remove this setting" if where == own else f"set {place(own)} to false"
     for reason in _system_conflicts(system):
-        yield ValidationIssue(where, f"not allowed {reason}; {remedy}")
+        yield ValidationIssue(where, f"not allowed {reason}; {remedy}", usable=True)
     for name, reason in _config_conflicts(config):
         message = f"not allowed with {reason}; {remedy}, or remove {place(places[name])}"
-        yield ValidationIssue(where, message)
+        yield ValidationIssue(where, message, usable=True)
     if unfit := next(_unfit_vips(system, config), None):
         message = f"not allowed with {unfit}; {remedy}, or move such VIPs to a separate system"
-        yield ValidationIssue(where, message)
+        yield ValidationIssue(where, message, usable=True)
 
 
 def _system_conflicts(system: Section) -> Iterator[str]:
