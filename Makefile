@@ -32,7 +32,7 @@ SEED ?= 0
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
-.PHONY: test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite $(SEED_RANGES)
+.PHONY: test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems pacemaker clean
 .PHONY: docs test-docs pin
 
@@ -113,6 +113,9 @@ test-container: $(STAMP) deb  ## the container guide (as test-hosts; apt install
 test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 8 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios tests.interop.cutover_gateways
 
+test-draining: $(STAMP)  ## either owner dies in each phase of connection draining (root; about 8 minutes)
+	PYTHONPATH=. $(BIN)/trial tests.network.draining_deaths
+
 test-managers: $(STAMP)  ## failures under real Patroni and Sentinel, with their outages (root; about 12 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.interop.manager_scenarios
 
@@ -141,7 +144,7 @@ seeds-from-5000000 seeds-from-6000000 seeds-from-7000000: DIVISOR = 2
 seeds-from-8000000: DIVISOR = 3
 
 chaos: $(STAMP)  ## the guarantees, in ROUNDS of faults on real nodes from SEED, JOBS at a time (root; 32 play every story, in about 5 minutes)
-	PYTHONPATH=. $(BIN)/python -m tests.chaos --rounds $(ROUNDS) --seed $(SEED) $(JOBS:%=--jobs %) $(PLANT:%=--plant %)
+	PYTHONPATH=. $(BIN)/python -m tests.chaos --rounds $(ROUNDS) --seed $(SEED) $(JOBS:%=--jobs %) $(PLANT:%=--plant %) $(if $(filter-out 0,$(DRAINING)),--draining)
 
 fuzz: $(STAMP)   ## damaged files through `flip import`, for FUZZ_SECONDS
 	PYTHONPATH=. $(BIN)/python -m tests.importer.fuzz --seconds $(FUZZ_SECONDS)

@@ -25,13 +25,16 @@ NEW, GONE, GET = 20, 21, 22  # RTM_NEWADDR, RTM_DELADDR, RTM_GETADDR
 GROUPS = 0x10 | 0x100  # RTMGRP_IPV4_IFADDR, RTMGRP_IPV6_IFADDR
 DUMP = 0x301  # NLM_F_REQUEST, NLM_F_DUMP
 LOOPBACK = 1  # its interface index
+ON_LOOPBACK = "%lo"
 LOCAL = {socket.AF_INET: 2, socket.AF_INET6: 1}  # IFA_LOCAL, IFA_ADDRESS
 
 
-def changes(data: bytes) -> Iterator[tuple[bool, str]]:
+def changes(data: bytes, loopback: bool = False) -> Iterator[tuple[bool, str]]:
     """Yield (present, address) for each address in a buffer of netlink messages.
 
     Loopback is left out: a node that keeps a VIP there to drain its connections is not an owner.
+
+    :param loopback: include its addresses, each followed by `ON_LOOPBACK`.
     """
     offset = 0
     while offset + _HEADER.size <= len(data):
@@ -41,9 +44,11 @@ def changes(data: bytes) -> Iterator[tuple[bool, str]]:
         if kind in (NEW, GONE):
             message = data[offset + _HEADER.size : offset + length]
             family, *_, interface = _ADDRESS.unpack_from(message)
+            suffix = ON_LOOPBACK if interface == LOOPBACK else ""
+            is_included = loopback or interface != LOOPBACK
             for name, value in _attributes(message[_ADDRESS.size :]):
-                if interface != LOOPBACK and name == LOCAL.get(socket.AddressFamily(family)):
-                    yield kind == NEW, socket.inet_ntop(family, value)
+                if is_included and name == LOCAL.get(socket.AddressFamily(family)):
+                    yield kind == NEW, socket.inet_ntop(family, value) + suffix
         offset += _aligned(length)
 
 
@@ -77,17 +82,18 @@ def waiting(kernel: socket.socket) -> Iterator[bytes]:
 
 
 def main() -> None:
-    """Answer as the node whose number is the argument."""
+    """Answer as the node whose number is the first argument; ``--loopback`` may follow."""
     enter_realtime()
     server, kernel, ending = udp(PORT, asked=True), events(), sys.stdin.fileno()
     echo = Echo(server, int(sys.argv[1]))
+    loopback = "--loopback" in sys.argv
     here: set[str] = set()
     while True:
         ready, _, _ = select.select([server, kernel, ending], [], [])
         lines = []
         for data in waiting(kernel):
             now = time.monotonic()
-            for present, address in changes(data):
+            for present, address in changes(data, loopback):
                 if present != (address in here):  # ignore renewals
                     here ^= {address}
                     lines.append(f"{now:.6f} {'+' if present else '-'} {address}\n")

@@ -201,6 +201,10 @@ class ChangesTests(SynchronousTestCase):
         data = self.message(NEW, ONE) + self.message(GONE, ONE, LOOPBACK)
         assert_that(list(changes(data)), equal_to([(True, ONE)]))
 
+    def test_copy_on_loopback_is_marked_on_request(self) -> None:
+        data = self.message(NEW, ONE, LOOPBACK) + self.message(GONE, ONE)
+        assert_that([*changes(data, loopback=True)], equal_to([(True, f"{ONE}%lo"), (False, ONE)]))
+
     def test_zero_length_message_is_an_error_not_an_endless_loop(self) -> None:
         with self.assertRaises(ValueError):
             list(changes(bytes(32)))

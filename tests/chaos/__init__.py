@@ -4,7 +4,7 @@ A *round* builds a cluster, disturbs it, repairs it, and judges what was observe
 
     what happens    clusters, stories, faults, commands, edits
     where           lab, machine, switch, installation
-    what is seen    observers, client, stalls, service.sh, timeline
+    what is seen    observers, client, stalls, tables, service.sh, timeline
     the verdict     promises, expectations, causes, bounds, excuses
     the campaign    rounds, report, __main__
 

@@ -12,9 +12,10 @@ import signal
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ProcessPoolExecutor, wait
 from contextlib import closing, suppress
+from functools import partial
 from multiprocessing import get_context
 from pathlib import Path
 from unittest import SkipTest
@@ -37,8 +38,8 @@ def main() -> int:
     options = _parse_arguments()
     try:
         _check_machine()
-        # An old node would lack the planted defect, and could hide it.
-        old = None if options.plant else installed_release(OLD_RELEASE)
+        # An old node would lack the planted defect, and could hide it. It also cannot drain.
+        old = None if options.plant or options.draining else installed_release(OLD_RELEASE)
     except SkipTest as reason:
         print(f"make chaos cannot run: {reason}", file=sys.stderr)
         return 2
@@ -51,7 +52,8 @@ def main() -> int:
     with suppress(KeyboardInterrupt):
         versions = Versions(install(directory / "code", DEFECTS.get(options.plant)), old)
         seeds = range(options.seed, options.seed + options.rounds)
-        with closing(_play_all(seeds, options.jobs, versions, directory)) as finished:
+        play_round = partial(play, versions=versions, parent=directory, draining=options.draining)
+        with closing(_play_all(seeds, options.jobs, play_round)) as finished:
             for result in finished:
                 results.append(result)
                 lines = "\n".join(report.describe(result))
@@ -60,7 +62,7 @@ def main() -> int:
     _keep_only(failed, directory)
     print("", *report.summary(results), sep="\n")
     for result in failed:
-        print("", *report.failure(result, options.plant), sep="\n")
+        print("", *report.failure(result, options.plant, options.draining), sep="\n")
     return report.exit_status(results, options.rounds)
 
 
@@ -71,6 +73,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=0, help="the seed of the first round")
     parser.add_argument("--jobs", type=int, default=jobs, help="rounds that run side by side")
     parser.add_argument("--plant", choices=DEFECTS, help="run a copy of flip with this defect")
+    parser.add_argument("--draining", action="store_true", help="drain connections in all rounds")
     options = parser.parse_args()
     if min(options.rounds, options.jobs) < 1:
         parser.error("--rounds and --jobs must be at least 1")
@@ -83,7 +86,7 @@ def _check_machine() -> None:
         raise SkipTest(reason)
 
 
-def _play_all(seeds: range, jobs: int, versions: Versions, directory: Path) -> Iterator[Result]:
+def _play_all(seeds: range, jobs: int, play_round: Callable[[int], Result]) -> Iterator[Result]:
     """Yield the result of each round when it ends.
 
     The workers have sessions of their own, so that Ctrl-C cannot interrupt their cleanup.
@@ -94,7 +97,7 @@ def _play_all(seeds: range, jobs: int, versions: Versions, directory: Path) -> I
         try:
             while waiting or playing:
                 if waiting and len(playing) < jobs:
-                    playing.add(workers.submit(play, waiting.pop(0), versions, directory))
+                    playing.add(workers.submit(play_round, waiting.pop(0)))
                 time.sleep(STAGGER)
                 done, playing = wait(playing, timeout=0)
                 yield from (future.result() for future in done)

@@ -1,6 +1,7 @@
 """The time bounds of docs/guarantees.md for the lab's settings, and its tolerances, in seconds."""
 
 from tests.chaos.clusters import (
+    DRAINING_TIME,
     EXCLUSIVE_LEASE,
     FENCED_LEASE,
     HOLD_LEASE,
@@ -19,6 +20,9 @@ LEASES = {Kind.EXCLUSIVE: EXCLUSIVE_LEASE, Kind.HOLD: HOLD_LEASE, Kind.FENCED: F
 KERNEL_LATENESS = 1.2  # K, for a lifetime of less than 14 s
 KERNEL_EXPIRY = KERNEL_LEASE + KERNEL_LATENESS
 RESTART_GRACE = 10.0  # by which `flip restart` prolongs that
+COPY_REMOVAL = DRAINING_TIME + 0.5  # a daemon looks at the deadline twice a second
+COPY_LIFETIME = DRAINING_TIME + 3.0  # of a draining VIP on lo
+COPY_EXPIRY = COPY_LIFETIME + KERNEL_LATENESS
 DEMOTION = 2.0  # until a node knows that its database is a standby
 VOTER_OUTAGE = 2.4  # what a fenced owner survives
 
@@ -26,6 +30,7 @@ SERVICE_STOP = 0.3  # see service.sh
 # For what the page tells its reader to add (a hook's start, round trips, a disk write), and for two
 # probes of the client. A busy machine gets only the stalls that were measured.
 ALLOWANCE = 0.5
+TCP_PROBE = 1.0  # for a connection attempt that was lost, and the next one
 KERNEL_SKEW = 0.02  # between the observers of two kernels; services stamp their own logs
 
 

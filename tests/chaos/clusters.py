@@ -17,6 +17,7 @@ EXCLUSIVE_LEASE = 7
 FENCED_LEASE = 12
 HOLD_LEASE = 13
 HOOK_TIMEOUT = 2
+DRAINING_TIME = 8
 # These keep a node's files in the lab's directory. `flip config` does not print them.
 NODE_LOCAL = {"key_file": "key", "state_dir": "state-{id}", "control": "{id}.sock"}
 
@@ -39,6 +40,7 @@ class Resource(NamedTuple):
 
     :ivar fails_back: False for `"failback": "manual"`.
     :ivar is_checked: whether it depends on the shared health check.
+    :ivar drains: whether its system has `connection_draining`.
     """
 
     name: str
@@ -46,6 +48,7 @@ class Resource(NamedTuple):
     system: str
     fails_back: bool = True
     is_checked: bool = False
+    drains: bool = False
 
     @property
     def is_vip(self) -> bool:
@@ -82,6 +85,18 @@ class Cluster(NamedTuple):
     def kind(self) -> Kind:
         return self.resources[0].kind
 
+    @property
+    def drains(self) -> bool:
+        return any(resource.drains for resource in self.resources)
+
+    def with_draining(self) -> Cluster:
+        """Return this cluster with `connection_draining` in every system that can have it."""
+        resources = (
+            resource._replace(drains=resource.kind in (Kind.ORDINARY, Kind.PAIR))
+            for resource in self.resources
+        )
+        return self._replace(resources=tuple(resources))
+
 
 VIPS = tuple(
     Resource(f"10.77.0.{number}", Kind.ORDINARY, SHARDED_SYSTEM) for number in (130, 131, 132)
@@ -111,6 +126,7 @@ FIVE = Cluster("five", "abcde", (JOB, EXCLUSIVE_VIP, *VIPS), voters="abcde")
 FENCED = Cluster("fenced", "abc", (DATABASE, *VIPS), voters="abc", spare="d")
 REPLICAS = Cluster("replicas", "abc", (PRIMARY_VIP,), arbiter="c")
 HOLDING = Cluster("holding", "abcde", (HELD_VIP, HELD_JOB, *VIPS), voters="abc")
+PROXIES = Cluster("proxies", "abc", VIPS)
 FIFTY = Cluster("fifty systems", "abc", CUSTOMER_VIPS, arbiter="c")
 
 
@@ -140,6 +156,8 @@ def _system(resource: Resource, cluster: Cluster) -> Json:
         system.update(exclusive=True, voters=[*cluster.voters])
     else:
         system["config"]["kernel_lease"] = KERNEL_LEASE * 1000
+    if resource.drains:
+        system["config"]["connection_draining"] = DRAINING_TIME * 1000
     if not resource.fails_back:
         system.update(failback="manual")
     if resource.is_checked:

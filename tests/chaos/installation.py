@@ -27,6 +27,7 @@ class Defect(NamedTuple):
 DEFECTS = {
     "ignored-grants": Defect("flip.exclusive.voter", "_Ledger.is_free", True),
     "no-failover": Defect("flip.membership.roster", "Roster.accuse", None),
+    "no-deadline": Defect("flip.addresses.draining.copies", "LoopbackCopies._seconds_left", 1.0),
 }
 
 

@@ -144,7 +144,8 @@ class Machine:
     def _signal_all(self, number: signal.Signals) -> bool:
         """Signal the processes in the host's namespace, and return whether there were any."""
         listing = subprocess.check_output(["ip", "netns", "pids", self._host.namespace])
-        pids = set(map(int, listing.split())) - {self._observer_pid}
+        observers = {process.pid for process in self._observers.processes.values()}
+        pids = set(map(int, listing.split())) - observers
         for pid in pids:
             with suppress(ProcessLookupError):
                 os.kill(pid, number)
@@ -156,4 +157,4 @@ class Machine:
 
     @property
     def _observer_pid(self) -> int:
-        return self._observers.processes[self.name].pid
+        return self._observers.processes[f"{self.name}.addresses"].pid

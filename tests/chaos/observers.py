@@ -9,11 +9,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
 from pathlib import Path
 
-from tests.chaos.clusters import CLIENT, WITNESS, Cluster
+from benchmarks.failover.responder import ON_LOOPBACK
+from tests.chaos.clusters import CLIENT, SPARE_VIP, WITNESS, Cluster
 from tests.chaos.timeline import Event, Fact, State, Timeline, Verb, replay
 from tests.end_to_end.releases import ROOT
 from tests.network.namespaces import Host
+from tests.network.tcp_echo import FAILED
 
+RESPONDER = "benchmarks/failover/responder.py"
+TCP_ECHO = "tests/network/tcp_echo.py"
 CLOCK_STEP = 0.5  # seconds; flip reacts to a larger one, and the services' logs would be off
 
 
@@ -24,7 +28,7 @@ class NoVerdict(Exception):
 class Observers:
     """The observing processes and their logs.
 
-    :ivar processes: by host. They stand for its kernel, and so survive its loss of power.
+    :ivar processes: by log. They stand for a host's kernel, and so survive its loss of power.
     """
 
     def __init__(self, cluster: Cluster, directory: Path) -> None:
@@ -39,25 +43,30 @@ class Observers:
 
     def start(self, hosts: Mapping[str, Host]) -> None:
         self._daemons.touch()
-        programs = {
-            CLIENT: ["tests/chaos/client.py", *self._vips],
-            WITNESS: ["tests/chaos/stalls.py", str(self._daemons)],
-        }
-        for name in self._cluster.hosts:
-            programs[name] = ["benchmarks/failover/responder.py", str(ord(name))]
-        for name, program in programs.items():
+        for host, output, program in self._programs():
             command = ["env", f"PYTHONPATH={ROOT}", sys.executable, "-P", *program]
-            output = "stalls" if name == WITNESS else f"{name}.addresses"
             with (self._directory / output).open("w") as log:
-                self.processes[name] = hosts[name].popen(
+                self.processes[output] = hosts[host].popen(
                     *command, stdin=subprocess.PIPE, stdout=log, cwd=ROOT
                 )
+
+    def _programs(self) -> Iterator[tuple[str, str, list[str]]]:
+        """Yield the host, the name of the log and the arguments of each observer."""
+        yield CLIENT, f"{CLIENT}.addresses", ["tests/chaos/client.py", *self._vips]
+        yield WITNESS, "stalls", ["tests/chaos/stalls.py", str(self._daemons)]
+        for host in self._cluster.hosts:
+            yield host, f"{host}.addresses", [RESPONDER, str(ord(host)), "--loopback"]
+        if draining := [resource.name for resource in self._cluster.resources if resource.drains]:
+            yield CLIENT, f"{CLIENT}.tcp", [TCP_ECHO, "follow", *draining]
+            for host in self._cluster.hosts:
+                yield host, f"{host}.tcp", [TCP_ECHO, "answer", host]
+                yield host, f"{host}.tables", ["tests/chaos/tables.py"]
 
     def check(self) -> None:
         """Raise `NoVerdict` unless the logs can be trusted."""
         for name, process in self.processes.items():
             if process.poll() is not None:
-                raise NoVerdict(f"the observer on {name} has exited")
+                raise NoVerdict(f"the observer for {name} has exited")
 
     def finish(self) -> None:
         """End the observers. Each shows by its exit that it was still working."""
@@ -65,7 +74,7 @@ class Observers:
         for name, process in self.processes.items():
             process.communicate(timeout=10)
             if process.returncode:
-                raise NoVerdict(f"the observer on {name} has failed")
+                raise NoVerdict(f"the observer for {name} has failed")
         if abs(time.time() - time.monotonic() - self._epoch) > CLOCK_STEP:
             raise NoVerdict("the wall clock was stepped")
 
@@ -91,7 +100,7 @@ class Observers:
                 self._noted.append(Event(now, False, fact))
 
     def timeline(self) -> Timeline:
-        events = [*self._noted, *self._logged()]
+        events = [*self._noted, *self._logged(), *self._new_connections()]
         stalls = [(float(begin), float(end)) for begin, end in self._lines("stalls")]
         return replay(events, time.monotonic(), stalls)
 
@@ -114,10 +123,25 @@ class Observers:
             yield Event(float(at), sign == "+", Fact(host, Verb.ANSWERS, vip))
         for host in self._cluster.hosts:
             for at, sign, address in self._lines(f"{host}.addresses"):
-                if address in self._vips:
-                    yield Event(float(at), sign == "+", Fact(host, Verb.HOLDS, address))
+                vip = address.removesuffix(ON_LOOPBACK)
+                if vip in (*self._vips, SPARE_VIP):
+                    verb = Verb.HOLDS if vip == address else Verb.DRAINS
+                    yield Event(float(at), sign == "+", Fact(host, verb, vip))
+            for at, sign in self._lines(f"{host}.tables"):
+                yield Event(float(at), sign == "+", Fact(host, Verb.FORWARDS))
             for at, sign, verb, service in self._lines(f"{host}.service"):
                 yield Event(float(at) - self._epoch, sign == "+", Fact(host, Verb(verb), service))
+
+    def _new_connections(self) -> Iterator[Event]:
+        accepting: dict[str, Fact] = {}
+        for at, kind, vip, host in self._lines(f"{CLIENT}.tcp"):
+            if kind != "new":
+                continue
+            if vip in accepting:
+                yield Event(float(at), False, accepting.pop(vip))
+            if host != FAILED:
+                accepting[vip] = Fact(host, Verb.ACCEPTS, vip)
+                yield Event(float(at), True, accepting[vip])
 
     def _lines(self, name: str) -> list[list[str]]:
         """Return the words of each complete line of a log."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
-from itertools import dropwhile
+from itertools import dropwhile, pairwise
 from typing import NamedTuple
 
 from tests.chaos import bounds
@@ -50,6 +50,8 @@ class Breach(NamedTuple):
 def judge(timeline: Timeline, resources: Sequence[Resource]) -> list[Breach]:
     """Return all breaches, in order of time."""
     breaches = list(daemons_keep_running(timeline, resources[0]))
+    draining = next((resource for resource in resources if resource.drains), resources[0])
+    breaches.extend(tables_end_in_time(timeline, draining))
     for resource in resources:
         states = concerning(timeline, resource.name)
         for promise in (*COMMON_PROMISES, *PROMISES[resource.kind]):
@@ -159,11 +161,62 @@ def no_needless_reset(timeline: Timeline, resource: Resource) -> Iterator[Breach
             yield Breach(state.begin, "needless reset", resource, f"of {fact.host}", excuse)
 
 
+def copied_only_by_an_owner(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for state, fact in beginnings(timeline, Verb.DRAINS):
+        if not (resource.drains and state.has(fact.host, Verb.HOLDS, resource.name)):
+            yield Breach(state.begin, "stray copy", resource, f"on {fact.host}")
+
+
+def copies_end_in_time(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for host in {fact.host for _, fact in beginnings(timeline, Verb.DRAINS)}:
+        has_copy = partial(State.has, host=host, verb=Verb.DRAINS, target=resource.name)
+        for period in periods(timeline, has_copy):
+            was_down = any(state.has(host, Verb.DOWN) for state in period)
+            limit = bounds.COPY_EXPIRY if was_down else bounds.COPY_REMOVAL
+            if net_duration(period) > limit + bounds.ALLOWANCE:
+                detail = f"on {host} for {duration(period):.1f} s"
+                yield Breach(period[0].begin, "copy remains", resource, detail)
+
+
+def tables_end_in_time(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    """A host's VIPs share a table, so each acquisition prolongs it. A frozen daemon keeps it."""
+
+    def forwards(host: str, state: State) -> bool:
+        return state.has(host, Verb.FORWARDS) and not state.has(host, Verb.DOWN)
+
+    for host in {fact.host for _, fact in beginnings(timeline, Verb.FORWARDS)}:
+        for period in periods(timeline, partial(forwards, host)):
+            acquired = beginnings(period, Verb.HOLDS)
+            times = [state.begin for state, fact in acquired if fact.host == host]
+            for begin, end in pairwise([period[0].begin, *times, period[-1].end]):
+                allowance = bounds.ALLOWANCE + period[0].stalled(begin, end)
+                if end - begin > bounds.COPY_LIFETIME + allowance:
+                    detail = f"on {host} for {end - begin:.1f} s"
+                    yield Breach(begin, "table remains", resource, detail)
+
+
+def accepts_new_connections(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    """Forwarding affects only TCP, so the client's datagrams would not show its mistakes."""
+
+    def lacks_tcp(state: State) -> bool:
+        owners = state.hosts(Verb.HOLDS, resource.name)
+        accepts = bool(owners & state.hosts(Verb.ACCEPTS, resource.name))
+        return resource.drains and is_served(state, resource) and not accepts
+
+    for period in periods(timeline, lacks_tcp):
+        if net_duration(period) > bounds.TCP_PROBE + bounds.ALLOWANCE:
+            detail = f"for {duration(period):.1f} s"
+            yield Breach(period[0].begin, "no new connections", resource, detail)
+
+
 COMMON_PROMISES = (
     served_in_time,
     interrupted_only_for_a_cause,
     released_on_request,
     acquired_only_with_quorum,
+    copied_only_by_an_owner,
+    copies_end_in_time,
+    accepts_new_connections,
 )
 PROMISES = {
     Kind.ORDINARY: (one_connected_owner, overlaps_only_for_a_cause, expires_without_daemon),

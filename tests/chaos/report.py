@@ -36,8 +36,9 @@ def exit_status(results: Sequence[Result], rounds: int) -> int:
 def describe(result: Result) -> Iterator[str]:
     """Yield a line about a round, and one for each thing that went wrong."""
     old = f" ({', '.join(result.old)} old)" if result.old else ""
+    cluster = result.cluster.name + (" (draining)" if result.cluster.drains else "")
     steps = ", ".join(f"{step} {host}" for step, host in result.steps)
-    title = f"{result.cluster.name}{old}, {result.story.__name__}: {steps}".replace("_", " ")
+    title = f"{cluster}{old}, {result.story.__name__}: {steps}".replace("_", " ")
     yield f"seed {result.seed}: {verdict(result)}: {title}"
     found = result.breaches + result.excused
     for at, name, resource, detail, excuse in found[:MOST_BREACHES]:
@@ -50,12 +51,13 @@ def describe(result: Result) -> Iterator[str]:
         yield f"    incomplete: {result.problem}"
 
 
-def failure(result: Result, defect: str | None) -> Iterator[str]:
+def failure(result: Result, defect: str | None, draining: bool) -> Iterator[str]:
     """Yield what a reader needs to investigate a round."""
     plant = f" PLANT={defect}" if defect else ""
+    programme = " DRAINING=1" if draining else ""
     yield from describe(result)
     yield f"    evidence: {result.directory}/timeline, and the logs beside it"
-    yield f"    repeat:   make chaos SEED={result.seed} ROUNDS=1{plant}"
+    yield f"    repeat:   make chaos SEED={result.seed} ROUNDS=1{plant}{programme}"
 
 
 def summary(results: Sequence[Result]) -> Iterator[str]:
@@ -72,6 +74,10 @@ def summary(results: Sequence[Result]) -> Iterator[str]:
     yield _tally("Commands that succeeded", (name for name, status in commands if not status))
     yield _tally("Commands refused or cut short", (name for name, status in commands if status))
     yield f"Slow stops: {_count(results, Verb.STOPPING)}. Resets: {_count(results, Verb.RESET)}."
+    yield (
+        f"Rounds with connection draining: {sum(result.cluster.drains for result in results)};"
+        f" {_reached(results, Verb.DRAINS)} drained, {_reached(results, Verb.FORWARDS)} forwarded."
+    )
     yield _tally("Breaches", (breach.name for result in results for breach in result.breaches))
     yield _tally("Excused", (breach.excuse for result in results for breach in result.excused))
     yield _tally("Rounds", map(verdict, results))
@@ -121,6 +127,12 @@ def _stalled_share(results: Iterable[Result]) -> float:
 
 def _count(results: Iterable[Result], verb: Verb) -> int:
     return sum(len(list(beginnings(result.timeline, verb))) for result in results)
+
+
+def _reached(results: Iterable[Result], verb: Verb) -> int:
+    """Count the rounds in which a fact held after the cluster's start."""
+    stories = [between(result.timeline, result.settled, math.inf) for result in results]
+    return sum(any(state.hosts(verb) for state in story) for story in stories)
 
 
 def _tally(title: str, names: Iterable[str]) -> str:

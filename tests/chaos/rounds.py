@@ -2,22 +2,24 @@
 
 from __future__ import annotations
 
+import time
 import traceback
 from dataclasses import dataclass, field
 from pathlib import Path
 from random import Random
 
-from tests.chaos import commands, faults
+from tests.chaos import bounds, commands, faults
 from tests.chaos.clusters import Cluster, Kind
 from tests.chaos.expectations import is_served
 from tests.chaos.installation import Versions
 from tests.chaos.lab import STEADY, Lab, open_lab
 from tests.chaos.observers import NoVerdict
 from tests.chaos.promises import Breach, judge
-from tests.chaos.stories import NEVER_MIXED, PROGRAMME, Story
+from tests.chaos.stories import DRAINING_PROGRAMME, NEVER_MIXED, PROGRAMME, Story
 from tests.chaos.timeline import Timeline, Verb, between
 
 MIXED_SHARE = 0.25  # of the rounds have nodes of the previous release
+DRAINING_SHARE = 0.5  # of the others have `connection_draining`, which that release lacks
 
 
 @dataclass
@@ -50,10 +52,14 @@ class Result:
         return not self.breaches and not self.problem
 
 
-def play(seed: int, versions: Versions, parent: Path) -> Result:
-    """Play and judge a round, in a new directory below `parent`."""
+def play(seed: int, versions: Versions, parent: Path, draining: bool = False) -> Result:
+    """Play and judge a round, in a new directory below `parent`.
+
+    :param draining: whether the round must have `connection_draining`.
+    """
     random = Random(seed)
-    cluster, story = PROGRAMME[seed % len(PROGRAMME)]
+    programme = DRAINING_PROGRAMME if draining else PROGRAMME
+    cluster, story = programme[seed % len(programme)]
     result = Result(seed, cluster, story, parent / str(seed))
     result.directory.mkdir()
     code = dict.fromkeys(cluster.hosts, versions.new)
@@ -61,6 +67,9 @@ def play(seed: int, versions: Versions, parent: Path) -> Result:
     if versions.old is not None and story not in NEVER_MIXED:
         result.old = old
         code |= dict.fromkeys(old, versions.old)
+    is_chosen = Random(f"draining {seed}").random() < DRAINING_SHARE
+    if draining or (is_chosen and not result.old):
+        result.cluster = cluster = cluster.with_draining()
     try:
         with open_lab(cluster, result.directory, code, random) as lab:
             try:
@@ -100,6 +109,7 @@ def _boot(lab: Lab, old: list[str]) -> None:
         faults.demote(lab, "b")
     lab.start(*cluster.servers)
     lab.await_outcome(2 * STEADY)
+    _await_end_of_draining(lab)
     _require_service(lab, "before the first fault")
     lab.observers.end(Verb.BOOTING)
 
@@ -110,8 +120,22 @@ def _conclude(lab: Lab) -> None:
     faults.repair(lab)
     commands.await_all(lab)
     lab.await_outcome(2 * STEADY)
+    _await_end_of_draining(lab)
     _require_service(lab, "after the repair")
     lab.observers.finish()
+
+
+def _await_end_of_draining(lab: Lab) -> None:
+    """Wait until all copies and tables are gone, or are clearly overdue."""
+    began = time.monotonic()
+
+    def is_decided() -> bool:
+        state = lab.observers.state()
+        waited = state.end - began - state.stalled(began, state.end)
+        is_draining = state.hosts(Verb.DRAINS) or state.hosts(Verb.FORWARDS)
+        return not is_draining or waited > bounds.COPY_EXPIRY + STEADY
+
+    lab.wait(is_decided, "the end of draining")
 
 
 def _require_service(lab: Lab, when: str) -> None:

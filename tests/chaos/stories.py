@@ -7,10 +7,21 @@ assumptions of docs/guarantees.md: for example, only a fenced service stops slow
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from itertools import product
+from itertools import chain, cycle, product
 
 from tests.chaos import bounds, commands, faults
-from tests.chaos.clusters import FENCED, FIFTY, FIVE, HOLDING, PAIR, REPLICAS, TRIO, Cluster, Kind
+from tests.chaos.clusters import (
+    FENCED,
+    FIFTY,
+    FIVE,
+    HOLDING,
+    PAIR,
+    PROXIES,
+    REPLICAS,
+    TRIO,
+    Cluster,
+    Kind,
+)
 from tests.chaos.lab import STEADY, Lab, Step
 from tests.chaos.timeline import Fact, Verb
 
@@ -70,6 +81,16 @@ def planned_move(lab: Lab) -> None:
         lab.observers.begin(owner, Verb.VACATING)
     lab.await_outcome(STEADY)
     lab.observers.end(Verb.VACATING)
+
+
+def faults_while_draining(lab: Lab) -> None:
+    """Faults and commands strike while the connections of a planned move drain."""
+    (owner,) = lab.owners()
+    lab.do(lab.random.choice([commands.drain, commands.move]), owner)
+    lab.wait(lambda: lab.observers.state().hosts(Verb.FORWARDS), "forwarding to begin")
+    lab.pause(lab.random.choice(PAUSES))
+    lab.do(lab.random.choice(FAULTS), lab.random.choice([owner, *lab.owners()]))
+    _strike(lab, (*FAULTS, *COMMANDS, commands.move), lab.random.randint(0, 2))
 
 
 def minority(lab: Lab) -> None:
@@ -264,6 +285,10 @@ PROGRAMME: tuple[tuple[Cluster, Story], ...] = (
     (FENCED, harmless_faults),
     (HOLDING, random_steps),
 )
+# With `--draining`, every second round aims at the short time for which connections drain.
+_AIMED = cycle((cluster, faults_while_draining) for cluster in (PROXIES, PAIR, PROXIES))
+_ELIGIBLE = [(cluster, story) for cluster, story in PROGRAMME if cluster.with_draining().drains]
+DRAINING_PROGRAMME = tuple(chain.from_iterable(zip(_AIMED, _ELIGIBLE, strict=False)))
 # These can meet a defect of the previous release.
 NEVER_MIXED = (removed_while_holding, former_owner_returns, relayed_crash, partial_partition)
 

@@ -46,7 +46,8 @@ class Switch(Network):
         self._switch("ip", "link", "set", node.port, "up" if plugged else "down")
 
     def forget(self, node: Host) -> None:
-        node.run("ip", "addr", "flush", "dev", INTERFACE, "to", VIP_RANGE)
+        for interface in (INTERFACE, "lo"):
+            node.run("ip", "addr", "flush", "dev", interface, "to", VIP_RANGE)
 
 
 def _send(source: Host, target: Host, protocol: str) -> None:

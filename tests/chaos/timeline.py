@@ -17,6 +17,9 @@ class Verb(StrEnum):
     # Observed:
     HOLDS = auto()  # its kernel has the VIP, or its service runs
     ANSWERS = auto()  # it answers the client at the VIP
+    ACCEPTS = auto()  # it serves the client's new TCP connections to a VIP that can drain
+    DRAINS = auto()  # it has a copy of the VIP on lo, which does not count as holding it
+    FORWARDS = auto()  # it has an nftables table of the netdev family
     STOPPING = auto()  # its service is in a slow stop
     RESET = auto()  # its watchdog device has expired
     EXITED = auto()  # its daemon has ended unasked
@@ -58,7 +61,7 @@ class Fact(NamedTuple):
     @property
     def disturbs(self) -> bool:
         """True if flip gets time to react when this fact begins or ends."""
-        return self.verb not in (Verb.HOLDS, Verb.ANSWERS)
+        return self.verb not in (Verb.HOLDS, Verb.ANSWERS, Verb.ACCEPTS, Verb.DRAINS, Verb.FORWARDS)
 
 
 class Event(NamedTuple):
