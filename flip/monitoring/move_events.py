@@ -32,8 +32,8 @@ from flip.wire.claims import Phase
 from flip.wire.draining import decode_draining
 
 # Seconds without an owner that connection draining bridges. The old owner answers no ARP request,
-# so in a longer gap a new neighbour also misses its first retry.
-BRIDGED = 1.0
+# so neighbours begin to lose the VIP in a longer gap.
+BRIDGED = 5.0
 SLOW_RELEASE = 5.0  # seconds from which an event says how long the release took
 REBALANCING = frozenset({"back", "division", "fit", "undrained"})  # reasons for a move
 
@@ -128,8 +128,9 @@ class MoveEvents:
             cause = self._causes.of_placement(system)
         key = _Key(kind, system, source, target, cause or RECOMPUTED, kept_serving=False)
         if served := self._kept_serving(key, data, unserved):
+            # No figure rather than 0, because a new neighbour had to wait for the new owner.
             gapless = key._replace(kept_serving=True)
-            self._merge(gapless, [datum for datum in data if datum in served], 0.0, release)
+            self._merge(gapless, [datum for datum in data if datum in served], None, release)
             data = [datum for datum in data if datum not in served]
         if data:
             self._merge(key, data, unserved, release)

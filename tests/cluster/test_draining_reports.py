@@ -95,9 +95,9 @@ class StatusTests(DrainingCase):
 
 
 class MoveTests(DrainingCase):
-    def gaps(self):
+    def gaps(self, after=2):
         """Drain n0, and return each node's seconds without service, by data point."""
-        self.inject("drain n0", then=2)
+        self.inject("drain n0", then=after)
         return [
             {
                 datum: event.about.unserved
@@ -111,20 +111,30 @@ class MoveTests(DrainingCase):
     def test_vip_in_any_notation_has_no_gap(self):
         data = [f"{VIP}/24", VIP6.upper()]
         self.serving(data=data)
-        assert_that(self.gaps(), equal_to([dict.fromkeys(data, 0)] * 3))
+        assert_that(self.gaps(), equal_to([dict.fromkeys(data)] * 3))
 
     def test_only_the_vip_with_a_virtual_mac_has_a_gap(self):
         point = {"id": "mac", "members": ["192.0.2.11"]}
         self.serving(data=[VIP, point | {"config": {"virtual_mac": "00:00:5e:00:01:33"}}])
-        assert_that(self.gaps()[0], has_entries({VIP: 0, "mac": greater_than(0)}))
+        assert_that(self.gaps()[0], has_entries({VIP: None, "mac": greater_than(0)}))
 
     def test_group_has_a_gap_if_one_member_cannot_drain(self):
         self.serving(data=[[VIP, VIP6]])
         self.kernel("n0").obstacle = lambda interface, version: "no" if version == 6 else None
         assert_that(self.gaps()[0][VIP], greater_than(0))
 
-    def test_late_acquisition_has_a_gap(self):
-        self.serving()
-        self.world["n1"].failing.add(("alive", VIP))
-        self.world.schedule(1, self.world["n1"].failing.clear)
-        assert_that(self.gaps()[0][VIP], greater_than(1))
+    def test_only_a_very_late_acquisition_has_a_gap(self):
+        for seconds, gap in ((1, None), (6, greater_than(5))):
+            self.serving(alive_attempts=100)
+            self.world["n1"].failing.add(("alive", VIP))
+            self.world.schedule(seconds, self.world["n1"].failing.clear)
+            assert_that(self.gaps(seconds + 9)[0], has_entries({VIP: gap}))
+
+    def test_old_owner_that_is_down_has_not_kept_serving(self):
+        """With short timers, it can be voted down before even a prompt acquisition."""
+        self.draining()
+        self.inject("kill n0", then=5)
+        events = self.node("n1").parts.moves._events
+        events.note("taken", "ip", [VIP], None, source="n0", target="n1", unserved=0.5)
+        events.flush()
+        assert_that(self.events("n1", "taken")[-1], contains_string("0.5 s without service"))
