@@ -284,8 +284,6 @@ class NodeStatus(TypedDict):
     risks: NotRequired[list[AlarmFields]]  # what would be missing after the loss of one host
     systems: dict[str, SystemStatus]  # this node's systems, by name
     muted: NotRequired[list[str]]  # VIPs that this node does not answer for (R10)
-    # By system; present only if one of this node's systems has that setting.
-    connection_draining: NotRequired[dict[str, ConnectionDrainingStatus]]
     voting: Voting
     guard: GuardStatus | None  # None if no system needs a lease watchdog
     alarms: list[str]  # `active_alarms` as text
@@ -293,6 +291,8 @@ class NodeStatus(TypedDict):
     journal: JournalStatus
     traffic: dict[str, int]  # datagram counters
     events: list[EventStatus]  # the most recent events, oldest first
+    # By system; present only if one of this node's systems has that setting.
+    connection_draining: NotRequired[dict[str, ConnectionDrainingStatus]]
     troubles: NotRequired[list[TroubleFields]]  # derived from the other fields; most severe first
 
 

@@ -91,7 +91,8 @@ class StatusTests(DrainingCase):
             const number = new Intl.NumberFormat();
             for (var status of {statuses}) console.log(drainingLines("ip").join());"""
         printed = subprocess.check_output(["node"], input=program, text=True, timeout=60)
-        assert_that(printed.splitlines(), equal_to([*LINES.values(), "", ""]))
+        expected = [LINES["n0"].replace("this node", "n0"), LINES["n1"], "", ""]
+        assert_that(printed.splitlines(), equal_to(expected))
 
 
 class MoveTests(DrainingCase):

@@ -17,7 +17,8 @@ from flip.monitoring import status_types
 from flip.monitoring.ownership import where
 from flip.monitoring.status_types import NodeStatus, WhereAnswer, read
 from flip.monitoring.typed_json import converted
-from tests.cluster.case import ADDRESSES, CHECK, TWO, ClusterTestCase, system
+from tests.cluster.case import ADDRESSES, CHECK, TWO, system
+from tests.cluster.draining_case import DrainingCase
 from tests.matchers import all_of
 from tests.monitoring.statuses import ODD_VALUES, ask, full_status, places
 
@@ -88,6 +89,8 @@ def check_fields(value: Any, declared: Any) -> set[type]:
         return set()
     if is_typeddict(declared):
         fields = get_type_hints(declared)
+        if "connection_draining" not in value:  # the only field that depends on a setting
+            fields.pop("connection_draining", None)
         assert_that(list(value), equal_to(list(fields)), declared.__name__)
         return {declared}.union(*(check_fields(value[name], fields[name]) for name in fields))
     origin, arguments = get_origin(declared), get_args(declared)
@@ -99,7 +102,7 @@ def check_fields(value: Any, declared: Any) -> set[type]:
     return set()
 
 
-class DeclarationTests(ClusterTestCase):
+class DeclarationTests(DrainingCase):
     """The documents of a simulated node match their declared types."""
 
     def test_status_and_where_have_exactly_the_declared_fields(self) -> None:
@@ -119,5 +122,10 @@ class DeclarationTests(ClusterTestCase):
             seen |= check_fields(status, NodeStatus) | check_fields(where(parts, TWO), WhereAnswer)
             assert_that(read(status), equal_to(status))
             assert_that(converted(status, NodeStatus), equal_to(status))  # needs no msgspec
+        self.draining()
+        for id in ("n0", "n1"):
+            status = ask(self.world, id)
+            seen |= check_fields(status, NodeStatus)
+            assert_that(converted(status, NodeStatus), equal_to(status))
         declared = {one for one in vars(status_types).values() if is_typeddict(one)}
         assert_that(declared - seen, equal_to(set()))

@@ -155,7 +155,7 @@ function drainingLines(name) {
   const lines = [];
   if (finishing) {
     const open = finishing.connections === null ? "" : `${number.format(finishing.connections)} open, `;
-    lines.push(`connections to ${few(finishing.vips)} are finishing on this node: ${open}${left(finishing)}`);
+    lines.push(`connections to ${few(finishing.vips)} are finishing on ${status.id}: ${open}${left(finishing)}`);
   }
   for (const [peer, forward] of Object.entries(forwarding)) {
     lines.push(`earlier connections to ${few(forward.vips)} are forwarded to ${peer}: ${left(forward)}`);
