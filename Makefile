@@ -33,7 +33,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
 .PHONY: test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite $(SEED_RANGES)
-.PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems pacemaker clean
+.PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems draining pacemaker clean
 .PHONY: docs test-docs pin
 
 help:            ## list the targets
@@ -177,6 +177,10 @@ partial-failures: $(STAMP)  ## flip and keepalived with failing disks, logs, che
 
 many-systems: $(STAMP)  ## the cost of hundreds of systems, beside keepalived (root; about 11 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.systems
+
+draining: $(STAMP)  ## failed requests in planned moves behind HAProxy and nginx, beside keepalived (root; about 8 minutes)
+	@$(BIN)/python -m compileall -q flip > /dev/null || true  # each move runs a command
+	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.draining
 
 pacemaker: $(STAMP) deb  ## flip beside Pacemaker, on hosts with systemd (root; about 15 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.pacemaker

@@ -24,6 +24,10 @@ APT = {
     "tcpdump": "tcpdump",
     "fsfreeze": "util-linux",
     "mkfs.ext4": "e2fsprogs",
+    "haproxy": "haproxy",
+    "nginx": "nginx",
+    "curl": "curl",
+    "openssl": "openssl",
 }
 
 

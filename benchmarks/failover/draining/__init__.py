@@ -1,0 +1,1 @@
+"""What the clients of a proxy lose in planned moves, with and without connection draining."""
