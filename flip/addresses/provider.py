@@ -98,7 +98,9 @@ class _Announcer(Protocol):
 
 
 class _Draining(Protocol):
-    def prepare(self, jobs: Sequence[AddressJob], held: Container[Point]) -> None: ...
+    def around(
+        self, jobs: Sequence[AddressJob], held: Container[Point]
+    ) -> AbstractContextManager[None]: ...
 
 
 class _Successes(NamedTuple):
@@ -253,15 +255,16 @@ class AddressProvider:
             self._refuse(jobs, self._refusal)
             return
         if self.draining is None:
-            prepared = self._prepare_all(jobs)
-        else:
-            held = {job.point for job in jobs if job.point in self._managed}
-            prepared = self._prepare_all(jobs)
-            self.draining.prepare(prepared, held)
-        if prepared:
+            self._send(self._prepare_all(jobs))
+            return
+        held = {job.point for job in jobs if job.point in self._managed}
+        prepared = self._prepare_all(jobs)
+        with self.draining.around(prepared, held):
             self._send(prepared)
 
     def _send(self, jobs: list[AddressJob]) -> None:
+        if not jobs:
+            return
         applied = self._kernel.apply(_changes_of(jobs))
         applied.addCallbacks(
             lambda errors: self._applied(jobs, errors),

@@ -5,13 +5,14 @@ from unittest.mock import Mock
 
 from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, has_item, none
 from twisted.internet.defer import Deferred, fail
+from twisted.internet.task import deferLater
 
 from flip.addresses.draining import copies
 from flip.addresses.draining.copies import SETTLING, SPARE_LIFETIME, copy_of
-from flip.addresses.provenance import AddressProvenance
 from flip.errors import AddressError
-from flip.kernel.interface import Assigned, RemoveAddress
+from flip.kernel.interface import AddAddress, Assigned, RemoveAddress
 from flip.simulation.observer import WorldObserver
+from flip.wire.claims import Phase
 from tests.cluster.case import CHECK, DETECTION
 from tests.cluster.draining_case import SECONDS, VIP, VIP6, DrainingCase, described
 
@@ -37,6 +38,20 @@ class Case(DrainingCase):
     def assert_warned(self, id, text):
         assert_that(self.events(id, "draining-failed"), contains_exactly(contains_string(text)))
         assert_that(self.warnings(), has_item(contains_string(text)))
+
+    def delay_results(self, id, kind, seconds):
+        """Make the kernel slow to confirm that it has added or removed copies."""
+        kernel = self.node(id).parts.addresses._kernel
+        apply = kernel.apply
+
+        def slow(changes):
+            done = apply(changes)
+            if isinstance(changes[0], kind) and changes[0].address.interface == "lo":
+                clock = self.node(id).reactor
+                done.addCallback(lambda results: deferLater(clock, seconds, lambda: results))
+            return done
+
+        self.patch(kernel, "apply", slow)
 
     def delay_revisions(self, id):
         """Keep a node from activating revisions, until the returned Deferred fires."""
@@ -112,6 +127,20 @@ class PlannedMoveTests(Case):
         self.world.run(10)
         self.assert_drains()
 
+    def test_peer_that_releases_a_leftover_is_no_second_owner(self):
+        self.serving()
+        conditions = self.node().parts.addresses.draining._conditions
+        self.patch(conditions, "peer_claims", lambda point: {"n1": Phase.RELEASING})
+        self.inject("drain n0", then=1)
+        self.assert_drains()
+
+    def test_copy_that_waits_for_a_busy_kernel_stays_offered_and_hidden(self):
+        self.serving()
+        self.patch(self.node().parts.addresses._kernel, "apply", lambda changes: Deferred())
+        self.inject("drain n0", then=REVIEWS)
+        assert_that(self.kernel("n0").hidden, equal_to({"eth0"}))
+        assert_that(self.node().parts.addresses.draining._reviewing.locked, equal_to(False))
+
     def test_virtual_mac_is_forwarded_on_the_parent_to_the_real_one(self):
         self.draining({"virtual_mac": "00:00:5e:00:01:33"})
         self.assert_drains()
@@ -136,7 +165,6 @@ class FurtherMoveTests(Case):
         self.inject("drain n1", then=1)
 
     def test_move_back_keeps_the_connections_of_both(self):
-        self.patch(AddressProvenance, "_is_recognized", lambda *_: False)  # as before Linux 5.18
         self.serving()
         self.kernel("n1").connections[VIP] = 2
         self.inject("drain n0", 5, then=5)
@@ -147,6 +175,22 @@ class FurtherMoveTests(Case):
         self.kernel("n1").connections.clear()
         self.world.run(REVIEWS)
         self.assert_nothing_drains()
+
+    def test_move_back_adds_all_vips_before_it_removes_a_copy(self):
+        """The kernel layer sends alternating kinds of change one by one, which is slow."""
+        self.serving(data=[VIP, VIP6])
+        kernel = self.node().parts.addresses._kernel
+        self.patch(kernel, "apply", Mock(wraps=kernel.apply))
+        self.inject("drain n0", 1, then=1)
+        kinds = [set(map(type, call.args[0])) for call in kernel.apply.call_args_list]
+        assert_that(kinds[-2:], equal_to([{AddAddress}, {RemoveAddress}]))
+
+    def test_late_end_of_one_drain_leaves_the_next_alone(self):
+        self.serving()
+        self.delay_results("n0", RemoveAddress, 2)
+        self.inject("drain n0", 1, then=0.5)
+        self.inject("drain n0", then=4)
+        self.assert_drains()
 
     def test_idle_middle_node_stays_on_the_way_to_the_first(self):
         self.third_node()
@@ -204,6 +248,18 @@ class UnplannedReleaseTests(Case):
     def test_isolation(self):
         self.serving(on_isolation="release")
         self.inject("cut n0", then=20)
+        self.assert_reset_at_once()
+
+    def test_handover_without_quorum(self):
+        self.serving(on_isolation="hold")
+        self.patch(self.node().parts.reconciler.readiness, "check_quorum", bool)
+        self.inject("drain n0", then=1)
+        self.assert_reset_at_once()
+
+    def test_vip_that_is_yielded_to_a_peer_without_gossip(self):
+        self.serving()
+        self.node().parts.reconciler.cluster_view.yielded.add(("ip", VIP))
+        self.inject("drain n0", then=1)
         self.assert_reset_at_once()
 
     def test_split_brain(self):
@@ -268,6 +324,17 @@ class InterruptionTests(Case):
         self.assert_was_reset()
         self.assert_ended("turned off")
 
+    def test_removing_the_vip_ends_draining(self):
+        self.draining()
+        self.apply(described(data=[VIP6]))
+        self.assert_was_reset()
+
+    def test_copy_that_expired_during_a_stall_is_not_revived_for_resets(self):
+        self.draining({"connection_draining": 2000})
+        self.inject("freeze n0", 8, then=REVIEWS)
+        self.assert_nothing_drains()
+        assert_that(self.kernel("n0").reset, equal_to(0))
+
     def test_shorter_time_applies_at_once(self):
         self.draining()
         self.apply(described({"connection_draining": 5000}))
@@ -328,6 +395,13 @@ class FailureTests(Case):
         self.serving()
         self.kernel("n0").obstacle = Mock(return_value="eth0 is in a VRF")
         self.assert_moves_with_resets("eth0 is in a VRF")
+
+    def test_unwatched_link_that_is_down(self):
+        self.cluster = self.unchecked  # the invariants take every link for a watched one
+        self.serving({"unwatched_links": ["eth0"]})
+        self.world["n0"].uplink = None
+        self.world["n0"].stack.set_link("eth0", up=False)
+        self.assert_moves_with_resets("link down")
 
     def test_refused_arp_settings(self):
         self.serving()

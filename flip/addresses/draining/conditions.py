@@ -42,17 +42,17 @@ class DrainingConditions:
         if holding is None or holding.outdated is not None:  # its addresses have changed
             return False
         # A peer may be taking it already, if it was the first to activate a `flip move`.
-        rivals = self.peer_claims(point).values()
-        return Phase.HELD not in rivals and Phase.RELEASING not in rivals
+        # One that has just restarted may be releasing what its previous run left.
+        return Phase.HELD not in self.peer_claims(point).values()
 
     def objection(self, point: Point) -> str | None:
         """Return why this node must not serve the connections of a released data point, or None."""
         name, datum = point
         system = self._reconciler.systems.get(name)
-        if self._reconciler.readiness.leaving:
-            return "flip is stopping"
-        if system is None or system.ending or datum not in system.points:
-            return "this node no longer serves the VIP"
+        if system is None or datum not in system.points:
+            return "the VIP was removed"
+        if system.ending:
+            return "this node is releasing all resources"
         if not self.seconds(name):
             return "connection_draining was turned off"
         if self._reconciler.eligibility.state(name) > EligibilityState.DRAINED:

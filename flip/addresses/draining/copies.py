@@ -72,9 +72,17 @@ class _Copy:
         return self.point[0]
 
     @property
+    def lifetime(self) -> int:
+        return math.ceil(self.seconds) + SPARE_LIFETIME
+
+    @property
     def addition(self) -> AddAddress:
         label = COPY_LABEL if self.address.version == 4 else None
-        return AddAddress(self.address, math.ceil(self.seconds) + SPARE_LIFETIME, label)
+        return AddAddress(self.address, self.lifetime, label)
+
+    def removal(self, now: float) -> RemoveAddress:
+        # Resetting sets a last lifetime, which would revive a copy that expired during a stall.
+        return RemoveAddress(self.address, resets=now < self.released + self.lifetime)
 
 
 class LoopbackCopies:
@@ -136,18 +144,19 @@ class LoopbackCopies:
         applied = self._kernel.apply([copy.addition for copy in added])
         applied.addCallback(self._record_additions, added)
 
-    def take_back(self, jobs: Sequence[AddressJob]) -> None:
-        """Have acquisitions remove the copies of their VIPs last, which keeps the connections."""
-        returned = []
+    def protect(self, jobs: Sequence[AddressJob]) -> None:
+        """Keep jobs from removing copies, which the provider takes for stale addresses."""
+        removals = {RemoveAddress(copy.address) for copy in self._copies.values()}
         for job in jobs:
-            for address in job.assignment.addresses:
-                copy = self._copies.get(address.ip)
-                if copy is None:
-                    continue
-                returned.append(copy)
-                if RemoveAddress(copy.address) not in job.changes:
-                    job.changes = [*job.changes, RemoveAddress(copy.address)]
-        self._withdraw(returned)
+            job.changes = [change for change in job.changes if change not in removals]
+
+    async def take_back(self, jobs: Sequence[AddressJob]) -> None:
+        """Remove the copies of VIPs that the provider has just asked to add.
+
+        Their connections go on, unless that addition fails.
+        """
+        ips = (address.ip for job in jobs for address in job.assignment.addresses)
+        await self._remove([self._copies[ip] for ip in ips if ip in self._copies])
 
     def remove_leftovers(self, ips: Iterable[str]) -> None:
         """Reset the connections to a previous run's copies, because no peer forwards them now."""
@@ -274,8 +283,8 @@ class LoopbackCopies:
             return
         for copy in copies:
             copy.in_place = False
-        removals = [RemoveAddress(copy.address, resets=True) for copy in copies]
-        errors = await self._kernel.apply(removals)
+        now = self._clock.seconds()
+        errors = await self._kernel.apply([copy.removal(now) for copy in copies])
         self._withdraw(copies)
         if error := next(filter(None, errors), None):
             _log.warn("a VIP's copy stays until it expires: {error}", error=error.details)

@@ -6,10 +6,12 @@ work out of failovers, and runs only while something drains.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Container, Sequence
+from collections.abc import Callable, Container, Iterator, Sequence
+from contextlib import contextmanager
 
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorTime
+from twisted.python.failure import Failure
 
 from flip.addresses.draining.conditions import DrainingConditions
 from flip.addresses.draining.copies import LoopbackCopies
@@ -23,7 +25,6 @@ from flip.guard.interface import Point
 from flip.kernel.interface import Kernel
 from flip.log import Logger
 from flip.membership.roster import Roster
-from flip.observers import isolated
 from flip.reconciler.reconciler import Reconciler
 from flip.timers import Timers
 
@@ -64,12 +65,21 @@ class ConnectionDraining:
             if self._conditions.seconds(name):
                 self._copies.remove_leftovers(ip for ip, _ in data_of(system))
 
-    def prepare(self, jobs: Sequence[AddressJob], held: Container[Point]) -> None:
-        """Do what must precede the provider's jobs. Not even a bug here may stop those.
+    @contextmanager
+    def around(self, jobs: Sequence[AddressJob], held: Container[Point]) -> Iterator[None]:
+        """Return the context in which the provider sends jobs. Not even a bug here stops those.
 
         :param held: those of their data points that this node has held until now.
         """
-        isolated(self._prepare)(jobs, held)
+        acquired = [job for job in jobs if job.call.event == "alive" and job.point not in held]
+        released = [job for job in jobs if job.call.event == "down" and job.point in held]
+        try:
+            self._prepare(acquired, released)
+            self._copies.protect(jobs)
+        except Exception:  # noqa: BLE001
+            _log_bug(Failure())
+        yield
+        Deferred.fromCoroutine(self._copies.take_back(acquired)).addErrback(_log_bug)
         self._schedule_review()
 
     def progress(self) -> DrainingProgress:
@@ -85,12 +95,9 @@ class ConnectionDraining:
         finally:
             self._draining.close()
 
-    def _prepare(self, jobs: Sequence[AddressJob], held: Container[Point]) -> None:
+    def _prepare(self, acquired: Sequence[AddressJob], released: Sequence[AddressJob]) -> None:
         conditions = self._conditions
-        acquired = [job for job in jobs if job.call.event == "alive" and job.point not in held]
-        released = [job for job in jobs if job.call.event == "down" and job.point in held]
         offers = PeerOffers(self._roster)
-        self._copies.take_back(acquired)
         self._copies.keep([job for job in released if conditions.is_planned(job.point)], offers)
         self._forwarding.start(
             [job for job in acquired if conditions.seconds(job.call.system)], offers
@@ -104,9 +111,7 @@ class ConnectionDraining:
 
     def _start_review(self) -> None:
         reviewed = Deferred.fromCoroutine(self._review())
-        reviewed.addErrback(
-            lambda failure: _log.failure("unexpected error in connection draining", failure)
-        )
+        reviewed.addErrback(_log_bug)
         reviewed.addCallback(lambda _: self._schedule_review())
 
     async def _review(self) -> None:
@@ -115,3 +120,7 @@ class ConnectionDraining:
             self._forwarding.review(offers)
             relayed = self._forwarding.relayed(offers)
             await self._copies.review(relayed, self._conditions.lasting_doubt())
+
+
+def _log_bug(failure: Failure) -> None:
+    _log.failure("unexpected error in connection draining", failure)
