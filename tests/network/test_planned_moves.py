@@ -33,8 +33,6 @@ class ConnectionDrainingTests(AddressTestCase):
             assert_that(second.breaks(), empty())
             self.assert_stop_resets(lan, NEW, second)  # which is draining
             lan.wait(lambda: not lan.traces(OLD), 3, "forwarding ends")
-            lan.start(NEW)
-            lan.await_start()
             assert_that(first.breaks(), empty())
             self.assert_stop_resets(lan, OLD, first)  # which owns the VIPs
             self.assert_no_traceback(lan)
