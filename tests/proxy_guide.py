@@ -54,6 +54,18 @@ def settings(name, page=PAGE):
     return found
 
 
+def age_limit(proxy):
+    """Return the lines that make a proxy limit the age of its connections."""
+    block = rf"^For {proxy}, add this .*?^```text\n(.*?)^```$"
+    return re.search(block, PAGE.read_text(), re.M | re.S | re.I)[1].splitlines()
+
+
 def listeners(proxy):
     """Return the lines that make a proxy listen for IPv6 and for HTTPS."""
     return re.findall(rf"^\| {proxy} \| `(.*)` \|$", PAGE.read_text(), re.M | re.I)
+
+
+def with_lines(text, lines):
+    """Return a proxy's file with more lines below its listener for port 80 of the IPv4 VIP."""
+    (listener,) = re.findall(r"192\.0\.2\.10:80;?\n", text)
+    return text.replace(listener, listener + "".join(f"{line}\n" for line in lines))

@@ -90,7 +90,7 @@ class ProxyGuideTests(SynchronousTestCase):
         assert_that(result.returncode, equal_to(0), result.stdout + result.stderr)
 
     def test_scenario_types_every_block_of_commands(self):
-        scenario = _source("proxy.py")
+        scenario = _source("proxy.py") + _source("proxy_draining.py")
         phrases = re.findall(r'(?:self\.type\([\w.]+, |proxy_guide\.step\()f?"(.*?)"', scenario)
         typed = {
             proxy_guide.step(phrase.replace("{self.proxy}", proxy))
@@ -106,12 +106,15 @@ class ProxyGuideTests(SynchronousTestCase):
 
     def test_haproxy_accepts_its_configuration(self):
         require("haproxy")
-        (self.directory / "haproxy.cfg").write_text(proxy_guide.step("haproxy.cfg").file)
+        text = proxy_guide.step("haproxy.cfg").file
+        text = proxy_guide.with_lines(text, proxy_guide.age_limit("haproxy"))
+        (self.directory / "haproxy.cfg").write_text(text)
         self.assert_succeeds("haproxy", "-c", "-f", "haproxy.cfg")
 
     def test_nginx_accepts_its_configuration(self):
         require("nginx")
         text = proxy_guide.step("nginx -t").file
+        text = proxy_guide.with_lines(text, proxy_guide.age_limit("nginx"))
         text = text.replace("192.0.2.10:80", "127.0.0.1:8080")  # the test binds each address
         (self.directory / "vip.conf").write_text(text)
         (self.directory / "nginx.conf").write_text(NGINX)

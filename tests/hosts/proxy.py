@@ -12,6 +12,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, less_than
 
 from flip.config.parsing.document import parse
 from tests import proxy_guide
+from tests.hosts import http_load
 from tests.hosts.cluster import ClusterCase, report
 from tests.hosts.machines import ENVIRONMENT, build_tree_with_downloads, output
 from tests.hosts.traffic import Pings, Removals
@@ -66,8 +67,8 @@ class GuideCase(ClusterCase):
         self.network.ip("link set lo up")
         for address in BACKENDS:
             self.network.ip(f"address add {address}/24 dev bridge0")
-            server = [sys.executable, "-I", "-m", "http.server", "--bind", address, "8080"]
-            self.network.spawn(*server, cwd=self.network.shared, stdout=DEVNULL, stderr=DEVNULL)
+            server = [sys.executable, "-I", http_load.__file__, "serve", address]
+            self.network.spawn(*server, stderr=DEVNULL)
 
     def type(self, host, words, status=0):
         """Run the guide's block that has some words, and compare its output with the guide's."""
@@ -180,9 +181,12 @@ class GuideCase(ClusterCase):
         host.run("sysctl net.ipv6.conf.eth0.disable_ipv6=0")
         host.run(f"ip address add 2001:db8::{host.number}/64 dev eth0 nodad")
         host.run(f"cd; {CERTIFICATE}")
-        added = "\n".join(proxy_guide.listeners(self.proxy))
+        self.add_to_proxy(host, proxy_guide.listeners(self.proxy))
+
+    def add_to_proxy(self, host, lines):
+        """Add lines to the proxy's file, and reload it."""
         text = host.run(f"cat {self.proxy_file}") + "\n"
-        host.write(self.proxy_file, re.sub(f"{VIP}:80;?\n", rf"\g<0>{added}\n", text))
+        host.write(self.proxy_file, proxy_guide.with_lines(text, lines))
         self.type(host, "systemctl reload")
 
     def reconfigure(self):
