@@ -113,7 +113,7 @@ test-container: $(STAMP) deb  ## the container guide (as test-hosts; apt install
 test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 8 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios tests.interop.cutover_gateways
 
-test-draining: $(STAMP)  ## either owner dies in each phase of connection draining (root; about 8 minutes)
+test-draining: $(STAMP)  ## either owner dies in each phase of connection draining (root; about 10 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.network.draining_deaths
 
 test-managers: $(STAMP)  ## failures under real Patroni and Sentinel, with their outages (root; about 12 minutes)
