@@ -2,6 +2,7 @@
 
 import json
 import re
+import sys
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -17,7 +18,9 @@ from tests.container.podman import (
     offer,
     on_builder,
 )
+from tests.hosts import connections
 from tests.hosts.cluster import ENABLE, INSTALL, ClusterCase, report
+from tests.hosts.draining import assert_connections_survive, with_draining
 from tests.hosts.machines import Network
 from tests.hosts.traffic import Pings
 from tests.manual import DOCS
@@ -123,6 +126,20 @@ class PairTests(ContainerCase):
                 self.wait_for_owner(self.web2)
                 self.web1.run("docker start flip")
                 self.wait_until_settled()
+
+    def test_connections_survive_a_move_and_a_move_back_with_draining(self):
+        server = [sys.executable, "-I", connections.__file__, "serve"]
+        for host in self.nodes:
+            self.lan.spawn(*server, namespace=host.namespace)
+        self.set_up_pair()
+        edited = self.lan.shared / "edited.json"
+        for host in self.nodes:
+            self.assert_confined(host, NETWORK_CAPABILITIES)
+            host.run("docker exec flip sh -c '! command -v nft'")
+            edited.write_text(with_draining(host.run("docker exec flip cat /etc/flip/flip.json")))
+            host.run(f"EDITOR='cp {edited}'\n{commands('flip reload')}")
+        self.wait_until_settled()
+        assert_connections_survive(self.lan, self.nodes, flip="docker exec flip flip")
 
     def test_killed_container_leaves_no_vip_behind(self):
         self.set_up_pair()

@@ -20,6 +20,7 @@ async def echo(reader, writer):
     with suppress(ConnectionError):
         while data := await reader.read(100):
             writer.write(data)
+    writer.close()
 
 
 async def serve():
