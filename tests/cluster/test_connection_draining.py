@@ -8,9 +8,10 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.task import deferLater
 
 from flip.addresses.draining import copies
-from flip.addresses.draining.copies import SETTLING, SPARE_LIFETIME, copy_of
+from flip.addresses.draining.copies import SETTLING, SPARE_LIFETIME
+from flip.addresses.draining.interfaces import copy_of
 from flip.errors import AddressError
-from flip.kernel.interface import AddAddress, Assigned, RemoveAddress
+from flip.kernel.interface import AddAddress, Address, Assigned, RemoveAddress
 from flip.simulation.observer import WorldObserver
 from flip.wire.claims import Phase
 from tests.cluster.case import CHECK, DETECTION
@@ -146,6 +147,12 @@ class PlannedMoveTests(Case):
         self.assert_drains()
         forward = self.kernel("n1").forwards[VIP]
         assert_that(forward[:3], equal_to((VIP, "eth0", bytes.fromhex("00005e000133"))))
+
+    def test_vip_may_have_the_prefix_length_of_the_hosts_own_address(self):
+        self.serving({"prefix": 24})
+        self.world["n0"].stack.configure(Address("eth0", "192.0.2.1", 24))
+        self.inject("drain n0", then=1)
+        self.assert_drains()
 
     def test_hundreds_of_vips_drain(self):
         self.draining(data=[f"192.0.2.{last}" for last in range(1, 251)])
@@ -324,6 +331,26 @@ class InterruptionTests(Case):
         self.assert_was_reset()
         self.assert_ended("turned off")
 
+    def test_node_without_the_setting_ignores_an_offer(self):
+        self.draining()
+        self.node().parts.addresses.draining._timers.stop()
+        self.apply(described({"connection_draining": False}))
+        assert_that(self.hops(), empty())
+        self.inject("drain n1", then=0.1)
+        assert_that((self.owners(), self.hops()), equal_to((["n2"], {})))
+
+    def test_exit_without_a_release_resets_too(self):
+        self.draining()
+        self.result(Deferred.fromCoroutine(self.node().parts.addresses.draining.stop()))
+        assert_that((self.copies(), self.kernel("n0").reset), equal_to(([], 5)))
+
+    def test_doubt_at_the_end_of_one_drain_does_not_count_against_the_next(self):
+        self.draining({"connection_draining": 3000})
+        conditions = self.node().parts.addresses.draining._conditions
+        self.patch(self.node().parts.reconciler.readiness, "check_quorum", bool)
+        self.world.run(5)
+        assert_that(conditions.lasting_doubt(), none())
+
     def test_removing_the_vip_ends_draining(self):
         self.draining()
         self.apply(described(data=[VIP6]))
@@ -402,6 +429,10 @@ class FailureTests(Case):
         self.world["n0"].uplink = None
         self.world["n0"].stack.set_link("eth0", up=False)
         self.assert_moves_with_resets("link down")
+
+    def test_vip_that_provides_the_route_to_its_subnet(self):
+        self.serving({"prefix": 24})
+        self.assert_moves_with_resets("the route to 192.0.2.0/24")
 
     def test_refused_arp_settings(self):
         self.serving()

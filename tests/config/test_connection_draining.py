@@ -105,6 +105,13 @@ class RefusalTests(DrainingSettingCase):
             self.system["data"] = [["192.168.0.1", vip], "fe80::2"]
             self.assert_refused("link-local", vip, "a separate system")
 
+    def test_ipv6_vip_is_refused_if_it_can_be_a_source_address(self):
+        for point in ("2001:db8::1/64", {"id": "2001:db8::1", "config": {"prefix": 64}}):
+            self.system["data"] = [point]
+            self.assert_refused("2001:db8::1", "prefix length is 128")
+        self.system["data"] = ["2001:db8::1/128", "2001:db8::2", "192.168.0.1/24"]
+        assert_that(self.problems(), empty())
+
     def test_loopback_interface_is_refused_only_if_a_vip_is_on_it(self):
         self.system["data"] = [{"id": "192.168.0.1", "config": {"interface": "lo"}}]
         self.assert_refused('"192.168.0.1" on lo')

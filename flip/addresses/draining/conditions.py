@@ -50,7 +50,7 @@ class DrainingConditions:
         name, datum = point
         system = self._reconciler.systems.get(name)
         if system is None or datum not in system.points:
-            return "the VIP was removed"
+            return "the data point was removed or renamed"
         if system.ending:
             return "this node is releasing all resources"
         if not self.seconds(name):

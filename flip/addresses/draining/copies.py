@@ -15,6 +15,7 @@ from dataclasses import dataclass
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.draining.conditions import DrainingConditions
+from flip.addresses.draining.interfaces import DrainingInterfaces, copy_of
 from flip.addresses.draining.offers import PeerOffers
 from flip.addresses.draining.progress import DrainingVips
 from flip.addresses.draining.reports import DrainingLog, report_end, report_failures
@@ -29,7 +30,6 @@ from flip.kernel.interface import (
     Address,
     Kernel,
     RemoveAddress,
-    link_problem,
 )
 from flip.log import Logger
 from flip.wire.claims import Phase
@@ -41,11 +41,6 @@ SETTLING = 3.0
 SPARE_LIFETIME = 3  # seconds after the deadline, at which the kernel removes a copy by itself
 
 _log = Logger()
-
-
-def copy_of(ip: str) -> Address:
-    """Return the copy of a VIP."""
-    return Address("lo", ip, 128 if ":" in ip else 32)
 
 
 @dataclass(eq=False)
@@ -97,6 +92,7 @@ class LoopbackCopies:
         kernel: Kernel,
         draining: DrainingKernel,
         conditions: DrainingConditions,
+        interfaces: DrainingInterfaces,
         *,
         log: DrainingLog,
         publish: Callable[[bytes], None],
@@ -105,10 +101,10 @@ class LoopbackCopies:
         self._kernel = kernel
         self._draining = draining
         self._conditions = conditions
+        self._interfaces = interfaces
         self._log = log
         self._publish = publish
         self._copies: dict[str, _Copy] = {}  # by IP
-        self._hidden: set[Address] = set()  # the copies for which ARP settings are changed
 
     def __contains__(self, ip: object) -> bool:
         return ip in self._copies
@@ -116,7 +112,7 @@ class LoopbackCopies:
     @property
     def busy(self) -> bool:
         """True while `review` has work to do."""
-        return bool(self._copies or self._hidden)
+        return bool(self._copies) or self._interfaces.changed
 
     def keep(self, jobs: Sequence[AddressJob], offers: PeerOffers) -> None:
         """Add copies for planned releases, before the provider asks to remove their VIPs.
@@ -126,11 +122,16 @@ class LoopbackCopies:
         """
         now = self._clock.seconds()
         new: dict[str, _Copy] = {}
-        for job, ip in self._prepare_interfaces(jobs):
+        failures = []
+        for job, ip, problem in self._interfaces.prepare(jobs):
+            if problem is not None:
+                failures.append((job.point, problem))
+                continue
             mac = self._kernel.links()[job.assignment.interface].mac
             offer = DrainingOffer(offers.next_turn(ip), mac)
             seconds = self._conditions.seconds(job.call.system)
             new[ip] = _Copy(job.point, copy_of(ip), offer, now, seconds, ownerless=now)
+        report_failures(self._log, failures)
         if not new:
             return
         added = list(new.values())
@@ -190,7 +191,8 @@ class LoopbackCopies:
         for (system, reason), copies in endings.items():
             data = list(dict.fromkeys(copy.point[1] for copy in copies))
             report_end(self._log, system, data, reason, _connections(copies))
-        self._restore_arp()
+        if not self._copies:
+            self._interfaces.restore()
 
     def progress(self) -> tuple[DrainingVips, ...]:
         """Return what drains here, by system."""
@@ -203,36 +205,6 @@ class LoopbackCopies:
             )
             for system, copies in sorted(self._by_system().items())
         )
-
-    def _prepare_interfaces(self, jobs: Sequence[AddressJob]) -> list[tuple[AddressJob, str]]:
-        """Return the IPs that can drain, each with its job, and warn about the others."""
-        problems: dict[tuple[str, int], str | None] = {}
-        prepared = []
-        failures = []
-        for job in jobs:
-            for address in job.assignment.addresses:
-                place = job.assignment.interface, address.version
-                if place not in problems:
-                    problems[place] = self._prepare_interface(*place)
-                if address.version == 4:
-                    self._hidden.add(copy_of(address.ip))
-                if problem := problems[place]:
-                    failures.append((job.point, problem))
-                else:
-                    prepared.append((job, address.ip))
-        report_failures(self._log, failures)
-        return prepared
-
-    def _prepare_interface(self, interface: str, version: int) -> str | None:
-        """Make an interface ready for copies, or return why that is impossible."""
-        problem = link_problem(interface, self._kernel.links().get(interface))
-        problem = problem or self._draining.obstacle(interface, version)
-        if problem is None and version == 4:  # IPv6 answers only on an address's own interface
-            try:
-                self._draining.hide_copies(interface)
-            except AddressError as error:
-                return error.details
-        return problem
 
     def _record_additions(
         self, errors: Sequence[AddressError | None], copies: Sequence[_Copy]
@@ -298,17 +270,6 @@ class LoopbackCopies:
 
     def _publish_offers(self) -> None:
         self._publish(_encode(self._copies.values()))
-
-    def _restore_arp(self) -> None:
-        """Restore the ARP settings once the last copy is gone, even one that could only expire."""
-        present = self._kernel.addresses()
-        if self._copies or not self._hidden or any(copy in present for copy in self._hidden):
-            return
-        self._hidden.clear()
-        try:
-            self._draining.restore_arp()
-        except AddressError as error:
-            _log.warn("the ARP settings of connection draining stay: {error}", error=error.details)
 
     def _by_system(self) -> dict[str, list[_Copy]]:
         by_system = defaultdict(list)

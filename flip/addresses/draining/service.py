@@ -16,6 +16,7 @@ from twisted.python.failure import Failure
 from flip.addresses.draining.conditions import DrainingConditions
 from flip.addresses.draining.copies import LoopbackCopies
 from flip.addresses.draining.forwarding import SegmentForwarding
+from flip.addresses.draining.interfaces import DrainingInterfaces
 from flip.addresses.draining.offers import PeerOffers
 from flip.addresses.draining.progress import DrainingProgress
 from flip.addresses.draining.reports import DrainingLog
@@ -54,7 +55,10 @@ class ConnectionDraining:
         self._view = view
         self._draining = draining = kernel.draining()
         self._conditions = conditions = DrainingConditions(clock, reconciler, view)
-        self._copies = LoopbackCopies(clock, kernel, draining, conditions, log=log, publish=publish)
+        interfaces = DrainingInterfaces(kernel, draining, view)
+        self._copies = LoopbackCopies(
+            clock, kernel, draining, conditions, interfaces, log=log, publish=publish
+        )
         self._forwarding = SegmentForwarding(clock, draining, conditions, self._copies, log)
         self._reviewing = DeferredLock()
         self._timers = Timers(clock)

@@ -175,7 +175,8 @@ SHARED = (
         "How long established TCP connections may finish on the old owner after a planned move,"
         " while new ones go to the new owner. Those that remain are then reset. Not allowed with"
         " `exclusive`, `replicate`, a role check, `units`, `alive` and `down`, `wait_for_lease`,"
-        ' `routes`, `rules`, `"reset_connections": false`, link-local VIPs or VIPs on `lo`.',
+        ' `routes`, `rules`, `"reset_connections": false`, link-local VIPs, VIPs on `lo`, or'
+        " IPv6 VIPs with a prefix length below 128.",
     ),
     Setting(
         "unwatched_links",

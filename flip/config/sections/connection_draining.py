@@ -72,6 +72,7 @@ def _unfit_vips(system: Section, config: Section) -> Iterator[str]:
     for _, written in written_points(system):
         point_config = written.get("config", {}) if isinstance(written, Mapping) else {}
         interface = point_config.get("interface", config.get("interface"))
+        prefix = point_config.get("prefix", config.get("prefix"))
         for _, member in members_at(written):
             address = host(member)
             if address is None:
@@ -81,3 +82,8 @@ def _unfit_vips(system: Section, config: Section) -> Iterator[str]:
                 yield f"the link-local VIP {shown(member)}, which works only on its own interface"
             elif interface == LOOPBACK:
                 yield f"{shown(member)} on lo, where the new owner cannot forward connections"
+            elif not is_ipv4 and (address.prefix or prefix) not in (None, 128):
+                yield (
+                    f"the IPv6 VIP {shown(member)} unless its prefix length is 128, because the new"
+                    " owner would use it as a source address, and could not reach the old owner"
+                )

@@ -22,7 +22,7 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.draining.copies import copy_of
+from flip.addresses.draining.interfaces import copy_of
 from flip.kernel.draining.interface import Forward
 from flip.kernel.interface import COPY_LABEL, AddAddress, Address, Macvlan, RemoveAddress
 from flip.kernel.linux import LinuxKernel
