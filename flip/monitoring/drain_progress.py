@@ -16,7 +16,7 @@ from typing import Literal, NamedTuple
 from flip.config.declarations import ONE_OWNER
 from flip.log import few
 from flip.monitoring.arrivals import step_allowance
-from flip.monitoring.draining_status import awaited_connections
+from flip.monitoring.draining_status import awaited_connections, describe_resets
 from flip.monitoring.handover_progress import (
     HandoverProgress,
     HandoverStage,
@@ -53,6 +53,9 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     """
     handover = _handover_progress(node, only, waited)
     connections = awaited_connections(node, only)
+    is_complete = connections is None and handover.state == "served"
+    if is_complete and (resets := describe_resets(node, only, waited)):
+        return handover._replace(text=f"{handover.text}; {resets}")
     if connections is None or handover.state == "blocked":
         return handover
     text = handover.text if handover.state == "moving" else f"waiting for {connections.text}"

@@ -19,6 +19,8 @@ from flip.reconciler.restart import AwaitedConnections
 if TYPE_CHECKING:
     from flip.addresses.draining.progress import DrainingVips, ForwardedVips
 
+HEAD_START = 1.0  # seconds by which a drain may precede the wait for it
+
 
 def draining_status(node: NodeParts) -> dict[str, ConnectionDrainingStatus]:
     """Return this node's part in the draining of each system that has the setting."""
@@ -65,6 +67,17 @@ def awaited_connections(
         peers = few(sorted({vips.peer for vips in forwarded}), NAMED)
         text = f"the connections that this node forwards to {peers} to finish: {countdown(left)}"
     return AwaitedConnections(text, max([left, *_drain_times(node, only).values()]))
+
+
+def describe_resets(node: NodeParts, only: Collection[str] | None, waited: float) -> str | None:
+    """Return a remark if not all connections could finish during a command's wait."""
+    if node.addresses is None or node.addresses.draining is None:
+        return None
+    names = node.addresses.draining.reset_since(node.clock.seconds() - waited - HEAD_START)
+    names = [name for name in names if not only or name in only]
+    if not names:
+        return None
+    return f"the remaining connections to {few(names, NAMED)} were reset, see 'flip events'"
 
 
 def expected_drain_time(node: NodeParts, only: Collection[str] | None) -> float:

@@ -44,6 +44,21 @@ class DrainTests(DrainingCase, CommandLineCase):
         self.world.schedule(8, self.kernel("n0").connections.clear)
         assert_that(self.timed("n0"), close_to(8.5, 0.6))
         assert_that(self.copies(), empty())
+        self.assertNotIn("were reset", self.out.getvalue())
+
+    def test_resets_are_mentioned_only_by_the_command_that_waited_for_them(self):
+        self.connected(described({"connection_draining": 2000}))
+        self.timed("n0")
+        assert_that(self.out.getvalue(), contains_string("connections to ip were reset"))
+        self.world.run(2)
+        self.timed("n0")
+        self.assertNotIn("were reset", self.out.getvalue().splitlines()[-1])
+
+    def test_failure_to_drain_is_mentioned(self):
+        self.connected()
+        self.kernel("n0").obstacle = lambda interface, version: "lo is down"
+        self.timed("n0")
+        assert_that(self.out.getvalue(), contains_string("connections to ip were reset"))
 
     def test_long_drain_time_is_no_stall_and_floods_no_log(self):
         self.connected(described({"connection_draining": 100_000}))

@@ -18,7 +18,7 @@ from flip.addresses.draining.conditions import DrainingConditions
 from flip.addresses.draining.interfaces import DrainingInterfaces, copy_of
 from flip.addresses.draining.offers import PeerOffers
 from flip.addresses.draining.progress import DrainingVips
-from flip.addresses.draining.reports import DrainingLog, report_end, report_failures
+from flip.addresses.draining.reports import DrainingReports
 from flip.addresses.jobs import AddressJob
 from flip.config.packet_size import DRAINING_SIZE
 from flip.errors import AddressError
@@ -94,7 +94,7 @@ class LoopbackCopies:
         conditions: DrainingConditions,
         interfaces: DrainingInterfaces,
         *,
-        log: DrainingLog,
+        reports: DrainingReports,
         publish: Callable[[bytes], None],
     ) -> None:
         self._clock = clock
@@ -102,7 +102,7 @@ class LoopbackCopies:
         self._draining = draining
         self._conditions = conditions
         self._interfaces = interfaces
-        self._log = log
+        self._reports = reports
         self._publish = publish
         self._copies: dict[str, _Copy] = {}  # by IP
 
@@ -131,14 +131,14 @@ class LoopbackCopies:
             offer = DrainingOffer(offers.next_turn(ip), mac)
             seconds = self._conditions.seconds(job.call.system)
             new[ip] = _Copy(job.point, copy_of(ip), offer, now, seconds, ownerless=now)
-        report_failures(self._log, failures)
+        self._reports.failed(failures)
         if not new:
             return
         added = list(new.values())
         combined = self._copies | new
         if len(combined) > MOST_IPS or len(_encode(combined.values())) > DRAINING_SIZE:
             reason = "too many VIPs, or too scattered ones, would drain on this node at once"
-            report_failures(self._log, ((copy.point, reason) for copy in added))
+            self._reports.failed((copy.point, reason) for copy in added)
             return
         self._copies = combined
         self._publish_offers()
@@ -190,7 +190,7 @@ class LoopbackCopies:
         await self._remove([copy for copies in endings.values() for copy in copies])
         for (system, reason), copies in endings.items():
             data = list(dict.fromkeys(copy.point[1] for copy in copies))
-            report_end(self._log, system, data, reason, _connections(copies))
+            self._reports.ended(system, data, reason, _connections(copies))
         if not self._copies:
             self._interfaces.restore()
 
@@ -216,7 +216,7 @@ class LoopbackCopies:
                 failed.append(copy)
         self._withdraw(failed)
         if first := next(filter(None, errors), None):
-            report_failures(self._log, ((copy.point, first.details) for copy in failed))
+            self._reports.failed((copy.point, first.details) for copy in failed)
 
     async def _count(self, copies: Collection[_Copy]) -> None:
         if not copies:

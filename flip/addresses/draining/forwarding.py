@@ -15,7 +15,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.addresses.draining.conditions import DrainingConditions
 from flip.addresses.draining.offers import OldOwner, PeerOffers
 from flip.addresses.draining.progress import ForwardedVips
-from flip.addresses.draining.reports import DrainingLog, report_failures
+from flip.addresses.draining.reports import DrainingReports
 from flip.addresses.jobs import AddressJob
 from flip.errors import AddressError
 from flip.guard.interface import Point
@@ -51,13 +51,13 @@ class SegmentForwarding:
         draining: DrainingKernel,
         conditions: DrainingConditions,
         copies: Container[str],
-        log: DrainingLog,
+        reports: DrainingReports,
     ) -> None:
         self._clock = clock
         self._draining = draining
         self._conditions = conditions
         self._copies = copies
-        self._log = log
+        self._reports = reports
         self._forwarded: dict[str, _Forwarded] = {}  # by IP
 
     @property
@@ -155,7 +155,7 @@ class SegmentForwarding:
         ips = [ip for ip in reasons if ip in self._forwarded]
         failures = [(self._forwarded[ip].point, reasons[ip]) for ip in ips]
         self._stop(ips)
-        report_failures(self._log, failures)
+        self._reports.failed(failures)
 
     def _stop(self, ips: Collection[str]) -> None:
         for ip in ips:

@@ -6,6 +6,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from typing import Protocol
 
+from twisted.internet.interfaces import IReactorTime
+
 from flip.abbreviation import few
 from flip.guard.interface import Point
 from flip.journal.journal import EventDetails
@@ -24,23 +26,35 @@ class DrainingLog(Protocol):
     def note(self, kind: str, text: str, about: EventDetails = ...) -> None: ...
 
 
-def report_failures(log: DrainingLog, failures: Iterable[tuple[Point, str]]) -> None:
-    """Warn that connections do not drain, given each data point with the reason."""
-    grouped: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
-    for (system, datum), reason in dict.fromkeys(failures):
-        grouped[system, reason].append(datum)
-    for (system, reason), data in grouped.items():
-        text = (
-            f"{system}: connection draining failed for {few(data, LISTED)}: {reason.rstrip('.')}."
-            " Connections from before the move are reset; new ones are not affected."
-        )
-        log.warn(FAILED, text, EventDetails(system, tuple(data)))
+class DrainingReports:
+    """Records the events.
 
+    :ivar last_resets: when draining last failed or cut connections short, by system.
+    """
 
-def report_end(
-    log: DrainingLog, system: str, data: Sequence[str], reason: str, reset: int | None
-) -> None:
-    """Report the end of draining on the old owner; `reset` is None if the number is unknown."""
-    count = "the remaining connections" if reset is None else quantity(reset, "connection")
-    text = f"{system}: connection draining ended for {few(data, LISTED)} ({reason}); reset {count}"
-    log.note(DRAINED, text, EventDetails(system, tuple(data)))
+    def __init__(self, clock: IReactorTime, log: DrainingLog) -> None:
+        self.last_resets: dict[str, float] = {}
+        self._clock = clock
+        self._log = log
+
+    def failed(self, failures: Iterable[tuple[Point, str]]) -> None:
+        """Warn that connections do not drain, given each data point with the reason."""
+        grouped: defaultdict[tuple[str, str], list[str]] = defaultdict(list)
+        for (system, datum), reason in dict.fromkeys(failures):
+            grouped[system, reason.rstrip(".")].append(datum)
+        for (system, reason), data in grouped.items():
+            self.last_resets[system] = self._clock.seconds()
+            text = (
+                f"{system}: connection draining failed for {few(data, LISTED)}: {reason}."
+                " Connections from before the move are reset; new ones are not affected."
+            )
+            self._log.warn(FAILED, text, EventDetails(system, tuple(data)))
+
+    def ended(self, system: str, data: Sequence[str], reason: str, reset: int | None) -> None:
+        """Report the end on the old owner; `reset` is None if the number is unknown."""
+        if reset != 0:
+            self.last_resets[system] = self._clock.seconds()
+        vips = few(data, LISTED)
+        count = "the remaining connections" if reset is None else quantity(reset, "connection")
+        text = f"{system}: connection draining ended for {vips} ({reason}); reset {count}"
+        self._log.note(DRAINED, text, EventDetails(system, tuple(data)))

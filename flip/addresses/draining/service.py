@@ -19,7 +19,7 @@ from flip.addresses.draining.forwarding import SegmentForwarding
 from flip.addresses.draining.interfaces import DrainingInterfaces
 from flip.addresses.draining.offers import PeerOffers
 from flip.addresses.draining.progress import DrainingProgress
-from flip.addresses.draining.reports import DrainingLog
+from flip.addresses.draining.reports import DrainingLog, DrainingReports
 from flip.addresses.jobs import AddressJob
 from flip.addresses.view import ViewHolder, data_of
 from flip.guard.interface import Point
@@ -55,11 +55,12 @@ class ConnectionDraining:
         self._view = view
         self._draining = draining = kernel.draining()
         self._conditions = conditions = DrainingConditions(clock, reconciler, view)
+        self._reports = reports = DrainingReports(clock, log)
         interfaces = DrainingInterfaces(kernel, draining, view)
         self._copies = LoopbackCopies(
-            clock, kernel, draining, conditions, interfaces, log=log, publish=publish
+            clock, kernel, draining, conditions, interfaces, reports=reports, publish=publish
         )
-        self._forwarding = SegmentForwarding(clock, draining, conditions, self._copies, log)
+        self._forwarding = SegmentForwarding(clock, draining, conditions, self._copies, reports)
         self._reviewing = DeferredLock()
         self._timers = Timers(clock)
 
@@ -89,6 +90,10 @@ class ConnectionDraining:
     def progress(self) -> DrainingProgress:
         """Return what drains on this node, and what it forwards."""
         return DrainingProgress(self._copies.progress(), self._forwarding.progress())
+
+    def reset_since(self, time: float) -> list[str]:
+        """Return the systems whose draining has since failed here, or has reset connections."""
+        return sorted(name for name, last in self._reports.last_resets.items() if last >= time)
 
     async def stop(self) -> None:
         """Reset the connections that still drain here, and stop forwarding."""
