@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import re
 import threading
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,6 +14,7 @@ from benchmarks.failover.draining import trial
 from benchmarks.failover.draining.backend import ANSWER
 from benchmarks.failover.draining.clients import HttpClient, curl_response
 from benchmarks.failover.draining.load import judge
+from benchmarks.failover.draining.proxies import PROXIES
 from benchmarks.failover.draining.results import (
     DRAINING,
     InvalidTrial,
@@ -46,6 +48,14 @@ class ScheduleTests(SynchronousTestCase):
             assert_that(len(moves), equal_to(count))
             owners = [0, *(move.target for move in moves)]
             assert_that([move.source for move in moves], equal_to(owners[:-1]))
+
+
+class ProxyTests(SynchronousTestCase):
+    def test_age_limits_are_the_lines_of_the_guide_except_for_their_numbers(self):
+        guide = (Path(__file__).parents[2] / "docs/guides/proxy.md").read_text()
+        for proxy in PROXIES.values():
+            block = "\n".join(["```text", *proxy.age_limit, "```"])
+            self.assertIn(re.sub(r"\d+", "N", block), re.sub(r"\d+", "N", guide))
 
 
 class HttpTests(SynchronousTestCase):
