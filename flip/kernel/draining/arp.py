@@ -120,9 +120,8 @@ class _Planner:
         plan = {}
         for other in self._links.values():
             if self._shares_lan(link, other):
-                plan[other] = self._for_replies(other, (NOT_OF_THE_HOST, OWN)) | _for_requests(
-                    other
-                )
+                for_replies = self._for_replies(other, (NOT_OF_THE_HOST, OWN))
+                plan[other] = for_replies | _for_requests(other)
             elif _uses_arp(other):  # it can be on the same LAN even without a common subnet
                 with suppress(AddressError):
                     plan[other] = self._for_replies(other, (NOT_OF_THE_HOST,))
@@ -178,11 +177,9 @@ def _for_requests(link: Link) -> dict[str, int]:
     least = _read("all", "arp_announce")
     if least > BEST_SOURCE:
         raise _cannot_hide(link, f"the sysctl {sysctl_name('all', 'arp_announce')} is {least}")
-    return (
-        {}
-        if _effective(link.name, "arp_announce") == BEST_SOURCE
-        else {"arp_announce": BEST_SOURCE}
-    )
+    if _effective(link.name, "arp_announce") == BEST_SOURCE:
+        return {}
+    return {"arp_announce": BEST_SOURCE}
 
 
 def _ignores_copies(link: Link) -> bool:

@@ -132,11 +132,8 @@ class ForwardingTables:
         if link is None or not can_probe(link):
             raise AddressError(f"{interface} is missing, or is not an Ethernet interface with ARP.")
         for group in self._groups:
-            if (
-                group.admits
-                and (group.link.name, group.version) == (interface, version)
-                and not self._review(group)
-            ):
+            matches = (group.link.name, group.version) == (interface, version)
+            if matches and group.admits and not self._review(group):
                 break
         else:
             name = f"{nftables.table_name(self._socket())}-draining-{next(self._serials)}"
@@ -186,11 +183,9 @@ class ForwardingTables:
             is_full = any(map(any, list(self._dumps.read(request, nftables.has_elements))))
         except AddressError as error:
             return error.details
-        return (
-            f"the kernel cannot remember more than {CAPACITY:,} new connections"
-            if is_full
-            else None
-        )
+        if is_full:
+            return f"the kernel cannot remember more than {CAPACITY:,} new connections"
+        return None
 
     def _forget_deleted_macvlans(self, group: _Group) -> None:
         """Ignore a virtual MAC that has moved on, because a switch may flood frames for it."""
