@@ -46,7 +46,8 @@ class CommandTests(SynchronousTestCase):
             with redirect_stdout(io.StringIO()):
                 status = released(f"cli.{name}").run(Namespace(system="web", datum="a", force=True))
             assert_that(status, equal_to(0))
-        assert_that(self.sent, equal_to([(name, "web") for name in names]))
+        changes = [request for request in self.sent if request != ("drain-time", "web")]
+        assert_that(changes, equal_to([(name, "web") for name in names]))
 
     def test_ask_fails_if_the_node_cannot_store_the_command(self):
         ask, args = released("cli.drain").ask, Namespace(system="web")

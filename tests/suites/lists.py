@@ -96,6 +96,7 @@ QUICK = (
     "tests.cluster.test_checks.NoHealthyNodeTests",
     "tests.cluster.test_checks.UnhealthyNodeTests",
     "tests.cluster.test_confirm_down.SurvivorTests",
+    "tests.cluster.test_connection_draining.PlannedMoveTests",
     "tests.cluster.test_consensus.ChangeTests",
     "tests.cluster.test_consensus.KeyTests",
     "tests.cluster.test_exclusive.HandoverTests",
