@@ -434,6 +434,10 @@ class FailureTests(Case):
         self.serving({"prefix": 24})
         self.assert_moves_with_resets("the route to 192.0.2.0/24")
 
+    def test_vip_whose_route_another_vip_provides(self):
+        self.serving(data=["192.0.2.9/24", VIP])
+        self.assert_moves_with_resets("the route to 192.0.2.0/24")
+
     def test_refused_arp_settings(self):
         self.serving()
         self.kernel("n0").hide_copies = Mock(side_effect=AddressError("not permitted"))

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable, Iterator
-from functools import cache
-from ipaddress import ip_network
+from collections.abc import Iterable, Iterator
+from functools import cache, lru_cache
+from ipaddress import ip_address, ip_network
 
 from flip.addresses.jobs import AddressJob
-from flip.addresses.view import ViewHolder
+from flip.addresses.managed import placed
+from flip.addresses.view import AddressView, ViewHolder
 from flip.errors import AddressError
 from flip.kernel.draining.interface import DrainingKernel
 from flip.kernel.interface import Address, Kernel, link_problem
@@ -39,12 +40,12 @@ class DrainingInterfaces:
     def prepare(self, jobs: Iterable[AddressJob]) -> Iterator[tuple[AddressJob, str, str | None]]:
         """Yield each IP after its job, with the reason why it cannot drain, or None."""
         prepare_once = cache(self._prepare)
-        own_subnets = cache(self._own_subnets)
+        borrowed = self._borrowed_subnets()
         for job in jobs:
             for vip in job.assignment.probed:
                 if vip.version == 4:
                     self._hidden.add(copy_of(vip.ip))
-                problem = _subnet_problem(vip, own_subnets())
+                problem = _subnet_problem(vip, borrowed)
                 yield job, vip.ip, problem or prepare_once(vip.interface, vip.version)
 
     def restore(self) -> None:
@@ -68,26 +69,39 @@ class DrainingInterfaces:
                 return error.details
         return problem
 
-    def _own_subnets(self) -> set[Attachment]:
+    def _borrowed_subnets(self) -> set[Attachment]:
+        """Return the subnets to which only VIPs attach this host."""
+        of_vips = _subnets_of_vips(self._view.detected)
+        if not of_vips:
+            return set()
         own = attachments(self._kernel.addresses(), self._kernel.links(), self._view.current.vips)
-        return set(map(_attachment, own))
+        return of_vips - set(map(_attachment, own))
 
 
-def _subnet_problem(vip: Address, own_subnets: Container[Attachment]) -> str | None:
-    """Return why a VIP that provides the route to its subnet cannot drain, or None.
+@lru_cache(maxsize=1)
+def _subnets_of_vips(view: AddressView) -> set[Attachment]:
+    vips = (
+        placed(member, point.config.get("interface", ""), point.config.get("prefix"))
+        for system in view.systems.values()
+        for point in system.points.values()
+        for member in point.members
+    )
+    return {_attachment(vip) for vip in vips if vip.prefix < copy_of(vip.ip).prefix}
 
-    Replies need that route. It also makes the VIP the source of the new owner's connections, which
+
+def _subnet_problem(vip: Address, borrowed: Iterable[Attachment]) -> str | None:
+    """Return why a VIP cannot drain if it, or another VIP, provides the route to its subnet.
+
+    Replies need that route. It also makes a VIP the source of the new owner's connections, which
     the old owner would answer to its own copy.
     """
-    if vip.prefix == copy_of(vip.ip).prefix:
-        return None
-    interface, subnet = _attachment(vip)
-    if (interface, subnet) in own_subnets:
-        return None
-    return (
-        f"the route to {subnet} leaves with the VIP; give {interface} an address of its own in that"
-        " subnet, with the same prefix length"
-    )
+    for interface, subnet in borrowed:
+        if interface == vip.interface and ip_address(vip.ip) in subnet:
+            return (
+                f"the route to {subnet} leaves with the VIPs; give {interface} an address of its"
+                " own in that subnet, with the same prefix length"
+            )
+    return None
 
 
 def _attachment(address: Address) -> Attachment:

@@ -107,7 +107,8 @@ class ConnectionDraining:
     def _prepare(self, acquired: Sequence[AddressJob], released: Sequence[AddressJob]) -> None:
         conditions = self._conditions
         offers = PeerOffers(self._roster)
-        self._copies.keep([job for job in released if conditions.is_planned(job.point)], offers)
+        if planned := [job for job in released if conditions.is_planned(job.point)]:
+            self._copies.keep(planned, offers)
         self._forwarding.start(
             [job for job in acquired if conditions.seconds(job.call.system)], offers
         )
