@@ -124,6 +124,8 @@ class ForwardingTests(Deaths, AddressTestCase):
         self.forward()
         self.kill(NEW)
         lan.await_settled({OLD: set(VIPS)}, killed=[NEW])
+        # Until then, clients may switch between both hosts, with or without draining.
+        lan.wait(lambda: not lan.addresses(NEW), KERNEL_LEASE + 2, "the dead daemon's VIPs expire")
         clients = Clients(lan, OLD)
         lan.start(NEW)
         clients.await_outcome(["new"], NEW)
