@@ -32,7 +32,7 @@ SEED ?= 0
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
-.PHONY: test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite $(SEED_RANGES)
+.PHONY: test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite restart-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems draining pacemaker clean
 .PHONY: docs test-docs pin
 
@@ -49,7 +49,7 @@ test: $(STAMP)   ## unit and cluster tests and a real failover, in WORKERS proce
 test-slow: $(STAMP)  ## the tests that `make test` leaves out, and the full samples
 	@$(MAKE) --no-print-directory --jobs=2 --keep-going slow-suite lan-suite LAN_OUTPUT='> $(LAN_TEMP).log 2>&1'; \
 		status=$$?; cat $(LAN_TEMP).log; \
-		$(MAKE) --no-print-directory timing-suite && exit $$status
+		$(MAKE) --no-print-directory --jobs=1 --keep-going timing-suite restart-suite && exit $$status
 
 slow-suite: $(STAMP)
 	$(TEST_ENV) $(BIN)/trial --jobs=$(WORKERS) tests.suites.slow
@@ -59,6 +59,9 @@ lan-suite: $(STAMP)
 
 timing-suite: $(STAMP)
 	$(TEST_ENV) $(BIN)/trial tests.suites.timing
+
+restart-suite: $(STAMP)
+	$(TEST_ENV) $(BIN)/trial --temp-directory=_trial_temp_restart tests.suites.restart
 
 test-all: $(STAMP)  ## all tests
 	@$(MAKE) --no-print-directory --jobs=1 --keep-going test test-slow

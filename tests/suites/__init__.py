@@ -9,9 +9,9 @@ from unittest import TestSuite
 from twisted.trial.runner import ErrorHolder, TestLoader
 
 from tests.samples import has_sample
-from tests.suites.lists import LAN, QUICK, SLOW, TIMING, WAITING
+from tests.suites.lists import LAN, QUICK, RESTART, SLOW, TIMING, WAITING
 
-SUITES = {"quick": QUICK, "slow": SLOW, "lan": LAN, "timing": TIMING}
+SUITES = {"quick": QUICK, "slow": SLOW, "lan": LAN, "timing": TIMING, "restart": RESTART}
 _SUITE_BY_NAME = {name: suite for suite, names in SUITES.items() for name in names}
 
 

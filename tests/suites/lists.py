@@ -4,7 +4,7 @@ The longest name that matches a test decides, and a test without one is quick. `
 what to move out of the quick suite.
 """
 
-# Tests with short timers, or with a deadline in real time. Nothing else runs beside them.
+# Tests with short timers, or with a deadline in real time. Only `RESTART` runs beside them.
 TIMING = (
     "tests.end_to_end.test_slow_disk",
     "tests.network.test_checks.ServiceTests",  # which also keeps the CPUs busy itself
@@ -17,7 +17,13 @@ TIMING = (
     "tests.network.test_provider.SharedLeaseTests",
     "tests.network.test_routes",
     "tests.network.test_virtual_mac",
-    # A node must return within the grace period of `flip restart`, which no setting extends.
+    # Like `RESTART`, but with a LAN.
+    "tests.network.test_passive.PassiveTests.test_vips_stay_muted_through_a_restart",
+    "tests.network.test_passive.PassiveTests.test_vips_of_hooks_stay_muted_through_a_restart",
+)
+
+# A node must return within the grace period of `flip restart`, which no setting extends.
+RESTART = (
     "tests.end_to_end.test_notify.NotifyTests.test_notify_alarm_survives_a_restart",
     "tests.end_to_end.test_reset_announcement",
     "tests.end_to_end.test_restart",
@@ -27,8 +33,6 @@ TIMING = (
     "tests.end_to_end.test_upgrade.LastReleaseRestartTests",
     "tests.end_to_end.test_upgrade.PreviousReleaseTests",
     "tests.end_to_end.test_upgrade.RestartTests",
-    "tests.network.test_passive.PassiveTests.test_vips_stay_muted_through_a_restart",
-    "tests.network.test_passive.PassiveTests.test_vips_of_hooks_stay_muted_through_a_restart",
 )
 
 # Only one process at a time may have a LAN. These get a process of their own beside the slow
