@@ -110,7 +110,7 @@ class MoveTests(DrainingCase):
         ]
 
     def test_vip_in_any_notation_has_no_gap(self):
-        data = [f"{VIP}/24", VIP6.upper()]
+        data = [f"{VIP}/32", VIP6.upper()]
         self.serving(data=data)
         assert_that(self.gaps(), equal_to([dict.fromkeys(data)] * 3))
 
