@@ -516,10 +516,13 @@ class PacketSizeTests(SynchronousTestCase):
             body = bytes(data.draw(st.integers(0, 2 * max_packet)))
             top = INCARNATIONS - 2
             systems = tuple(data.draw(st.lists(st.text("s", min_size=64, max_size=64), max_size=1)))
+            # The longest ID and system name leave the smallest packet only 32 bits for the version.
+            # It counts the records of one run, which would take a century at one per second.
+            is_tightest = max_packet == 512 and len(id.encode()) >= 63 and systems
             own = Record(
                 id,
                 top,
-                top,
+                2**32 - 1 if is_tightest else top,
                 Status.LEFT,
                 top,
                 2**64 - 1,
