@@ -82,7 +82,7 @@ class Clients:
         return [outcome for outcome in outcomes if outcome.host == tcp_echo.FAILED]
 
     def await_outcome(self, kinds: Sequence[str], host: str, since: float | None = None) -> None:
-        """Wait until connections of these kinds to all VIPs have an outcome, by default anew."""
+        """Wait for an outcome of each kind at each VIP, after `since` or else from now on."""
         since = time.monotonic() if since is None else since
         expected = {(kind, vip, host) for kind in kinds for vip in VIPS}
 
