@@ -163,6 +163,8 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
         units=tuple(system.get("units", ())),
         fence=system.get("fence"),  # the watchdog device; unrelated to `System.fenced`
         verify_check=verify_check,
+        disabled=value("disabled"),
+        vip_first=value("vip_first"),
     )
 
 
@@ -256,4 +258,6 @@ def _system_digest_input(system: System) -> list[Any]:
         described.append("penalties")  # older versions ignore gossiped penalties
     if system.role_check:
         described.append("role")
+    if system.disabled:
+        described.append("disabled")
     return described if system.all_unfit == "stay" else [*described, system.all_unfit]

@@ -98,8 +98,21 @@ SYSTEM = (
         one_of(*PROVIDERS),
         None,
         "With `address`, the data points are [VIPs](#addresses), which flip adds and removes"
-        " itself. If the system also has `units` or an `alive` hook, flip starts those first.",
+        " itself. If the system also has `units` or an `alive` hook, flip starts those first,"
+        " unless `vip_first` is set.",
         "none",
+    ),
+    Setting(
+        "vip_first",
+        FLAG,
+        False,
+        "Whether the service starts after its VIPs, and stops before them in a planned stop.",
+    ),
+    Setting(
+        "disabled",
+        FLAG,
+        False,
+        "Whether the system runs nowhere. `flip disable` and `flip enable` change it.",
     ),
     Setting(
         "type",

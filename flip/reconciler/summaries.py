@@ -57,7 +57,8 @@ def _summarize_system(
         group = () if point.members == (datum,) else point.members
         special[datum] = _hash(shared, group, {**parameters, **point.own_config})
     # `fenced` lists the data points that voters must not grant yet; it is unrelated to `fence`.
-    special |= dict.fromkeys(sorted({*system.fenced, *awaited}), BLOCKED)
+    blocked = system.data if system.disabled else {*system.fenced, *awaited}
+    special |= dict.fromkeys(sorted(blocked), BLOCKED)
     ordinary = _hash(shared, (), parameters)  # of every data point that is not in `special`
     return SystemSummary(system.data, servers, ordinary, special, lease=system.lease)
 

@@ -8,11 +8,14 @@ flag          true if this node                           effect
 `has_quorum`  has quorum                                  it may announce again
 `ready`       has quorum, and has finished its sync       leftovers yield to an owner (R4)
 `acting`      is ready, and knows its own health          it may acquire and release (R1)
-`ending`      is leaving, or releases because isolated    it releases everything
+`ending`      must stop the system; see below             it releases everything
 `excluded`    must not serve, even without a next owner   the same
 `releases`    must release due to the placement or R7     the same, but only while acting
 `giving_way`  has no quorum, but is relayed               it hands over without acting
 ============  ==========================================  ================================
+
+A node must stop a system if it is leaving, if it releases because it is isolated, or if the system
+is disabled.
 """
 
 from __future__ import annotations
@@ -114,7 +117,7 @@ class SystemGates:
                 text += ", and serves nothing"
                 _log.info("{text}", text=text)
             self._journal.note_event("isolated", text, EventDetails(system.name))
-        self.ending = isolated or readiness.leaves(system.name)
+        self.ending = isolated or readiness.leaves(system.name) or system.disabled
 
     def _serves(self, name: str) -> bool:
         return any(held.system == name and held.phase in SERVING for held in self._journal.held())

@@ -97,7 +97,10 @@ _EXCLUSIVE_HOLD = _ROLE_ANSWERS._replace(
     check=_ROLE_ANSWERS.check | {"shared"}, forms=_ROLE_ANSWERS.forms | Form.EXCLUSIVE_HOLD
 )
 # What the latest generation accepts. The functions below need only the earlier ones.
-CURRENT = _EXCLUSIVE_HOLD._replace(addresses=_EXCLUSIVE_HOLD.addresses | {"connection_draining"})
+CURRENT = _EXCLUSIVE_HOLD._replace(
+    system=_EXCLUSIVE_HOLD.system | {"disabled", "vip_first"},
+    addresses=_EXCLUSIVE_HOLD.addresses | {"connection_draining"},
+)
 
 # Newest first, so that an addition is attributed to the last generation that lacks it.
 RELEASES = {
