@@ -28,7 +28,8 @@ class Convergence:
 
     - Every data point is fully served by exactly the machines that the topology selects, given the
       eligibility states that the nodes advertise. A node is either eligible or waiting for an
-      operator (`failback` is "manual", or it could not hold what was assigned to it).
+      operator (`failback` is "manual", or it could not hold what was assigned to it). No machine
+      serves a disabled system.
     - Every node advertises the penalties of exactly the checks that fail.
     - The neighbours send a single-owner data point's traffic to its owner (R6).
     - Every claim is in the held phase and matches what the machine serves.
@@ -87,7 +88,9 @@ class Convergence:
             servers = base.servers_of(name)
             states = {id: machines[id].eligibility_state(name) for id in servers}
             penalties = {id: advertised_penalty(machines[id], name) for id in servers}
-            chosen = candidates(states, system.all_unfit, penalties).servers
+            chosen = (
+                () if system.disabled else candidates(states, system.all_unfit, penalties).servers
+            )
             unavailable.append((name, tuple(id for id in servers if id not in chosen)))
         key = base.digest, tuple(unavailable)
         if key not in self._plans:

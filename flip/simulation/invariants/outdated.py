@@ -51,6 +51,8 @@ def _effective_settings(config: Config, id: str, point: Point) -> object:
     if id not in config.servers_of(name) or datum not in config.systems[name].points:
         return None
     system = config.systems[name]
+    if system.disabled:
+        return None
     role_check = system.role_check
     return {
         "type": system.type,

@@ -59,7 +59,8 @@ class Served(Invariant):
     one lease if the system is exclusive or uses `wait_for_lease`, plus one check interval if a
     `verify` hook has to detect the loss.
 
-    A paused owner is not expected to restore anything but an address.
+    A paused owner is not expected to restore anything but an address. A system that the newest
+    configuration disables does not count.
 
     The timer restarts after conditions beyond flip's control:
 
@@ -153,8 +154,9 @@ class Served(Invariant):
             self._points = _points(side.newest)
             earlier_starts = {}  # a different placement restarts all timers
         self._prevailing = side.newest
-        for name in side.newest.systems:
-            self._check_system(side, name, earlier_starts)
+        for name, system in side.newest.systems.items():
+            if not system.disabled:
+                self._check_system(side, name, earlier_starts)
 
     def _record_side(self, machines: Collection[Machine]) -> None:
         """Record which machines form the side now, and when their nodes or digests changed."""
