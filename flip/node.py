@@ -63,6 +63,7 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.shutdown import RetryPolicy, Shutdown
 from flip.reconciler.state_hooks import StateHooks
 from flip.reconciler.summary_exchange import SummaryFetcher, SummarySender
+from flip.reconciler.voter_exit import VoterExit
 from flip.reconciler.voter_watch import VoterWatch
 from flip.units.findings import CrashSourceFactory
 from flip.wire.messages import Status
@@ -648,9 +649,12 @@ class Node(OrderedService):
 
     async def _hand_over(self) -> None:
         """Release everything and leave. If the process restarts, keep only the memories."""
+        parts = self.parts
+        voter_exit = None
         if not self.restart.stage.replaces:  # the process exits
             self.restart.cancel()
-        await self.shutdown.leave((self.parts.state_hooks, self._scripts))
+            voter_exit = VoterExit(self.reactor, parts.membership, parts.lease_server.voter)
+        await self.shutdown.leave((parts.state_hooks, self._scripts), voter_exit)
         if self.restart.stage.replaces:  # the process executes the installed version
             self.next_ticket = RestartTicket(deadline=0.0, memories=self.memories())
 

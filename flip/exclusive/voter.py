@@ -310,6 +310,7 @@ class Voter:
         unleased: Callable[[Point], Collection[str]] = lambda point: (),
     ) -> None:
         self.barred = barred
+        self._retired = False
         self._unleased = unleased
         self._ledger = _Ledger(store, now)
         self._queue = ClaimQueue()
@@ -336,6 +337,12 @@ class Voter:
             for point, grant in self._ledger.grants().items()
             if is_grantable(self._systems, point) and not self._ledger.is_awarded(point)
         }
+
+    def holder(self, point: Point, now: float) -> str | None:
+        """Return the node that has an awarded or unexpired grant for a data point, or None."""
+        if self._ledger.is_free(point, now):
+            return None
+        return self._ledger.grants()[point].node
 
     def expiry(self, point: Point) -> float:
         """Return the time until which a `granted` data point is promised, unless it is released."""
@@ -387,9 +394,13 @@ class Voter:
         """Return the `outgoing` claims that a request may renew, whatever the configuration."""
         return self._outgoing.renewable_by(sender, request, now)
 
+    def retire(self) -> None:
+        """Ignore all further requests, because the process exits (E17)."""
+        self._retired = True
+
     def abstains(self, now: float) -> bool:
         """Return whether this voter ignores all requests (E4)."""
-        return now < self._hold_down_until or self.barred()
+        return self._retired or now < self._hold_down_until or self.barred()
 
     def objection(self, request: GrantRequest | GrantRenewal) -> str | None:
         """Return the configuration mismatch for which a request is ignored, or None (E9).

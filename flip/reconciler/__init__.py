@@ -7,9 +7,10 @@ tests/test_layers.py reads this list and enforces it, so a new module must be ad
        acquisitions, candidates, decision, holding, lifecycle, mismatch_states, point_changes,
        quarantine_states, recovery, role_states, summaries
 2. State: what this node knows about the cluster and about its own data points.
-       caretaking, claim_index, cluster_view, cohosts, config_ranks, hook_queue, local_ownership,
-       membership, newest_config, node_states, precedence, replacements, resource_table,
-       restart_ticket, tie_break, unknown_peers, unseen_rivals, waiting_points, whole_systems
+       caretaking, claim_index, cluster_view, cohosts, config_ranks, exiting_voters, hook_queue,
+       local_ownership, membership, newest_config, node_states, precedence, replacements,
+       resource_table, restart_ticket, tie_break, unknown_peers, unseen_rivals, waiting_points,
+       whole_systems
 3. Eligibility: whether this node may own the data points of a system.
        drains, eligibility, failback, pauses, quarantine, readiness, roles
 4. One system: places its data points, and runs and verifies their hooks.
@@ -20,5 +21,5 @@ tests/test_layers.py reads this list and enforces it, so a new module must be ad
        reannouncer, reconciler, relay_watch, succession, summary_exchange
 6. Users of the reconciler: the parts of a node that follow it or direct it.
        fence_supervisor, guard_supervisor, hook_retries, notify_scripts, restart, service_guard,
-       shutdown, state_hooks, voter_watch
+       shutdown, state_hooks, voter_exit, voter_watch
 """

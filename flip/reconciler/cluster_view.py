@@ -15,7 +15,7 @@ from itertools import groupby
 from operator import itemgetter
 from typing import NamedTuple
 
-from flip.config import Config, ConfigHolder
+from flip.config import Config, ConfigHolder, System
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Roster
 from flip.reconciler.candidates import Candidates, candidates, least_penalized
@@ -25,6 +25,7 @@ from flip.reconciler.claim_index import Point as Point
 from flip.reconciler.cohosts import Cohosts
 from flip.reconciler.config_ranks import ConfigRanks, rank_if_known
 from flip.reconciler.config_ranks import rank as rank  # released under this name
+from flip.reconciler.exiting_voters import is_exiting, needed_exiting_voters
 from flip.reconciler.newest_config import NewestConfig, ReceivedSummary
 from flip.reconciler.node_states import NodeStates, eligibility_fields
 from flip.reconciler.precedence import SERVING as SERVING
@@ -51,7 +52,8 @@ STRENGTH = (Phase.TAKING, Phase.UNSURE, Phase.RELEASING, Phase.HELD)  # least bl
 def decision_fields(record: Record | None) -> object:
     """Return a value that differs if a record's change affects decisions on many data points."""
     comparing = None if record is None else (record.features, record.comparisons)
-    return eligibility_fields(record), rank_if_known(record), comparing, lacked_voters(record)
+    voting = lacked_voters(record), is_exiting(record)
+    return eligibility_fields(record), rank_if_known(record), comparing, voting
 
 
 def by_system(points: Iterable[Point]) -> dict[str, list[str]]:
@@ -582,6 +584,10 @@ class ClusterView:
         if not self._config.systems[system].exclusive:
             return False
         return self.eligibility_state(self._config.id, system) < EligibilityState.FAILING
+
+    def needed_exiting_voters(self, system: System) -> list[str]:
+        """Return the voters because of whose exit a fenced system must stop (E17)."""
+        return needed_exiting_voters(system, self._roster, self._reachable)
 
     def replaced(self, system: str, datum: str) -> bool:
         """Return whether a replica has been replaced, or needs no replacement to be released."""

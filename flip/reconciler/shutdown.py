@@ -1,7 +1,8 @@
 """Graceful shutdown (R5): release everything, wait for the handover, then leave the cluster.
 
 The procedure has no time limit of its own. All other parts of the node keep running meanwhile, so
-peers see its claims, and voters renew its leases.
+peers see its claims, and voters renew its leases. A lease voter then stays while a peer needs it;
+see `flip.reconciler.voter_exit`.
 
 Every `down` gets one complete run, however long it is queued. A `down` that has failed is retried
 for as long as its `RetryPolicy` allows.
@@ -31,6 +32,7 @@ from flip.reconciler.lifecycle import Departure
 from flip.reconciler.membership import ClusterMembership
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.resource_table import Holding
+from flip.reconciler.voter_exit import VoterExit
 from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
@@ -189,13 +191,15 @@ class Shutdown:
         self._reconciler = reconciler
         self._began: float | None = None
         self._programs: Sequence[ProgramControl] = ()
+        self._voter_exit: VoterExit | None = None
         self._timers = Timers(clock)
 
     @property
     def awaited(self) -> list[str]:
         """Descriptions of what the shutdown waits for; empty if none is in progress."""
         calls = (call for programs in self._programs for call in programs.pending)
-        return [*describe(self._releases()), *calls]
+        peers = self._voter_exit.awaited if self._voter_exit else []
+        return [*describe(self._releases()), *calls, *peers]
 
     @property
     def failing(self) -> bool:
@@ -213,6 +217,8 @@ class Shutdown:
                 holdings = system.holdings.items()
                 system.mark([datum for datum, holding in holdings if holding.reset_backoff()])
         emptied = reconciler.release_all()
+        # At once, so that no peer sees the last claim go, and starts what it would have to stop.
+        emptied.addCallback(lambda _: self._announce_exit())
 
         def is_finished() -> bool:
             if any(self._releases()):
@@ -222,14 +228,21 @@ class Shutdown:
 
         await self._until(is_finished)
 
-    async def leave(self, programs: Sequence[ProgramControl] = ()) -> bool:
+    async def leave(
+        self, programs: Sequence[ProgramControl] = (), voter_exit: VoterExit | None = None
+    ) -> bool:
         """Leave the cluster; return whether all resources were released.
 
         A node that could not release everything never reports that it has left. Its peers vote it
         down instead, and its journal records what the next run must clean up.
+
+        :param voter_exit: None if the process is replaced, and will vote again at once.
         """
         held = self._reconciler.claims()
         self._programs = programs
+        # A process with a duplicate ID is mute, so no peer depends on it.
+        if self._reconciler.readiness.state.departure is not Departure.DUPLICATE:
+            self._voter_exit = voter_exit
         self._membership.own.amend(status=Status.LEAVING)
         self._timers.ensure(FIRST_REPORT, self._report)
         try:
@@ -240,6 +253,8 @@ class Shutdown:
             if self._reconciler.claims():
                 # A new configuration may have given a failing release more time meanwhile.
                 await self.release()
+            if self._voter_exit is not None:
+                await self._voter_exit.wait()
         finally:
             self._timers.stop()
         if claims := self._reconciler.claims():
@@ -263,6 +278,10 @@ class Shutdown:
         """
         self._programs = programs
         await gatherResults([Deferred.fromCoroutine(program.stop(limit)) for program in programs])
+
+    def _announce_exit(self) -> None:
+        if self._voter_exit is not None:
+            self._voter_exit.announce()
 
     async def _announce_departure(self) -> None:
         self.left = True

@@ -14,8 +14,8 @@ flag          true if this node                           effect
 `giving_way`  has no quorum, but is relayed               it hands over without acting
 ============  ==========================================  ================================
 
-A node must stop a system if it is leaving, if it releases because it is isolated, or if the system
-is disabled.
+A node must stop a system if it is leaving, if it releases because it is isolated, if the system is
+disabled, or if it is fenced and its lease depends on voters that are exiting (E17).
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ import enum
 
 from flip.config import System
 from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
+from flip.log import Logger, few
 from flip.reconciler.cluster_view import ClusterView
 from flip.reconciler.placement import SystemPlacement
 from flip.reconciler.readiness import Readiness
@@ -106,7 +106,7 @@ class SystemGates:
         self.releases = (all_owners_release or yields_to_caretaker) and not self.excluded
 
     def _update_ending(self, system: System, readiness: Readiness) -> None:
-        """Update whether this node is isolated or leaving, and report a new isolation."""
+        """Update whether this node must stop the system, and report an unrequested cause."""
         isolated = readiness.isolated and system.on_isolation == "release"
         if isolated and not self.ending:
             text = f"{system.name}: this node is isolated (no quorum)"
@@ -117,7 +117,16 @@ class SystemGates:
                 text += ", and serves nothing"
                 _log.info("{text}", text=text)
             self._journal.note_event("isolated", text, EventDetails(system.name))
-        self.ending = isolated or readiness.leaves(system.name) or system.disabled
+        is_requested = readiness.leaves(system.name) or system.disabled
+        exiting_voters = self._cluster_view.needed_exiting_voters(system)
+        if exiting_voters and not (self.ending or is_requested) and self._serves(system.name):
+            _log.info(
+                "{system}: stopping, because the shutdown of {voters} leaves no majority of the"
+                " lease voters; it starts again when they have a majority",
+                system=system.name,
+                voters=few(exiting_voters),
+            )
+        self.ending = isolated or is_requested or bool(exiting_voters)
 
     def _serves(self, name: str) -> bool:
         return any(held.system == name and held.phase in SERVING for held in self._journal.held())

@@ -55,11 +55,12 @@ class Status(enum.IntEnum):
 
 
 class RestartState(enum.IntEnum):
-    """A member's support for graceful restarts, and whether one is in progress."""
+    """A member's support for graceful restarts, and how its process is about to end."""
 
     UNSUPPORTED = 0
     SUPPORTED = 1
     RESTARTING = 2  # it will be silent for up to `RESTART_GRACE`, and keeps its resources
+    EXITING = 3  # it is a lease voter that stays only while a fenced system needs it (E17)
 
 
 class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
