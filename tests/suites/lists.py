@@ -99,6 +99,7 @@ QUICK = (
     "tests.cluster.test_caretakers.SuccessorTests",
     "tests.cluster.test_checks.NoHealthyNodeTests",
     "tests.cluster.test_checks.UnhealthyNodeTests",
+    "tests.cluster.test_cluster_shutdown.OrderTests",
     "tests.cluster.test_confirm_down.SurvivorTests",
     "tests.cluster.test_connection_draining.PlannedMoveTests",
     "tests.cluster.test_consensus.ChangeTests",
