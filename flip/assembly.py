@@ -43,6 +43,7 @@ from flip.wire.seal import Cipher, Ciphers
 
 if TYPE_CHECKING:
     from flip.guard.daemon import RemoteGuard
+    from flip.reconfiguration.disable_command import DisableCommand
     from flip.reconfiguration.move_command import MoveCommand
 
 
@@ -170,6 +171,13 @@ class ReconfigurableNode(Node):
         from flip.reconfiguration.move_command import MoveCommand  # most runs never need it
 
         return MoveCommand(self, self.config_commands, self._env.in_thread)
+
+    @property
+    def disable_command(self) -> DisableCommand:
+        """The node's side of ``flip disable`` and ``flip enable``."""
+        from flip.reconfiguration.disable_command import DisableCommand  # most runs never need it
+
+        return DisableCommand(self, self.config_commands)
 
     def startService(self) -> None:
         """Start the node, and then watch its file."""

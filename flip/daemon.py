@@ -212,9 +212,11 @@ class Daemon(MultiService):
             "first-revision": node.config_commands.first_revision,
             "revisions": history.answer,
             "drop-key": node.config_commands.drop_key,
-            # `move_command` imports its module, which must wait for the first request.
+            # These properties import their modules, which must wait for the first request.
             "move": lambda request: node.move_command.commit(request),
             "move-progress": lambda request: node.move_command.progress(request),
+            "set-disabled": lambda request: node.disable_command.commit(request),
+            "disabled-progress": lambda request: node.disable_command.progress(request),
             "restart": restart,
             "test-notify": lambda request: Deferred.fromCoroutine(
                 self.notifier.send_test(time.time())

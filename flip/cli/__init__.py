@@ -34,6 +34,8 @@ GROUPS = {
         "drain": "maintenance.node_commands",
         "undrain": "maintenance.node_commands",
         "move": "changes.move",
+        "disable": "changes.disable",
+        "enable": "changes.disable",
         "pause": "maintenance.node_commands",
         "resume": "maintenance.node_commands",
         "restart": "maintenance.restart",

@@ -1,7 +1,8 @@
 """The progress of a command that waits, usually for a handover that it has begun.
 
-`flip move` and `flip drain --wait` poll the node with `follow`. The wait ends when the resources
-are served, when the handover fails, or when its state has been unknown for `PATIENCE` seconds.
+`flip move`, `disable`, `enable` and `drain --wait` poll the node with `follow`. The wait ends when
+the resources are served or stopped, when that fails, or when their state has been unknown for
+`PATIENCE` seconds.
 """
 
 from __future__ import annotations
@@ -16,7 +17,8 @@ from flip.errors import ControlUnavailable
 from flip.escaping import escape_line
 from flip.monitoring.wording import without_countdown
 
-EXIT_STATUSES = {"served": 0, "unknown": 3, "failed": 5}  # by final state
+# By final state. Only `flip disable` has "stopped", and "unverified" if it cannot ask a node.
+EXIT_STATUSES = {"served": 0, "stopped": 0, "unknown": 3, "unverified": 3, "failed": 5}
 POLL = 0.1  # seconds between requests for the progress
 REMINDER = 10.0  # seconds after which an unchanged progress is printed again
 REFRESH = 2.0  # seconds after which a terminal gets the new figures of a countdown
@@ -41,11 +43,18 @@ def print_interruption(command: str) -> None:
     )
 
 
-def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) -> Progress:
+def follow(
+    name: str,
+    ask: Callable[[float], Progress],
+    *,
+    quiet: bool = False,
+    interval: float | None = None,
+) -> Progress:
     """Print the progress until it ends, and return the last one; the caller prints a failure.
 
     :param name: begins each printed line.
     :param ask: requests the progress, given the seconds since the wait began.
+    :param interval: the seconds between requests; by default, `POLL`.
     """
     began = time.monotonic()
     last_known_at = began
@@ -63,15 +72,15 @@ def follow(name: str, ask: Callable[[float], Progress], *, quiet: bool = False) 
         if progress["state"] != "unknown":
             last_known_at = time.monotonic()
         unknown_for = time.monotonic() - last_known_at
-        if progress["state"] == "failed" or unknown_for > PATIENCE:
+        if progress["state"] in ("failed", "unverified") or unknown_for > PATIENCE:
             return progress
         if not quiet and _is_due(text, printed_text, time.monotonic() - printed_at):
             printed_text = text
             printed_at = time.monotonic()
             print(escape_line(f"{name}: {text} ({printed_at - began:.1f} s)"), flush=True)
-        if progress["state"] == "served":
+        if progress["state"] in ("served", "stopped"):
             return progress
-        time.sleep(POLL)
+        time.sleep(interval or POLL)
 
 
 def _is_due(text: str, printed: str, age: float) -> bool:

@@ -15,6 +15,7 @@ from flip.consensus.revision import Revision, decode
 from flip.errors import FlipError
 from flip.log import Logger
 from flip.membership.service import Membership
+from flip.wire.activity import SystemActivity
 from flip.wire.forecast import Forecast
 from flip.wire.messages import (
     ConsensusRequest,
@@ -54,6 +55,9 @@ class Configurable(Protocol):
 
         :raises ConfigError: it cannot be used here.
         """
+
+    async def activity(self, systems: tuple[str, ...]) -> dict[str, SystemActivity]:
+        """Return what this host runs of each of some systems."""
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return why the voters of exclusive systems must not change yet; empty if they may."""

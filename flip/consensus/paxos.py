@@ -6,6 +6,7 @@ import random
 from collections.abc import Awaitable, Iterable
 from typing import Any, Protocol
 
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 
@@ -101,9 +102,11 @@ class Paxos:
         """Adopt a peer's committed revision if it is later than this node's."""
         self.learn(await self._ask(member, self._poll_request()))
 
-    async def poll(self, ids: Iterable[str]) -> dict[str, ConsensusResponse]:
-        """Ask nodes for their state; see `ask_each`."""
-        return await self.ask_each([*ids], self._poll_request())
+    async def poll(
+        self, ids: Iterable[str], systems: tuple[str, ...] = ()
+    ) -> dict[str, ConsensusResponse]:
+        """Ask nodes for their state, and for their activity in `systems`; see `ask_each`."""
+        return await self.ask_each([*ids], replace(self._poll_request(), systems=systems))
 
     def _poll_request(self) -> ConsensusRequest:
         """Return a request for the next revision; nodes that lack it answer with their state."""

@@ -470,6 +470,8 @@ class ConsensusService:
                 answer = with_objections(answer, map(str, error.problems))
             else:
                 answer = replace(answer, unservable=unservable, forecast=forecast)
+        if question.systems:
+            answer = replace(answer, activity=await self._host.activity(question.systems))
         return self._host.annotate(replace(answer, founded=bool(self.founders.disks)))
 
     def _heard(self, change: Change) -> None:

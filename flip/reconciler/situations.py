@@ -123,8 +123,10 @@ class Situations:
     def cleanable(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
         """Return whether a pending cleanup may run now."""
         is_pending = holding.cleaning and holding.phase is None
-        due = is_pending and datum not in self.placement.wanted and self.acting
-        return due and not self.ending and not self.left_to_cohost(datum, holding, table)
+        # In a disabled system, no `alive` takes the place of the intended owner's cleanup.
+        is_unwanted = self.system.disabled or not (self.ending or datum in self.placement.wanted)
+        due = is_pending and is_unwanted and self.acting
+        return due and not self.left_to_cohost(datum, holding, table)
 
     def left_to_cohost(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
         """Return whether a possible leftover may be the VIP of a peer on this host (R4)."""

@@ -206,7 +206,7 @@ class SystemReconciler:
 
     @property
     def ending(self) -> bool:
-        """True while this node is releasing everything, because it is isolated or leaving."""
+        """True while this node is releasing everything; `SystemGates` has the reasons."""
         return self._gates.ending
 
     @ending.setter
@@ -381,6 +381,8 @@ class SystemReconciler:
 
     def pending(self, datum: str) -> bool:
         """Return whether this node should hold a data point but does not yet."""
+        if self.system.disabled:
+            return False
         holding = self.holdings.get(datum)
         phase = None if holding is None else holding.phase
         provisional = datum in self.placement.provisional

@@ -20,6 +20,7 @@ from twisted.internet.task import deferLater
 
 from flip.config import Config
 from flip.config.changes.canonical import equivalent
+from flip.config.changes.disabled import describe_kept, flags_of, kept_disabled, with_flags
 from flip.config.changes.rules import changes, obstacles, own_obstacles
 from flip.config.locations import ValidationIssue
 from flip.config.values import ManualFailback
@@ -97,7 +98,7 @@ class Review(NamedTuple):
     """The result of checking a change on all hosts.
 
     :ivar answer: the fields that `ConfigCommands.apply` returns about it.
-    :ivar outages: those of the `refusals` that predict an outage of a served resource.
+    :ivar outages: those of the `refusals` that concern resources, and so apply to a local reload.
     """
 
     answer: Answer
@@ -165,6 +166,7 @@ class ConfigCommands:
         move: bool = False,
         vet: Callable[[Answer], None] = lambda review: None,
         failback: ManualFailback | None = None,
+        sets_flag: bool = False,
     ) -> Answer:
         """Review and commit the file that `target` derives from the committed one; see `apply`.
 
@@ -172,16 +174,21 @@ class ConfigCommands:
         :param move: whether `flip move` has made the file.
         :param vet: gets the result of the review, and raises an error to prevent the change.
         :param failback: is committed with a move, even if the file is unchanged.
+        :param sets_flag: whether `flip disable` or `flip enable` has made the file. In any other, a
+            system without `disabled` keeps that flag, and the answer's `notes` say so.
         :raises ConfigError: the file is invalid, or cannot follow the committed one.
         :raises CannotAgree: it is refused, or has to wait (`StopInProgress`, `LeasesPending`).
         """
         consensus = self.consensus
         for _ in range(ATTEMPTS):
             current = self.predecessor()
-            file, unchanged = await self._reloader.in_thread(self._resolve, target, current)
+            file, kept, unchanged = await self._reloader.in_thread(
+                self._resolve, target, current, sets_flag
+            )
             current_digest = current.files[-1]  # `files` has the digests, oldest first
             answer: Answer = {"changes": [], "doubts": [], "moves": [], "seen": current_digest}
             answer |= {"releases": [], "uncertain": [], "revision": consensus.number}
+            answer |= {"notes": [*map(describe_kept, kept)]} if kept else {}
             if unchanged and failback is None:
                 # This node's revision may be outdated, so a majority must confirm it.
                 decision = await consensus.confirm()
@@ -192,7 +199,9 @@ class ConfigCommands:
                 continue  # the confirmation has brought a later revision
             if seen not in (None, current_digest):
                 break  # overtaken, as when the attempts run out
-            answer |= await self._review_in_turn(file, current, move, failback, dry=dry)
+            answer |= await self._review_in_turn(
+                file, current, move, failback, dry=dry, sets_flag=sets_flag
+            )
             vet(answer)
             if dry:
                 return answer | {"outcome": NOT_ASKED}
@@ -211,12 +220,13 @@ class ConfigCommands:
         failback: ManualFailback | None,
         *,
         dry: bool,
+        sets_flag: bool,
     ) -> Answer:
         """Review a change, unless it has to wait for a stop; a dry run then only warns."""
         stop = await self._obstructing_stop(file, current)
         if stop is not None and not dry:
             raise stop
-        answer = (await self.review(file, current, move, failback)).answer
+        answer = (await self.review(file, current, move, failback, sets_flag=sets_flag)).answer
         if stop is not None:
             answer["doubts"].append(f"this change has to wait for {stop.awaited}")
             # Those leases end with the stop, after which the change is reviewed again.
@@ -247,18 +257,27 @@ class ConfigCommands:
             raise CannotAgree("This node was removed from the cluster; use a different node.")
         return revision
 
-    def _resolve(self, target: Target, current: Revision) -> tuple[Values, bool]:
-        """Return the valid desired file, and whether it is the committed one."""
+    def _resolve(
+        self, target: Target, current: Revision, sets_flag: bool
+    ) -> tuple[Values, list[str], bool]:
+        """Return the valid desired file, its `kept_disabled`, and whether it is committed."""
         file = target(current.file)
         if file is current.file:
-            return file, True
+            return file, [], True
+        self._validate(file)
+        kept = [] if sets_flag else kept_disabled(file, current.file)
+        if kept:
+            file = with_flags(file, dict.fromkeys(kept, True))
+            self._validate(file)
+        return file, kept, equivalent(file, current.file)
+
+    def _validate(self, file: Values) -> None:
         check_size(encode(file))
         try:
             configure(self._reloader.host, file)
         except ConfigError as error:
             raise ConfigError(NEW_FILE, error.problems) from None
         check_whole(file)
-        return file, equivalent(file, current.file)
 
     async def suits_host(self, file: Values) -> bool:
         """Return whether this host alone finds that it can serve as well under a file as now."""
@@ -301,12 +320,14 @@ class ConfigCommands:
         now: Revision | None = None,
         move: bool = False,
         failback: ManualFailback | None = None,
+        *,
+        sets_flag: bool = False,
     ) -> Review:
         """Check the effect of a valid file on this host and on every other present one.
 
         :param now: the revision that the change follows; by default, `predecessor`.
         :raises ConfigError: it cannot follow the committed configuration, even by force.
-        :raises CannotAgree: it has a revoked key.
+        :raises CannotAgree: it has a revoked key, or would enable a system that has a stray unit.
         """
         consensus = self.consensus
         parts = self._node.parts
@@ -342,6 +363,7 @@ class ConfigCommands:
         awaited = blocking_voters(wanted, consensus.acceptor_set)
         doubled += effects.replaced_voters(change, roster.absent - roster.confirmed, awaited)
         outages: list[str] = [Objection(reason) for reason in (*prediction.outages, *doubled)]
+        outages += map(Objection, await self._flag_refusals(now, file, final, sets_flag))
         refusals = review_refusals(parts, consensus, change, now, wanted, outages)
         warnings = review_warnings(roster, change, prediction, now, file)
         warnings += key_warnings(now, wanted)
@@ -359,6 +381,19 @@ class ConfigCommands:
             "uncertain": prediction.uncertain,
         }
         return Review(answer, outages)
+
+    async def _flag_refusals(
+        self, now: Revision, file: Values, final: Config, sets_flag: bool
+    ) -> list[str]:
+        """Return the reasons not to disable or enable the systems for which a change does so."""
+        if not any((*flags_of(now.file).values(), *flags_of(file).values())):
+            return []
+        from flip.reconfiguration.disabled_review import unasked_switches, unit_refusals
+
+        before = await self._reloader.view(now)  # this node may not have activated it
+        roster = self._node.parts.membership.roster
+        unasked = () if sets_flag else unasked_switches(before, final, now, file)
+        return [*unasked, *await unit_refusals(self.consensus, roster, before, final)]
 
     async def _configurations(self, wanted: Revision) -> tuple[Config, Config]:
         """Return a revision's configuration at once, and after all servers have joined or left."""

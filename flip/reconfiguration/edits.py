@@ -27,6 +27,7 @@ from typing import NamedTuple
 import msgspec
 
 from flip.config.changes.canonical import equivalent
+from flip.config.changes.disabled import describe_kept, kept_disabled, with_kept_flags
 from flip.config.changes.merge import MergeConflict, merge
 from flip.config.changes.rules import differences, own_obstacles
 from flip.config.changes.server_references import restricted
@@ -149,7 +150,15 @@ class FileEdits:
         done = "already committed" if answer["outcome"] == IN_FORCE else "committed for all nodes"
         warnings = [f"warning: {warning}" for warning in answer["doubts"]]
         releases = release_lines(answer["releases"])
-        return [*answer["changes"], *warnings, *releases, f"{done}: revision {answer['revision']}"]
+        committed = self._config_commands.config({})["file"]
+        notes = map(describe_kept, kept_disabled(wanted, committed))
+        return [
+            *answer["changes"],
+            *notes,
+            *warnings,
+            *releases,
+            f"{done}: revision {answer['revision']}",
+        ]
 
     async def _submit(self, wanted: Values, win_conflicts: bool) -> Answer:
         """Submit the file's edits, merged into whichever revision is the latest."""
@@ -222,7 +231,11 @@ def compare(file: Values, state: AcceptorState) -> Comparison:
         outstanding = differences(revision.file, merged)
     except EditConflict as conflict:
         outstanding = [*conflict.places]
-    behind = differences(file, revision.file) if "cluster" in file else []
+    behind = (
+        differences(with_kept_flags(file, revision.file), revision.file)
+        if "cluster" in file
+        else []
+    )
     is_earlier = base is None and file_digest(file) in revision.files
     return Comparison(outstanding, behind, base == file, is_earlier)
 
@@ -247,8 +260,10 @@ def edited(
     :param withdrawn: the values that the cluster has given up since the base.
     :raises EditConflict: the cluster has changed the same values, or the base is unknown.
     """
+    wanted = with_kept_flags(wanted, committed)
     # An invitation is no base for a complete file, nor the reverse.
     if base is not None and ("cluster" in base) == ("cluster" in wanted):
+        base = with_kept_flags(base, committed)
         theirs = committed  # the cluster's side of the merge
         removed = base["servers"].keys() - wanted["servers"].keys()
         if not removed.isdisjoint(committed["servers"]):
@@ -283,6 +298,7 @@ def _undone(loaded: Values, wanted: Values, state: AcceptorState) -> tuple[Merge
     if equivalent(loaded, base):
         return ()
     committed = decode(state.document).file
+    wanted = with_kept_flags(wanted, committed)
     return tuple(restored(merge(loaded, wanted, committed).file, committed, withdrawn))
 
 

@@ -70,7 +70,7 @@ def preview_failures(
         cluster = cluster._replace(present=survivors)
         placements = {
             name: predict_placement(cluster, forecasts, name)
-            if can_act
+            if can_act or system.disabled
             else _without_quorum(cluster, system)
             for name, system in config.systems.items()
         }

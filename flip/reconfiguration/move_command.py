@@ -224,6 +224,8 @@ def obstacle(node: NodeParts, system: str, target: str, *, begun: bool = False) 
     view = node.reconciler.cluster_view
     if target not in config.servers:
         return f"There is no node {shown(target)}{suggestion(target, config.servers)}"
+    if system in config.systems and config.systems[system].disabled:
+        return f"{system} is disabled, and runs nowhere. Run 'flip enable {system}' first."
     prefix = f"{target} cannot serve {system}:"
     if target not in config.servers_of(system):
         listing = few(config.servers_of(system))

@@ -98,6 +98,8 @@ def predict_placement(
     change: Proposal, forecasts: Mapping[str, Forecast], name: str
 ) -> PredictedPlacement:
     """Return what becomes of a system of the final configuration."""
+    if change.final.systems[name].disabled:
+        return PredictedPlacement(owners={}, transient_moves=frozenset(), certain=True, unserved={})
     if name in change.settled.systems:
         return _Predictor(change, forecasts, name).predict()
     # None of its servers has joined yet.

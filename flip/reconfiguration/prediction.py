@@ -180,7 +180,7 @@ def _served(change: Proposal, forecasts: Forecasts) -> Iterator[tuple[str, str]]
         dormant = {id: {*forecasts[id].dormant.get(name, ())} for id in staying}
         states = [eligibility_state(change.records.get(id), name) for id in staying]
         has_able_node = any(state < EligibilityState.FAILING for state in states)
-        can_acquire = has_able_node and not missing_voters(change, system)
+        can_acquire = has_able_node and not (system.disabled or missing_voters(change, system))
         for slot in linked_slots(system):
             claims = change.held.get((name, slot.datum), {})
             working = {id for id in staying if slot.datum not in dormant[id]}

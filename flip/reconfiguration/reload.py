@@ -71,6 +71,7 @@ from flip.reconfiguration.inspection import (
 from flip.reconfiguration.voter_readiness import unrenewable_leases
 from flip.timers import Timers
 from flip.unexpected import UnexpectedErrors
+from flip.wire.activity import SystemActivity
 from flip.wire.eligibility import ExclusionCause
 from flip.wire.forecast import Forecast
 from flip.wire.messages import ConsensusResponse, Unservable
@@ -250,6 +251,12 @@ class Reload:
         with self._errors.converted():
             prober = None if self._prober is None else self._prober(loaded)
             return await foresee(self._node.parts, self.host, self.in_thread, loaded, prober)
+
+    async def activity(self, systems: tuple[str, ...]) -> dict[str, SystemActivity]:
+        """Return what this host runs of each of some systems."""
+        from flip.reconfiguration.activity import local_activity  # most runs never need it
+
+        return await local_activity(self._node.parts, self.host, self.in_thread, systems)
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters or resources of exclusive systems cannot change yet."""

@@ -17,6 +17,7 @@ from typing import Annotated, NamedTuple
 import msgspec
 
 from flip.errors import MalformedPacket
+from flip.wire.activity import SystemActivity
 from flip.wire.forecast import Forecast
 
 INCARNATIONS = 2**62  # millisecond timestamps need 41 bits, so valid values stay far below
@@ -447,6 +448,7 @@ class ConsensusRequest(msgspec.Struct, array_like=True, tag=12, gc=False):
     :ivar ballot: the proposer's, for PREPARE and ACCEPT.
     :ivar document: the proposed revision, for EXAMINE and ACCEPT. TELL may carry the sender's own.
     :ivar disk: the sender's storage ID.
+    :ivar systems: those whose activity the response to TELL must report.
     """
 
     incarnation: Incarnation
@@ -456,6 +458,7 @@ class ConsensusRequest(msgspec.Struct, array_like=True, tag=12, gc=False):
     ballot: Ballot
     document: bytes = b""
     disk: Name = ""
+    systems: tuple[Name, ...] = ()
 
 
 class Unservable(NamedTuple):
@@ -491,6 +494,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     :ivar cleared: the system and the revision of each lease barrier whose leases it neither holds
         nor grants any more, even if `released` still waits for a different system.
     :ivar complaint_codes: the code of each of `complaints`; see `flip.consensus.objections`.
+    :ivar activity: by each of the request's `systems`, what runs of it on the node's host.
     """
 
     incarnation: Incarnation
@@ -511,6 +515,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     features: Count = 0
     cleared: tuple[tuple[Name, Count], ...] = ()
     complaint_codes: tuple[str, ...] = ()
+    activity: dict[str, SystemActivity] = {}
 
 
 class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):

@@ -51,6 +51,8 @@ class DrainingConditions:
         system = self._reconciler.systems.get(name)
         if system is None or datum not in system.points:
             return "the data point was removed or renamed"
+        if system.system.disabled:
+            return "the system was disabled"
         if system.ending:
             return "this node is releasing all resources"
         if not self.seconds(name):

@@ -11,6 +11,7 @@ The other fields of a response, which not every outcome has:
 - `uncertain`: the systems for which that prediction may be wrong.
 - `refusals`: the objections, which only ``--force`` overrides. `doubts` are mere warnings.
 - `risks_two_owners`: whether overriding them could give an exclusive resource two owners.
+- `notes`: remarks that need no action, such as that a system stays disabled.
 - `ignored`: the node-local settings that differ from the node's own, and are not applied.
 - `seen`: a token for the configuration against which the node has compared the file.
 - `missing`: the nodes that have not voted. `complaints` has their errors by ID, and `without_vote`
@@ -173,17 +174,9 @@ def propose(
         concurrent changes are not overwritten.
     :param last: whether this is the final attempt; if not, the caller retries after a conflict.
     """
-    path = control_socket(args)
-    request = {"file": file, "force": args.force, "timeout": REQUEST_TIMEOUT}
-    answer = client.request(path, "apply", dry=True, seen=seen, **request)
-    _print_preview(args, answer)
-    if answer.get("refusals") and not args.force:
-        return _refuse(args, answer)
-    if not args.dry_run and answer["outcome"] == "not asked":
-        if not (args.yes or args.json or _confirmed(args.command)):
-            print("Nothing was changed.", file=sys.stderr)
-            return REFUSED
-        answer = _commit(args, path, request, preview=answer)
+    answer = preview_and_commit(args, "apply", {"file": file}, seen)
+    if answer is None:
+        return REFUSED
     if answer["outcome"] == "overtaken" and not last:
         if not args.json:
             print("Conflict with a concurrent change; retrying. Updated diff:")
@@ -191,14 +184,40 @@ def propose(
     return report_outcome(args, answer)
 
 
+def preview_and_commit(
+    args: argparse.Namespace, name: str, change: dict[str, Any], seen: str | None = None
+) -> dict[str, Any] | None:
+    """Send the request `name` as a dry run and, once that is confirmed, for real.
+
+    :returns: the last response; None if the change was refused or declined, which is reported.
+    """
+    path = control_socket(args)
+    request = change | {"force": args.force, "timeout": REQUEST_TIMEOUT}
+    answer: dict[str, Any] = client.request(path, name, dry=True, seen=seen, **request)
+    _print_preview(args, answer)
+    if answer.get("refusals") and not args.force:
+        _print_refusal(args, answer)
+        return None
+    if not args.dry_run and answer["outcome"] == "not asked":
+        if not (args.yes or args.json or _confirmed(args.command)):
+            print("Nothing was changed.", file=sys.stderr)
+            return None
+        answer = _commit(args, path, name, request, preview=answer)
+    return answer
+
+
 def _commit(
-    args: argparse.Namespace, path: Path, request: dict[str, Any], preview: dict[str, Any]
+    args: argparse.Namespace,
+    path: Path,
+    name: str,
+    request: dict[str, Any],
+    preview: dict[str, Any],
 ) -> Any:
     """Send the real request, which the node may postpone, and return the response."""
     on_progress = partial(print_wait, args.command)
     try:  # with the token of the preview, so that only what was shown can be committed
         return client.request(
-            path, "apply", seen=preview.get("seen"), on_progress=on_progress, **request
+            path, name, seen=preview.get("seen"), on_progress=on_progress, **request
         )
     except ControlUnavailable as error:
         print(f"flip {args.command}: {error}", file=sys.stderr)
@@ -223,14 +242,13 @@ def _print_preview(args: argparse.Namespace, answer: dict[str, Any]) -> None:
         print(f"flip {args.command}: {IGNORED.format(name)}", file=sys.stderr)
 
 
-def _refuse(args: argparse.Namespace, answer: dict[str, Any]) -> int:
+def _print_refusal(args: argparse.Namespace, answer: dict[str, Any]) -> None:
     if args.json:
         print(json.dumps(answer, indent=2))
     print(f"flip {args.command}: the change is refused:", file=sys.stderr)
     for reason in answer["refusals"]:
         print(f"  {escape_line(reason)}", file=sys.stderr)
     print(f"Nothing was changed. {ADVICE[answer.get('risks_two_owners')]}", file=sys.stderr)
-    return REFUSED
 
 
 def report_outcome(args: argparse.Namespace, answer: dict[str, Any]) -> int:
@@ -325,6 +343,8 @@ def _describe(answer: dict[str, Any]) -> None:
 
     for change in answer["changes"]:
         print(escape_line(change))
+    for note in answer.get("notes", ()):
+        print(escape_line(note))
     for warning in answer.get("doubts", ()):
         print(f"warning: {escape_line(warning)}")
     releases = release_lines(answer.get("releases", ()))

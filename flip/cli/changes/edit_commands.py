@@ -21,6 +21,7 @@ from flip.config.settings import PORT
 from flip.config.validation.partial import listed
 from flip.control import client
 from flip.errors import BAD_CONFIGURATION
+from flip.escaping import escape_line
 
 TRIES = 10  # attempts when concurrent changes conflict
 
@@ -164,7 +165,12 @@ def _run_once(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> i
 
 
 def _revert(args: argparse.Namespace, file: File, former: File | None) -> str | None:
-    """Replace `file` with an earlier revision, except the key: the old one may have leaked."""
+    """Replace `file` with an earlier revision, except the key and the `disabled` flags.
+
+    The old key may have leaked, and a rollback of settings must not start or stop a service.
+    """
+    from flip.config.changes.disabled import flags_of, with_flags
+
     if args.revision is not None:
         former = earlier(args, args.revision)
     if former is None:
@@ -172,9 +178,28 @@ def _revert(args: argparse.Namespace, file: File, former: File | None) -> str | 
     key = file["key"]
     if former["key"] != key:
         print("The cluster key is not reverted.", file=sys.stderr)
+    flags = flags_of(file)
+    former_flags = flags_of(former)
+    # A system that returns keeps only `true`, so that it inherits the flag if it was renamed.
+    kept = {name: flags.get(name, flag or None) for name, flag in former_flags.items()}
+    reverted = with_flags(former | {"key": key}, kept)
+    notes = [
+        _not_reverted(name, flag)
+        for name, flag in kept.items()
+        if bool(flag) != bool(former_flags[name])
+    ]
+    if notes and reverted == file:
+        return f"nothing to revert: {'; '.join(notes)}"
+    for note in notes:
+        print(escape_line(f"{note}."), file=sys.stderr)
     file.clear()
-    file.update(former | {"key": key})
+    file.update(reverted)
     return None
+
+
+def _not_reverted(name: str, disabled: bool | None) -> str:
+    state, command = ("disabled", "enable") if disabled else ("enabled", "disable")
+    return f"{name} stays {state} until 'flip {command} {name}'"
 
 
 def _unknown_system(name: str, file: File) -> str | None:

@@ -53,6 +53,11 @@ def restored(
             yield MergeConflict(path, edited, current, max(withdrawn[digest] for digest in digests))
 
 
+def withdrawn_in(path: JsonPath, value: bool, withdrawn: Mapping[str, int]) -> int:
+    """Return the revision that last gave up a flag's value, or 0."""
+    return withdrawn.get(_digest(path, value), 0)
+
+
 def _replacements(path: JsonPath, old: Any, new: Any) -> Iterator[Replacement]:
     """Yield the differences at or below a path. Either value may be `ABSENT`."""
     if old is new or (old is not ABSENT and new is not ABSENT and identical(old, new)):
