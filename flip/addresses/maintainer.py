@@ -162,7 +162,7 @@ class AddressMaintainer:
     def _record_lifetime(self, term: LifetimeTerm, lifetime: RequestedLifetime | None) -> None:
         """Note that the kernel has accepted a renewal."""
         now = self._clock.seconds()
-        term.lapsed = _has_run_out(term, now)
+        term.lapsed = has_run_out(term, now)
         term.ends = None if lifetime is None else lifetime.end(confirmed_at=now)
         term.asked = -math.inf
 
@@ -191,7 +191,7 @@ class AddressMaintainer:
 
     def has_expired(self, held: ManagedPoint | LifetimeGroup, now: float) -> bool:
         """Return whether the kernel may have expired a lifetime that was not renewed in time."""
-        return _has_run_out(held.term, now)
+        return has_run_out(held.term, now)
 
     def _renewed(self, errors: Sequence[AddressError | None], renewed: Sequence[_Request]) -> None:
         """Record the results of a renewal, and announce the addresses that it has restored.
@@ -277,7 +277,8 @@ class AddressMaintainer:
             self._report()  # all were released, so no renewal will clear the alarm
 
 
-def _has_run_out(term: LifetimeTerm, now: float) -> bool:
+def has_run_out(term: LifetimeTerm, now: float) -> bool:
+    """Return whether the kernel may have expired a lifetime."""
     return term.ends is not None and now >= term.ends - EARLY
 
 

@@ -66,12 +66,14 @@ class ManagedPoint:
     """A held data point, whose addresses are present or must be restored.
 
     :ivar missing: the addresses that should be present but are not.
+    :ivar was_missing: whether any has been missing since the last `alive`.
     """
 
     point: Point
     assignment: Assignment
     term: LifetimeTerm = field(default_factory=LifetimeTerm)
     missing: frozenset[Address] = frozenset()
+    was_missing: bool = False
 
 
 @dataclass(slots=True)
@@ -174,6 +176,7 @@ class ManagedAddresses:
         """Set which of a data point's addresses are missing."""
         held.missing = frozenset(addresses)
         if held.missing:
+            held.was_missing = True
             self.ungroup(held)
             self.incomplete.add(held.point)
         else:

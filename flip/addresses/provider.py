@@ -28,7 +28,7 @@ from twisted.internet.task import deferLater
 
 from flip.addresses.jobs import AddressJob, CallBatch, describe_errors, errors_by_job, succeed_all
 from flip.addresses.lifetimes import Lifetimes, RequestedLifetime, Terms
-from flip.addresses.maintainer import roll_back
+from flip.addresses.maintainer import has_run_out, roll_back
 from flip.addresses.managed import (
     Assignment,
     LifetimeTerm,
@@ -41,7 +41,7 @@ from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Point
 from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress
 from flip.log import Logger
-from flip.programs.call import HookCall, HookResult
+from flip.programs.call import CONTINUITY, HookCall, HookResult
 from flip.timers import Timers
 
 Results = list[HookResult | HookFailed]
@@ -185,6 +185,8 @@ class AddressProvider:
         if call.event == "check":
             # Use a separate event-loop iteration, because thousands of checks may run in a row.
             return deferLater(self._clock, 0, self._check, call)
+        if call.event == CONTINUITY:
+            return deferLater(self._clock, 0, self._check_continuity, call)
         return self.run_all([call]).addCallback(_only_result)
 
     def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
@@ -242,6 +244,16 @@ class AddressProvider:
             if not found.serving:
                 raise HookFailed(f"address: {address} has not passed duplicate address detection")
         return HookResult(duration=0.0)
+
+    def _check_continuity(self, call: HookCall) -> HookResult:
+        """Verify that no address has been absent since `alive`; an expiry counts as `refused`."""
+        held = self._managed.by_point.get((call.system, call.datum))
+        # After a stall, the kernel's notification of an expiry may still be unread.
+        if held is None or held.term.lapsed or has_run_out(held.term, self._clock.seconds()):
+            raise HookFailed(f"address: {call.datum} expired during the start", refused=True)
+        if held.was_missing:
+            raise HookFailed(f"address: {call.datum} was removed during the start")
+        return self._check(call)
 
     def _flush_soon(self) -> None:
         if self._jobs:

@@ -10,6 +10,7 @@ The rules (E10 to E12 in docs/internals/leases.md) are:
 - No hook starts before this guard holds the takeover lock, because an earlier guard may still be
   releasing.
 - The `alive` of a fenced data point also requires an armed watchdog device (`DeviceKeeper`).
+- A `down` that leaves the VIPs (`HookCall.partial_stop`) disarms nothing while the lease is valid.
 - The guard stays until the lifetimes of exclusive VIPs have ended (`ExpiryWatch`).
 """
 
@@ -446,14 +447,15 @@ class GuardCore:
         del self._running[running.number]
         state.running = None
         self._count_timeouts(point, running, failure)
-        if call.event == "down" and failure is None:
+        stays_guarded = call.is_partial_stop and state.refusal(now) is None
+        if call.event == "down" and failure is None and not stays_guarded:
             self._keeper.released(point)
         for order in running.orders:
             self._report(Ended(order.number, failure, now - running.began))
         if call.event == "down":
-            if running.disarmed and state.at is not None:
-                # While this `down` ran, the daemon disarmed the data point, claimed it again and
-                # armed it. The deadline belongs to that new claim, so it must stay.
+            if (stays_guarded or running.disarmed) and state.at is not None:
+                # If the daemon disarmed the data point while this `down` ran, it has claimed and
+                # armed it again. The deadline belongs to that new claim, so it must stay too.
                 self._watch_deadline(state.at)
             elif failure is None:
                 self._released(point, state, now - running.began)

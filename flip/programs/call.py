@@ -101,6 +101,8 @@ class Hook(NamedTuple):
 
 PROBE = Hook("probe", ())  # stands for a system's `verify` in the form of a TCP or HTTP check
 VERIFY_SERVICE = "verify service"  # the key of `verify` if it does not cover the whole data point
+# The event of a provider's check that the VIPs have been usable ever since their last `alive`.
+CONTINUITY = "continuity"
 
 
 class HookCall(NamedTuple):
@@ -114,7 +116,7 @@ class HookCall(NamedTuple):
     :ivar members: the resources for which the program runs, in order; just the ID for a plain
         string. Several members form a group; see `flip.programs.groups`.
     :ivar undo: for a group's `alive`, the hook that rolls back if a member fails; None disables the
-        rollback.
+        rollback. For a `partial_stop`, the provider's hook.
     """
 
     hook: Hook
@@ -131,6 +133,19 @@ class HookCall(NamedTuple):
     def of_service(self) -> HookCall:
         """The call of the service beside a provider, which runs once for the whole data point."""
         return self._replace(hook=self.hook.program, members=(self.datum,), undo=None)
+
+    @property
+    def partial_stop(self) -> HookCall:
+        """The `down` of the service alone, after which the data point must remain guarded.
+
+        The mark is in `undo`, which guards of all versions can read and earlier ones ignore here.
+        """
+        return self.of_service._replace(undo=self.without_service.hook)
+
+    @property
+    def is_partial_stop(self) -> bool:
+        """True for a `partial_stop`."""
+        return self.event == "down" and self.undo is not None
 
     @property
     def without_service(self) -> HookCall:

@@ -15,7 +15,8 @@ tests/test_layers.py reads this list and enforces it, so a new module must be ad
        drains, eligibility, failback, pauses, quarantine, readiness, roles
 4. One system: places its data points, and runs and verifies their hooks.
        active_units, attempts, claim_conflicts, hook_dispatch, hook_outcomes, placement,
-       release_pacing, situations, slow_releases, starts, system, system_gates, verification
+       planned_stops, release_pacing, situations, slow_releases, starts, system, system_gates,
+       verification, vip_first
 5. All systems: the reconciler itself, and what concerns several systems or configurations.
        alarms, former_holders, lease_barriers, mismatch, orphaned, outgoing_systems, overlap,
        reannouncer, reconciler, relay_watch, succession, summary_exchange

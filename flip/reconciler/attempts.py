@@ -9,9 +9,9 @@ from __future__ import annotations
 
 import enum
 from collections import Counter, defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
@@ -40,6 +40,7 @@ NEVER_LIVE_FAILURES = 5
 CLEANING_ATTEMPTS = 3  # for unclaimed resources only; retries under a claim are unlimited
 
 Job = tuple[str, str, Holding]  # a hook event, a data point and its local state
+StartService = Callable[[HookCall], Awaitable[HookResult | HookFailed]]
 
 
 GAP = 1.0  # seconds without a hook after which a handover is considered complete
@@ -226,12 +227,14 @@ def _needed(alive: HookCall, holding: Holding) -> HookCall | None:
     if holding.repair is ServiceRepair.NONE:
         return alive.without_service if hook.provided else None
     if holding.repair is ServiceRepair.RESTART and hook.units:
-        return alive._replace(hook=_restarting(hook))
+        return alive._replace(hook=restarting(hook))
     return alive
 
 
-def _restarting(hook: Hook) -> Hook:
+def restarting(hook: Hook) -> Hook:
     """Return an `alive` hook that restarts its units instead of starting them."""
+    if RESTART in hook.units:
+        return hook
     program = hook.program._replace(arguments=(RESTART, *hook.units))
     if hook.provided:
         return hook._replace(service=program)  # the provider still maintains the VIPs
@@ -245,6 +248,20 @@ def _failed(failure: Failure) -> HookFailed:
     if not failure.check(CancelledError):  # a cancellation is deliberate
         _log.failure("a hook could not be run", failure)
     return HookFailed(failure.getErrorMessage())
+
+
+class _VipFirst(Runner, Protocol):
+    """See `flip.reconciler.vip_first.VipFirst`."""
+
+    def applies(self, call: HookCall) -> bool: ...
+
+    async def start(
+        self, call: HookCall, holding: Holding, start_service: StartService, *, may_run: bool
+    ) -> HookResult | HookFailed: ...
+
+
+class VipsLost(CancelledError):
+    """A starting service's VIPs have expired or were withdrawn; a peer may have them by now."""
 
 
 class AttemptResult(enum.Enum):
@@ -271,6 +288,7 @@ class Attempts:
 
     :param runner: runs the hooks.
     :param hook_queue: the queue from which the hooks are started.
+    :param vip_first: runs them instead, if the system has that setting.
     :ivar durations: hook durations, by event and success.
     """
 
@@ -283,6 +301,7 @@ class Attempts:
         hook_queue: HookQueue,
         quarantine: Quarantine,
         journal: Journal,
+        vip_first: _VipFirst | None = None,
     ) -> None:
         self.hook_log = HookLog(resource_table.system.name, clock)
         self.durations = RunTimes()
@@ -294,6 +313,7 @@ class Attempts:
         self._hook_queue = hook_queue
         self._quarantine = quarantine
         self._journal = journal
+        self._vip_first = vip_first
         self._starting: dict[str, Callable[[], None]] = {}  # each ends a start; see `abandon`
         self._stopped = False  # hooks that end later have no consequences
 
@@ -357,13 +377,16 @@ class Attempts:
 
     async def alive(self, datum: str, holding: Holding) -> AttemptResult:
         """Run `alive`."""
-        flags_before = holding.started, holding.begun
+        was_started = holding.started
+        flags_before = was_started, holding.begun
         call = self._begin(datum, holding)
         was_paused = self._resource_table.paused
         try:
-            error = await self._run(call, holding)
-        except CancelledError:
+            error = await self._run(call, holding, was_started=was_started)
+        except CancelledError as interruption:
             holding.alive_abandoned()
+            if isinstance(interruption, VipsLost):
+                self._resource_table.claim(datum, holding, Phase.UNSURE)
             return AttemptResult.UNDECIDED
         # The operator may have interrupted a repair that was running when the pause began.
         pause_began = self._resource_table.paused and not was_paused
@@ -451,20 +474,26 @@ class Attempts:
             return AttemptResult.FAILED
         return AttemptResult.GONE  # nothing claims it, so the failing cleanup is given up
 
-    async def _run(self, call: HookCall, holding: Holding) -> HookFailed | None:
-        """Run a hook; return its failure, or None on success."""
+    async def _run(
+        self, call: HookCall, holding: Holding, *, was_started: bool = True
+    ) -> HookFailed | None:
+        """Run a hook; return its failure, or None on success.
+
+        :param was_started: `Holding.started` before the hook.
+        """
         began = self._clock.seconds()
         holding.start_hook(call.event, began)
         if call.event == "down":
-            ended = await release(self._runner, call, self._resource_table.replacements)
+            runner = self._vip_first or self._runner
+            ended = await release(runner, call, self._resource_table.replacements)
             if isinstance(ended, HookResult):
                 self._time_release(holding, ended.duration)
         elif (needed := _needed(call, holding)) is None:
             ended = HookResult(duration=0.0)
-        elif needed.hook.units:
-            ended = await self._start_units(needed)
+        elif self._vip_first is not None and self._vip_first.applies(needed):
+            ended = await self._vip_first.start(needed, holding, self._start, may_run=was_started)
         else:
-            ended = await attempt(self._runner, needed)
+            ended = await self._start(needed)
         seconds = self._clock.seconds() - began
         return self._note(call, holding, ended, seconds, self._hook_queue.outstanding)
 
@@ -480,12 +509,14 @@ class Attempts:
             seconds = self._clock.seconds() - holding.failing_since
         note_release(self._journal, self._resource_table.system, holding, seconds)
 
-    async def _start_units(self, call: HookCall) -> HookResult | HookFailed:
-        """Run an `alive` that waits for systemd, in such a way that `abandon` can end it.
+    async def _start(self, call: HookCall) -> HookResult | HookFailed:
+        """Run an `alive`; if it waits for systemd, `abandon` can end it.
 
         :raises CancelledError: it has failed after it was abandoned.
         """
         starting = attempt(self._runner, call)
+        if not call.hook.units:
+            return await starting
         kill = partial(self._permit.kill, call.datum)
         # The guard runs the hooks of an exclusive system, so only it can end one.
         guarded = self._resource_table.system.exclusive

@@ -150,6 +150,10 @@ class Eligibility:
         causes = self._causes(system) - {ignored}
         return max((cause.state for cause in causes), default=EligibilityState.FIT)
 
+    def is_faultless(self, system: str) -> bool:
+        """Return whether at most a drain, a deferred failback or a restart excludes this node."""
+        return self.state_without(system, ExclusionCause.RESTARTING) <= EligibilityState.DRAINED
+
     def _causes(self, system: str) -> set[ExclusionCause]:
         return {exclusion.cause for exclusion in self._exclusions_from(system)}
 

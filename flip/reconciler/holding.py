@@ -103,6 +103,11 @@ class Holding:
     :ivar lost: its program or service was missing at the last verification.
     :ivar repair: what the next `alive` must do to its units, or its hooks beside the provider.
     :ivar relapse: why it was lost twice in a row, although `alive` had run in between.
+
+    For `vip_first`:
+
+    :ivar intact: this run has seen the service start, or stop for a restart, and has neither found
+        a fault nor begun to start or stop it since.
     """
 
     # Programs pass these by position, so new fields go last.
@@ -135,6 +140,7 @@ class Holding:
     misses: int = 0
     lost: bool = False
     relapse: str | None = None
+    intact: bool = False
 
     @property
     def published(self) -> Phase | None:
@@ -208,6 +214,7 @@ class Holding:
 
     def announced(self) -> None:
         """Record that `alive` has left nothing to adopt or to repair."""
+        self.intact = True
         self.unadopted = None
         self.repair = ServiceRepair.NONE
         self.adopted = False
@@ -283,6 +290,14 @@ class Holding:
         """Record that the service needs no further repair, although its VIPs have failed."""
         self.repair = ServiceRepair.NONE
 
+    def disturb_service(self) -> None:
+        """Record that a hook is about to start or stop the service."""
+        self.intact = False
+
+    def service_stopped(self) -> None:
+        """Record that the service has stopped for a restart."""
+        self.intact = True
+
     # Retries
 
     def wait(self, retry: IDelayedCall) -> None:
@@ -354,6 +369,7 @@ class Holding:
 
     def found_missing(self) -> None:
         """Make `alive` due for a held resource that is gone."""
+        self.intact = False
         self.missing = True
         self.again = True
 

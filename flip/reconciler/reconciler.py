@@ -210,6 +210,7 @@ class Reconciler:
             verify_runner=self._runner,
             voter_poll=self.voter_poll,
             unit_query=self._unit_query,
+            is_healthy=lambda: self.eligibility.is_faultless(system.name),
         )
 
     def prepare(self, config: Config, hooks: Hooks) -> tuple[Config, Hooks]:
@@ -519,6 +520,8 @@ class Reconciler:
             self.failback.voted_down()
         self.cluster_view.ranks.apply(MismatchEvent.SEPARATED)  # peers may have taken over (R7)
         self.roles.update(voted_down=True)
+        for system in self.systems.values():
+            system.stops.voted_down()
         self._reannouncer.repeat()
 
     def _pauses_changed(self) -> None:

@@ -8,6 +8,9 @@ A call has two steps. `alive` runs the first and then the second; `down` runs th
 1. `process` runs the service's hook (`HookCall.of_service`). In a fenced system without a service,
    it gets the provider's own hook instead, so that the VIPs wait for the watchdog device.
 2. `kernel` adds or removes the VIPs.
+
+For `vip_first`, the VIPs and the service come in separate calls. The former are treated like a
+system without a service, and the latter needs only step 1.
 """
 
 from __future__ import annotations
@@ -36,6 +39,9 @@ class ServiceGuard:
     fencing = None  # `process` has it
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
+        starts_service = call.event == "alive" and not call.hook.provided
+        if starts_service or call.is_partial_stop:
+            return self.process.run(call)
         if call.hook.service is None:  # a fenced system: give step 1 the provider's own hook
             call = call._replace(hook=call.hook._replace(service=call.hook))
         return run_with_service(call, self.process.run, self.kernel.run)

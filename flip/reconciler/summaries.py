@@ -78,6 +78,7 @@ def _shared_settings(system: System) -> dict[str, Any]:
         "on_release": system.on_release,
         "keepalived_notify": [dict(scripts.programs) for scripts in system.keepalived_notify],
         "role": _role_probe(system),
+        **({"vip_first": True} if system.vip_first else {}),
     }
 
 

@@ -24,7 +24,7 @@ This class takes the steps, and its parts do the rest. A data point passes throu
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from itertools import groupby
 
 from twisted.internet.interfaces import IReactorTime
@@ -54,6 +54,7 @@ from flip.reconciler.hook_queue import (
     stuck_after,
 )
 from flip.reconciler.placement import SystemPlacement
+from flip.reconciler.planned_stops import PlannedStops
 from flip.reconciler.point_changes import ended_by_barrier
 from flip.reconciler.quarantine import Quarantine
 from flip.reconciler.readiness import Readiness
@@ -62,6 +63,7 @@ from flip.reconciler.resource_table import Holding, ResourceTable
 from flip.reconciler.situations import Situations, checks_conflicts
 from flip.reconciler.system_gates import GivingWay, SystemGates
 from flip.reconciler.verification import CHECK, Verification
+from flip.reconciler.vip_first import VipFirst
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 
@@ -77,6 +79,7 @@ class SystemReconciler:
     :param permit: the permission to serve each data point; lease-based in exclusive systems.
     :param conflict_check: detects concurrent claims in systems without leases.
     :param verify_runner: runs the `verify` hook; differs from `runner` in exclusive systems.
+    :param is_healthy: returns whether no fault makes this node ineligible for the system.
     :ivar dropped: the data points whose claims were dropped; `Reconciler` clears it in each pass.
     :ivar overlapped: the data points that wait for this node's release of a former one (`Overlap`).
     """
@@ -97,6 +100,7 @@ class SystemReconciler:
         verify_runner: Runner,
         voter_poll: VoterPoll | None = None,
         unit_query: UnitQuery | None = None,
+        is_healthy: Callable[[], bool] = lambda: True,
     ) -> None:
         self.placement = placement
         self.quarantine = quarantine
@@ -119,8 +123,12 @@ class SystemReconciler:
             concurrency=lambda: concurrency(self.system),
             stuck_after=lambda: stuck_after(self.system),
         )
+        self.stops = PlannedStops(resource_table, cluster_view, self._gates, permit, is_healthy)
+        self._vip_first = order = VipFirst(
+            resource_table, runner, verify_runner, self.stops.is_planned, self._ends_start
+        )
         self._attempts = Attempts(
-            resource_table, clock, runner, permit, self._hook_queue, quarantine, journal
+            resource_table, clock, runner, permit, self._hook_queue, quarantine, journal, order
         )
         self._verifier = Verification(
             resource_table,
@@ -312,6 +320,8 @@ class SystemReconciler:
         gates_changed = self._gates.update(self.system, readiness, state, giving_way)
         if readiness.leaves(self.system.name):
             self._handover.hurry()
+        self.stops.update()
+        self._vip_first.review()
         if gates_changed:
             self.mark_all()
 
@@ -413,6 +423,7 @@ class SystemReconciler:
         self.placement.stop()
         self.quarantine.stop()
         self._attempts.stop()
+        self._vip_first.stop()
         self._verifier.stop()
         self._handover.stop()
         self._hook_queue.clear()
@@ -431,6 +442,7 @@ class SystemReconciler:
         """
         holding = self.holdings[datum]
         holding.stop_waiting()
+        self._vip_first.withdraw(datum, holding)
         self._attempts.release_forced(holding)
         if holding.running is None:
             self._drop(datum, holding)
@@ -502,6 +514,11 @@ class SystemReconciler:
                     self._permit.kill(datum)
                 elif starting and situations.ends_start(datum, holding):
                     self._attempts.abandon(datum)
+
+    def _ends_start(self, datum: str, holding: Holding) -> bool:
+        """Return whether a start is in vain; an isolated node keeps at most what it has held."""
+        is_cut_off = self._gates.isolated and holding.phase is Phase.TAKING
+        return is_cut_off or self._situations().ends_start(datum, holding)
 
     def _interrupt(self, datum: str, holding: Holding, situations: Situations) -> None:
         """Cancel a running verification if the data point needs a different action."""

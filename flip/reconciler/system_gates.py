@@ -6,6 +6,7 @@ The flags are derived again in every pass. They are not stages: several can be t
 flag          true if this node                           effect
 ============  ==========================================  ================================
 `has_quorum`  has quorum                                  it may announce again
+`isolated`    has had no quorum for too long              a start loses its early VIPs
 `ready`       has quorum, and has finished its sync       leftovers yield to an owner (R4)
 `acting`      is ready, and knows its own health          it may acquire and release (R1)
 `ending`      must stop the system; see below             it releases everything
@@ -56,6 +57,7 @@ class SystemGates:
         self, cluster_view: ClusterView, placement: SystemPlacement, journal: Journal
     ) -> None:
         self.has_quorum = False
+        self.isolated = False
         self.ready = False
         self.acting = False
         self.ending = False
@@ -97,6 +99,7 @@ class SystemGates:
         self.ready = readiness.open
         self.acting = self.ready and (health_known or keeps_primary)
         self.has_quorum = readiness.has_quorum
+        self.isolated = readiness.isolated
 
     def _update_releases(self, name: str, state: EligibilityState) -> None:
         """Update whether this node must release the system without waiting for a next owner."""

@@ -53,6 +53,12 @@ def _of_system(config: Config, system: System, written: Section) -> Iterator[tup
             ' "check" without "penalty", or remove it'
         )
         yield "all_unfit", message
+    if system.vip_first and not (system.provider and system.runs_programs):
+        missing = '"units", or "alive" and "down"' if system.provider else '"provider": "address"'
+        yield (
+            "vip_first",
+            f"has no effect without both VIPs and a service; add {missing}, or remove it",
+        )
     has_only_units = system.units and not has_own_programs(system)
     if "hook_timeout" in written and has_only_units and not system.exclusive:
         message = (

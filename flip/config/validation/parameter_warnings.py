@@ -40,7 +40,7 @@ DISTINCT_NAMES = frozenset((
     "kernel_lease", "on_acquire", "on_conflict", "on_isolation", "on_release", "peer_probes",
     "ping_per_interval", "ping_timeout", "remove_on_start", "reset_connections", "rise_after",
     "rise_on_start", "shared_lease", "system_config", "timeout_penalty", "unwatched_links",
-    "virtual_mac", "wait_for_lease", "watchdog_device",
+    "vip_first", "virtual_mac", "wait_for_lease", "watchdog_device",
 ))  # fmt: skip
 # The names that are taken for flip's only with a value that the setting would accept.
 DISTINCT_WITH_VALUE = frozenset((

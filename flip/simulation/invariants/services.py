@@ -10,6 +10,7 @@ the agenda that they have changed nothing.
 
 from __future__ import annotations
 
+import math
 from functools import partial
 
 from flip.programs.call import HookCall
@@ -17,7 +18,7 @@ from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.owners import Exclusive
 from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point, units_of
+from flip.simulation.placement import Point, provided, units_of
 from flip.simulation.reactor import WORK
 from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World
@@ -40,6 +41,13 @@ class ServiceOrder(Invariant):
     - A node that has lost its state database cannot know the order of a former data point.
     - In an exclusive system, the guard does not wait for the kernel to expire the VIPs of a daemon
       that is dead or frozen, or whose lease has run out.
+
+    With `vip_first`, the VIPs may be present in a start and a stop, and these rules apply instead:
+
+    - A node does not rest with a unit that has started while a VIP was absent. It may restart the
+      units that were running when the VIPs came up.
+    - The VIPs go within `SLACK` if a stop under them ends or fails, or if the node loses its quorum
+      or its claim, or learns that a peer holds them.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -48,6 +56,23 @@ class ServiceOrder(Invariant):
         self._damaged: set[tuple[str, Point]] = set()  # a unit has crashed, hung or been stopped
         self._abandoned: set[tuple[str, Point]] = set()  # released by the guard on its own
         self._orphans: set[tuple[str, str]] = set()  # by name, the guards whose daemon has died
+        self._unbound: set[tuple[str, str]] = set()  # by name, units that started without a VIP
+        self._predating: set[tuple[str, Point]] = set()  # units ran before the VIPs came up
+
+    def _orders(self, machine: Machine, point: Point) -> set[bool]:
+        """Return the values that `vip_first` has had since the last hook of a data point began."""
+        holding = None if machine.node is None else machine.beliefs.holding(point)
+        began = -math.inf if holding is None else holding.began
+        if began > -math.inf:  # convert it from the node's time
+            age = machine.running_node.reactor.seconds() - began
+            began = self.world.now - age * _INTERVAL_MARGIN - SLACK
+        is_outdated = holding is not None and holding.outdated is not None
+        systems = (
+            period.config.systems.get(point[0])
+            for period in self.truth.configs.periods(machine)
+            if is_outdated or period.until >= began
+        )
+        return {system.vip_first and provided(system) for system in systems if system}
 
     def process_changed(self, machine: Machine) -> None:
         """Record the guards that outlive their daemon."""
@@ -71,6 +96,8 @@ class ServiceOrder(Invariant):
         self, machine: Machine, unit: SimulatedUnit, point: Point | None, call: HookCall | None
     ) -> None:
         """Check a job that flip begins, and track the damage by faults."""
+        if unit.state is not UnitState.ACTIVE:
+            self._unbound.discard((machine.id, unit.name))
         if point is None:
             return
         if call is None:
@@ -94,6 +121,43 @@ class ServiceOrder(Invariant):
         missing = [name for name in earlier if not machine.services[name].works]
         if missing and (machine.id, point) not in self._damaged:
             raise self.violated(f"{machine.id} starts {unit.name} without {missing[0]}")
+        if point not in machine.addressed:
+            self._note_unbound(machine, unit, point)
+
+    def _note_unbound(self, machine: Machine, unit: SimulatedUnit, point: Point) -> None:
+        """Begin to watch a unit that is starting without its VIPs, if it needs them."""
+        if self._orders(machine, point) == {True}:
+            self._unbound.add((machine.id, unit.name))
+            self.world.schedule(PACE, partial(self._verify_restart, machine, unit.name, point))
+
+    def _verify_restart(self, machine: Machine, unit: str, point: Point) -> bool:
+        if (machine.id, unit) not in self._unbound or self._orders(machine, point) != {True}:
+            return False
+        holding = machine.beliefs.holding(point) if machine.running else None
+        if holding is not None and holding.phase is Phase.HELD:
+            is_repairing = holding.again or holding.running == "alive"
+            if not is_repairing and machine.services[unit].works:
+                raise self.violated(f"{machine.id} keeps {unit}, which started without its VIP")
+        self.world.schedule(PACE, partial(self._verify_restart, machine, unit, point))
+        return False
+
+    def _verify_removal(self, machine: Machine, point: Point, since: float) -> bool:
+        """Watch the VIPs of a stopping service; `since` is when they last had a reason to stay."""
+        if point not in machine.addressed or not machine.running or machine.failing:
+            return False
+        beliefs = machine.beliefs
+        if not beliefs.manages(point[0]) or beliefs.claim(point) not in (None, Phase.RELEASING):
+            return False
+        is_stopping = beliefs.is_running_hook(point, "down") and not beliefs.is_retry(point)
+        has_rival = self.truth.single(point, machine) and not machine.exclusive(point[0])
+        has_rival = has_rival and Phase.HELD in beliefs.rival_claims(point).values()
+        may_stay = beliefs.has_quorum and beliefs.claim(point) is not None and not has_rival
+        if is_stopping and may_stay:
+            since = self.world.now
+        if min(self.world.now - since, self.truth.calm) > SLACK + CALLS * machine.slowness:
+            raise self.violated(f"{machine.id} keeps the VIP of {point[1]} in an unplanned stop")
+        self.world.schedule(PACE, partial(self._verify_removal, machine, point, since))
+        return False
 
     def _check_stop(
         self, machine: Machine, unit: SimulatedUnit, point: Point, call: HookCall
@@ -105,24 +169,34 @@ class ServiceOrder(Invariant):
         if above:
             raise self.violated(f"{machine.id} stops {unit.name} beneath {above[0]}")
         if call.event == "alive":
-            damaged = (machine.id, point) in self._damaged
+            damaged = (machine.id, point) in self._damaged | self._predating
             if not damaged and all(services[name].works for name in unit.stack[:position]):
                 raise self.violated(f"{machine.id} restarts {unit.name} without a reason")
         elif point in machine.addressed and (machine.id, point) not in self._abandoned:
-            raise self.violated(f"{machine.id} stops {unit.name} under the VIP of {point[1]}")
+            if True not in self._orders(machine, point):
+                raise self.violated(f"{machine.id} stops {unit.name} under the VIP of {point[1]}")
+            self.world.schedule(PACE, partial(self._verify_removal, machine, point, self.world.now))
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
         """Forget the damage of a data point that has been repaired or released."""
         point = call.system, call.datum
-        if not self._damaged or not good:
+        if not (self._damaged or self._predating) or not good:
             return
         if call.hook.provided or call.event == "check":
             return  # neither the VIPs' hook nor a verification changes a unit
         if call.event == "down" or machine.service_works(point):
             self._damaged.discard((machine.id, point))
+            self._predating.discard((machine.id, point))
 
     def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
         """Check that a VIP comes up on top of its whole service, unless that is damaged."""
+        if True in self._orders(machine, point):
+            for unit in machine.services.of(point):
+                if has:
+                    self._predating.add((machine.id, point))
+                elif unit.state is UnitState.ACTIVATING:
+                    self._note_unbound(machine, unit, point)
+            return
         if not has or (machine.id, point) in self._damaged:
             return
         # The stack with which the units were started counts; without any, the configured one.
