@@ -98,6 +98,8 @@ class AlarmCode(enum.StrEnum):
     SERVICE_DOWN = "service-down", CRITICAL, "Fix the service on its owner, or restore a standby"
     SPLIT_BRAIN = "split-brain", CRITICAL, "Restore the network, or remove the extra copy"
     UNIT_STRAY = "unit-stray", CRITICAL, "Stop the unit on this host"
+    DISABLED_ACTIVE = "disabled-active", CRITICAL, "See 'flip status' on that node"
+    DISABLED_UNCONFIRMED = "disabled-unconfirmed", WARNING, "Start that node, or confirm it down"
     REPLICA_MISSING = "replica-missing", CRITICAL, "See FAILED in 'flip status' on that node"
     SEVERAL_PRIMARIES = "several-primaries", CRITICAL, "Demote all but the owner"
     PRIMARY_BARRED = "primary-barred", CRITICAL, "Demote it, or accept its data with 'flip move'"

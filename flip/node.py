@@ -37,7 +37,7 @@ from flip.monitoring.alarm_conditions import derived_alarms
 from flip.monitoring.alarm_registry import AlarmRegistry
 from flip.monitoring.draining_status import awaited_connections
 from flip.monitoring.events import EventLog
-from flip.monitoring.expected_alarms import is_expected
+from flip.monitoring.expected_alarms import explain_alarms
 from flip.monitoring.impairments import ImpairmentReporter
 from flip.monitoring.incidents import Incidents
 from flip.monitoring.local_moves import LocalMoves
@@ -183,7 +183,7 @@ class Node(OrderedService):
             self._ticket = None
         self.parts = parts = self._assemble()
         self._absences = Absences(parts)
-        parts.alarms.is_expected = partial(is_expected, parts)
+        explain_alarms(parts)
         self._supervisor = GuardSupervisor(
             self._config, parts.reconciler.eligibility, parts.alarms.set
         )

@@ -212,7 +212,8 @@ class _HostSettings:
             return
         if obstacle is not None:
             self.obstacles[system] = obstacle
-            self._events.warn("link", f"{system}: {obstacle}")
+            report = self._events.note if self._systems[system].disabled else self._events.warn
+            report("link", f"{system}: {obstacle}")
             self._eligibility.add(ExclusionCause.SETTING, (system,), message=obstacle)
         else:
             del self.obstacles[system]
@@ -295,6 +296,7 @@ class LinkMonitor:
 
         New systems and interfaces are not examined here: the caller must call `evaluate` later.
         """
+        disabled = [name for name, system in self._systems.items() if system.disabled]
         self._users = _users(systems)
         self._systems = systems
         self._settings.switch(systems)
@@ -303,6 +305,15 @@ class LinkMonitor:
         for system, name in list(self._exclusions):
             if system not in self._users.get(name, ()):
                 self._update_eligibility((system, name), None)
+        for system in disabled:
+            if system in systems and not systems[system].disabled:
+                self._warn_of_exclusions(system)
+
+    def _warn_of_exclusions(self, system: str) -> None:
+        """Report the problems that drew no warning while a system was disabled."""
+        problems = [problem for (name, _), problem in self._exclusions.items() if name == system]
+        for problem in filter(None, [*problems, self._settings.obstacles.get(system)]):
+            self._events.warn("link", f"{system}: {problem}")
 
     def memory(self) -> LinksMemory:
         """Return the current state."""
@@ -455,7 +466,9 @@ class LinkMonitor:
                 self._events.note("link", f"link up again: {name}, after {seconds:.1f} s")
         elif problem != before:
             self._logged_problems[name] = problem, since
-            self._events.warn("link", problem)
+            is_needed = any(not self._systems[user].disabled for user in self._users[name])
+            report = self._events.warn if is_needed else self._events.note
+            report("link", problem)
 
     def _update_eligibility(self, key: tuple[str, str], problem: str | None) -> None:
         """Exclude this node from a system for an interface's problem, or end that for None."""

@@ -20,7 +20,7 @@ Rules for checks that probe:
 
 A failure is *routine* if the check has yet to pass for the first time, or the node is drained or
 shutting down. It has the usual effect, but draws a warning only if it outlasts that explanation or
-`PLANNED_WORK`.
+`PLANNED_WORK`. In a disabled system, a failure is routine until the system is enabled.
 
 A *link check* does not probe. Kernel events are its results, and each takes effect once it has
 lasted for `fall_after` or `rise_after`.
@@ -137,6 +137,7 @@ class HealthCheck:
     :param role_checked: receives the system and the state of a role check; see `Roles.checked`.
     :param schedules: those of the node; without them, the check shares no probes.
     :param is_leaving: returns whether this node is shutting down.
+    :param is_disabled: returns whether the system is disabled.
     :ivar condition: the current state.
     :ivar last_pass: when the service was last seen to work while the check counted as passing; None
         if this run has not seen that.
@@ -157,6 +158,7 @@ class HealthCheck:
         role_checked: Callable[[str, bool | None], None] = lambda system, passes: None,
         schedules: ProbeSchedules | None = None,
         is_leaving: Callable[[], bool] = lambda: False,
+        is_disabled: Callable[[], bool] = lambda: False,
     ) -> None:
         self.condition = CheckResults(
             fit=None, since=clock.seconds(), successes=0, failures=0, reason=""
@@ -173,6 +175,7 @@ class HealthCheck:
         self._eligibility = eligibility
         self._paused = paused
         self._is_leaving = is_leaving
+        self._is_disabled = is_disabled
         self._note = note
         self._excused = 0  # consecutive failures ignored because of stalls
         self._timers = Timers(clock)  # for the delays of a link check
@@ -501,11 +504,16 @@ class HealthCheck:
 
     @property
     def _is_in_maintenance(self) -> bool:
-        return self._is_leaving() or self._eligibility.has(ExclusionCause.DRAINED, self._system)
+        is_drained = self._eligibility.has(ExclusionCause.DRAINED, self._system)
+        return is_drained or self._is_leaving() or self._is_disabled()
 
     def report_overdue(self) -> None:
         """Report a routine failure again, as news, if planned work no longer explains it."""
         state = self.condition
+        if self._is_disabled():
+            if state.fit is False and not state.presumed:  # it is news once the system is enabled
+                self.condition = state._replace(routine=True, never_passed=False)
+            return
         if not state.routine or not state.failures:  # without failures, it is about to pass
             return
         is_recent = self._clock.seconds() - state.since < PLANNED_WORK

@@ -108,6 +108,7 @@ class HealthChecks:
             role_checked=self._role_checked,
             schedules=self._schedules,
             is_leaving=self._is_leaving,
+            is_disabled=lambda: self._config.is_disabled(system),
         )
 
     def switch(self, config: Config, prober: Prober, before: Collection[str]) -> None:

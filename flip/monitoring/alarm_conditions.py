@@ -12,7 +12,7 @@ from flip.alarms import Alarm, AlarmCode
 from flip.consensus.older_nodes import outdated
 from flip.consensus.stopping import obstructing
 from flip.log import few
-from flip.monitoring import address_status, lease_status, service_alarms
+from flip.monitoring import address_status, disabled_systems, lease_status, service_alarms
 from flip.monitoring.parts import NodeParts
 from flip.reconciler import slow_releases
 from flip.reconciler.shutdown import RetryPolicy
@@ -25,6 +25,7 @@ STILL_ACTIVE = "it may still be active here"
 def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield an alarm for each condition that holds now."""
     yield from service_alarms.alarms(node)
+    yield from disabled_systems.alarms(node)
     yield from _configuration(node)
     yield from _eligibility(node)
     yield from _membership(node)
@@ -139,7 +140,8 @@ def _releases(node: NodeParts) -> Iterator[Alarm]:
         threshold = RELEASE_FAILURES if permit is None else 0
         # Peers wait only for a claim that they see, and never for a replica.
         blocks_peers = reconciler.single_owner and node.membership.has_quorum
-        consequence = "no other node can acquire it" if blocks_peers else STILL_ACTIVE
+        is_awaited = blocks_peers and not reconciler.system.disabled
+        consequence = "no other node can acquire it" if is_awaited else STILL_ACTIVE
         for datum, holding in reconciler.holdings.items():
             if holding.error is None or holding.failures < threshold:
                 continue

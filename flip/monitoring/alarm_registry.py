@@ -58,6 +58,7 @@ class AlarmRegistry:
     Each alarm is logged once at the level of its severity, so components do not log it themselves.
 
     :param alarms: returns the derived alarms.
+    :ivar is_suspended: returns whether an alarm does not apply, because its system is disabled.
     :ivar is_expected: returns whether planned work explains an alarm. As long as it does, the
         alarm is logged as information, and its events are routine. If the alarm outlasts the
         explanation, it is logged and recorded a second time.
@@ -69,11 +70,14 @@ class AlarmRegistry:
         journal: Journal,
         alarms: Callable[[], Iterable[Alarm]],
         is_expected: Callable[[Alarm], bool] = lambda alarm: False,
+        is_suspended: Callable[[Alarm], bool] = lambda alarm: False,
     ) -> None:
         self._clock = clock
         self._journal = journal
         self._derived = alarms
         self.is_expected = is_expected
+        self.is_suspended = is_suspended
+        self._suspended: frozenset[_Key] = frozenset()  # in `_reported`, and to be logged later
         self._expected: dict[_Key, float] = {}  # when each was raised, if expected ever since
         self._reported: dict[_Key, Alarm] = {}  # raised with `set`
         self._published: dict[_Key, Alarm] = {}  # active at the last `publish`
@@ -97,8 +101,11 @@ class AlarmRegistry:
                 _log_end(alarm)
             if kind in ALSO_WHEN_CLEARED:
                 self._note(kind, f"cleared: {alarm.message}", alarm)
+        elif self.is_suspended(alarm := Alarm(code, message, subject, action=action)):
+            self._reported[code, subject] = alarm
+            self._suspended |= {(code, subject)}
         else:
-            alarm = self._reported[code, subject] = Alarm(code, message, subject, action=action)
+            self._reported[code, subject] = alarm
             inherited = self._inherited.get((code, subject))
             is_new = before is None and inherited is None
             if is_new and (code, subject) not in self._published:
@@ -135,7 +142,8 @@ class AlarmRegistry:
     def _by_code(self) -> dict[AlarmCode, list[Alarm]]:
         by_code = defaultdict[AlarmCode, list[Alarm]](list)
         for alarm in (*self._reported.values(), *self._derived()):
-            by_code[alarm.code].append(alarm)
+            if not self.is_suspended(alarm):
+                by_code[alarm.code].append(alarm)
         return by_code
 
     def publish(self) -> None:
@@ -155,23 +163,30 @@ class AlarmRegistry:
         }
         for key, alarm in before.items():
             if key not in self._published and key not in self._inherited:
-                _log_end(alarm)
-                self._note("alarm-ended", f"alarm cleared: {alarm.message} [{alarm.code}]", alarm)
+                self._announce_end(alarm)
+        reported = self._reported.items()
+        self._suspended = frozenset(key for key, alarm in reported if self.is_suspended(alarm))
         raised = self._inherited | self._published
         self._expected = {key: since for key, since in self._expected.items() if key in raised}
 
     def _announce(self, alarm: Alarm, *, is_new: bool) -> None:
         """Log and record an active alarm if it is new, or no longer expected."""
         key = alarm.code, alarm.subject
+        is_logged = key in self._reported and key not in self._suspended  # by `set`
         is_overdue = key in self._expected and not self._is_explained(alarm)
         if is_overdue:
             del self._expected[key]
             _log_alarm(alarm, is_news=True)
-        elif is_new and key not in self._reported:  # otherwise `set` has done this
+        elif is_new and not is_logged:
             self._classify(alarm)
             _log_alarm(alarm, is_news=key not in self._expected)
         if is_new or is_overdue:
             self._note("alarm", f"ALARM: {alarm} [{alarm.code}]", alarm)
+
+    def _announce_end(self, alarm: Alarm) -> None:
+        cause = f" because {alarm.subject} is disabled" if self.is_suspended(alarm) else ""
+        _log_end(alarm, cause)
+        self._note("alarm-ended", f"alarm cleared{cause}: {alarm.message} [{alarm.code}]", alarm)
 
     def _classify(self, alarm: Alarm) -> None:
         """Decide whether a new alarm is expected."""
@@ -235,5 +250,10 @@ def _log_alarm(alarm: Alarm, *, is_news: bool) -> None:
     log("{text} [{code}]", text=str(alarm), code=alarm.code.value)
 
 
-def _log_end(alarm: Alarm) -> None:
-    _log.info("alarm {code} was cleared: {text}", code=alarm.code.value, text=alarm.message)
+def _log_end(alarm: Alarm, cause: str = "") -> None:
+    _log.info(
+        "alarm {code} was cleared{cause}: {text}",
+        code=alarm.code.value,
+        cause=cause,
+        text=alarm.message,
+    )

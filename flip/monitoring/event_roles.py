@@ -31,7 +31,9 @@ _REQUESTS = frozenset(
     {
         "appointed",
         "confirmed-down",
+        "disabled",
         "drained",
+        "enabled",
         "forsaken",
         "leaving",
         "left",
@@ -109,6 +111,8 @@ def ended_conditions(kind: str, about: EventDetails) -> tuple[str, ...]:
     """Return the names of the conditions that an event ends."""
     if kind in _ENDINGS:
         return (_condition(_ENDINGS[kind], about),)
+    if kind == "disabled":
+        return (UNSERVED,)
     return (FAILED, UNSERVED) if kind == TAKEN else ()
 
 

@@ -7,14 +7,23 @@ alarm takes over (`flip.monitoring.absences`).
 
 from __future__ import annotations
 
+from functools import partial
+
 from flip.alarms import Alarm, AlarmCode
 from flip.durations import PLANNED_WORK
+from flip.monitoring.disabled_systems import is_suspended
 from flip.monitoring.lease_status import unreachable_voters
 from flip.monitoring.parts import NodeParts
 from flip.wire.messages import Status
 
 JOINING = 30.0  # seconds for a starting node to fetch the cluster's configuration
 AFTER_REMOVAL = (AlarmCode.CONFIG_MISMATCH, AlarmCode.VOTERS_UNREACHABLE)
+
+
+def explain_alarms(node: NodeParts) -> None:
+    """Tell a node's registry which alarms are expected, and which are suspended."""
+    node.alarms.is_expected = partial(is_expected, node)
+    node.alarms.is_suspended = lambda alarm: is_suspended(node.config, alarm)
 
 
 def is_expected(node: NodeParts, alarm: Alarm) -> bool:

@@ -29,7 +29,7 @@ from flip.process.memories import Memory
 from flip.wire.messages import RESTART_GRACE, Record, Status
 
 # The reasons of planned moves. After a request, the previous owner may also be the next one.
-REQUESTED = frozenset({"configuration", "drained", "restarting", "stopped"})
+REQUESTED = frozenset({"configuration", "disabled", "drained", "enabled", "restarting", "stopped"})
 # docs/reference/events.md explains each reason.
 PLANNED = REQUESTED | {"back", "division", "fit", "penalty", "returned", "undrained"}
 UNIT_JOB = 90.0  # seconds; systemd's default timeout for a start or a stop
@@ -112,6 +112,8 @@ class Handovers:
         self._added: dict[str, dict[str, float]] = {}
         self._reconfigured: dict[str, float] = {}  # by system: when it or its servers last changed
         self._narrowed: dict[str, float] = {}  # by system: when it ceased to be replicated
+        self._enabled: dict[str, float] = {}  # by system: when it was last enabled
+        self._unstarted: dict[str, set[str]] = {}  # by system: without an owner since then
         self._planned_starts: dict[str, float] = {}  # by system: the last planned acquisition
         self._activated = _NEVER  # when a running member last changed its configuration
         # By member: when it returned, or its `_placement_inputs` changed.
@@ -206,8 +208,28 @@ class Handovers:
     def acquired(self, system: str, loss: OwnerLoss | None, data: Iterable[str] = ()) -> None:
         """Record an acquisition, and the loss that it follows, if any."""
         self._initial.get(system, set()).difference_update(data)
+        self._unstarted.get(system, set()).difference_update(data)
         if loss is None or loss.cause is None or loss.cause.reason in PLANNED:
             self._planned_starts[system] = self._clock.seconds()
+
+    def follows_enabling(self, name: str, data: Iterable[str]) -> bool:
+        """Return whether data points without a previous owner start because of `flip enable`."""
+        if name not in self._enabled or name not in self._config.systems:
+            return False
+        system = self._config.systems[name]
+        if system.type in ONE_OWNER:
+            return not self._unstarted[name].isdisjoint(data)
+        return self._clock.seconds() < self._enabled[name] + allowance(system)
+
+    def is_stop_overdue(self, system: System, member: str) -> bool:
+        """Return whether a member has had the time to end a start, and then to stop a system."""
+        began = max(
+            self._reconfigured.get(system.name, _NEVER),
+            self._started.get(member, _NEVER),
+            self._started[self._config.id],
+        )
+        gossip = self._config.gossip_interval + self._config.ping_timeout
+        return self._clock.seconds() > began + 2 * allowance(system) + gossip
 
     def _affects_placement(self, change: Change) -> bool:
         """Return whether a member has returned, or its `_placement_inputs` have changed."""
@@ -229,6 +251,12 @@ class Handovers:
         for name, system in config.systems.items():
             old = before.systems.get(name)
             added_earlier = added.get(name, {})
+            if before.is_disabled(name) and not system.disabled:
+                added_earlier = {
+                    datum: now + waits.get((name, datum), 0.0) for datum in system.data
+                }
+                self._enabled[name] = now
+                self._unstarted[name] = set(system.data)
             self._added[name] = {}
             for datum in system.data:
                 if datum in added_earlier:

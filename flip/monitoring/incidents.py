@@ -151,6 +151,13 @@ class _Incident(Struct):
             if name.startswith(CHECK) and not (remains and condition.told):
                 del self.conditions[name]
 
+    def follow_disabling(self) -> None:
+        """When the system is disabled or enabled, keep only the conditions whose end is awaited."""
+        self.tallies.clear()
+        for name, condition in list(self.conditions.items()):
+            if name == FAILED or (name.startswith(CHECK) and not condition.told):
+                del self.conditions[name]
+
     def has_calmed(self, now: float) -> bool:
         """Return whether a repetition is over."""
         if not self.repeats or self.last_failure is None:
@@ -224,6 +231,8 @@ class Incidents:
                 continue
             system = config.systems.get(scope.system)
             former = before.systems.get(scope.system)
+            if config.is_disabled(scope.system) != before.is_disabled(scope.system):
+                incident.follow_disabling()
             if system is None:
                 incident.conditions.clear()
             elif former is not None and former.checks != system.checks:

@@ -54,6 +54,8 @@ ISOLATED = Cause("isolated", "this node lost quorum")
 LAPSED = "lapsed"  # the reason for a lease that this node has lost
 REANNOUNCED = Cause("reannounced", "it is still the owner")
 CONFIGURATION = Cause("configuration", "the configuration changed")
+DISABLED = Cause("disabled", "the system was disabled")
+ENABLED = Cause("enabled", "the system was enabled")
 # For a member that advertises a state without its cause, as older versions do.
 STATE_CAUSES = {
     EligibilityState.RETURNED: Cause("returned", "{} rejoined and is waiting for failback"),
@@ -202,6 +204,8 @@ class MoveCauses:
             return _absence(change)
         if after is None:
             return RECOMPUTED
+        if self._config is not None and self._config.current.is_disabled(system):
+            return DISABLED
         if after.status in (Status.LEAVING, Status.LEFT):
             return _stopped(member)
         if before is not None and before.boot != after.boot:

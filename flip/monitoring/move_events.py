@@ -20,11 +20,13 @@ from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS
 from flip.membership.service import Membership
 from flip.monitoring.move_causes import (
+    DISABLED,
+    ENABLED,
     RECOMPUTED,
     Cause,
     MoveCauses,
 )
-from flip.monitoring.move_messages import TAKEN, UNSERVED, log_level, message
+from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED, log_level, message
 from flip.monitoring.problems import with_shortages
 from flip.monitoring.status_types import DataStatus
 from flip.observers import call_each
@@ -88,9 +90,18 @@ class MoveEvents:
         return bool(self._gathering)
 
     def switch(self, config: Config) -> None:
-        """Apply a new configuration."""
+        """Apply a new configuration, and record the systems that it disables or enables."""
         self._former = self._config
         self._config = config
+        for name, system in config.systems.items():
+            if system.disabled == self._former.is_disabled(name):
+                continue
+            kind = DISABLED.reason if system.disabled else ENABLED.reason
+            text = f"{name} is {kind}"
+            if system.disabled:
+                text += f", and is not served until 'flip enable {name}'"
+            _log.info("{text}", text=text)
+            self._journal.note_event(kind, text, EventDetails(name, routine=True))
 
     def pending_data(self, system: str) -> Iterator[str]:
         """Yield the data points in a system's pending events."""
@@ -126,6 +137,8 @@ class MoveEvents:
         elif kind == TAKEN and cause is RECOMPUTED:
             # The gossip about a release can overtake that about its cause.
             cause = self._causes.of_placement(system)
+        elif kind != RELEASED and cause is DISABLED:  # it was enabled before its stop had ended
+            cause = ENABLED
         key = _Key(kind, system, source, target, cause or RECOMPUTED, kept_serving=False)
         if served := self._kept_serving(key, data, unserved):
             # No figure rather than 0, because a new neighbour had to wait for the new owner.

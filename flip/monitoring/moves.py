@@ -26,8 +26,8 @@ A data point that is releasing or vacant for `LATE` seconds gets an `unserved` e
 health verdict counts it as a planned move.
 
 `_arrived` handles the acquisitions, `_lost` the lost claims, and `_phase_changed` the other
-changes. A replica, or a data point that is no longer configured, is never vacant: it is reported as
-released instead.
+changes. A replica, or a data point that is disabled or no longer configured, is never vacant: it is
+reported as released instead.
 
 The *phase* of a claim is `TAKING`, `HELD`, `RELEASING` or `UNSURE`; None stands for no claim. A
 *member* is a node, except in the `members` of an event: those are the resources of its data points.
@@ -56,6 +56,9 @@ from flip.monitoring.handovers import (
     previous_run_crashed,
 )
 from flip.monitoring.move_causes import (
+    CONFIGURATION,
+    DISABLED,
+    ENABLED,
     REANNOUNCED,
     Cause,
     FailbackWaits,
@@ -68,7 +71,7 @@ from flip.monitoring.outage_starts import LastPasses, OutageStarts, has_fault
 from flip.monitoring.status_types import DataStatus
 from flip.timers import Timers
 from flip.wire.claims import Phase, differing
-from flip.wire.messages import Status
+from flip.wire.messages import Status, active_revision
 
 GATHER = 1.0  # seconds to wait for similar moves, in total
 PAUSE = 0.1  # seconds between two checks for similar moves
@@ -147,7 +150,7 @@ class MoveTracker:
                 self._abandoned.add((held.system, held.datum))
             if phase is Phase.RELEASING:  # continued after a graceful restart
                 self._store_loss(held.system, (held.datum,), OwnerLoss(self._me, None, began=now))
-            elif was_lost and self._has_one_owner(held.system):
+            elif was_lost and self._needs_one_owner(held.system):
                 self._losses[held.system][held.datum] = lost_in_restart
         self._membership.roster.subscribe(self._changed)
 
@@ -158,12 +161,25 @@ class MoveTracker:
         self._events.switch(config)
         self.handovers.switch(config)
         for system, losses in self._losses.items():
+            if config.is_disabled(system):
+                self._attribute_to_disabling(system)
             configured = self._points(system)
             self._losses[system] = {
                 datum: loss
                 for datum, loss in losses.items()
                 if datum in configured or loss.since == STILL_HELD
             }
+
+    def _attribute_to_disabling(self, system: str) -> None:
+        """Correct the releases whose news has arrived before the change that caused them."""
+        losses = self._losses[system]
+        for loss, data in _grouped(list(losses), list(losses.values())):
+            if loss.cause is not CONFIGURATION:
+                continue
+            self._store_loss(system, data, replace(loss, cause=DISABLED))
+            if loss.since != STILL_HELD:
+                self._events.note(RELEASED, system, data, DISABLED, source=loss.owner, target=None)
+        self._flush()
 
     def stop(self) -> None:
         """Record the pending events and stop tracking."""
@@ -193,6 +209,8 @@ class MoveTracker:
     def _release_cause(self, system: str, datum: str) -> Cause:
         if (system, datum) in self._abandoned:
             return restarted(self._me)
+        if self._config.current.is_disabled(system):
+            return DISABLED
         loss = self._losses[system].get(datum)
         return loss.cause if loss and loss.cause else self._causes.of_placement(system)
 
@@ -331,6 +349,7 @@ class MoveTracker:
         """
         member = change.member
         now = self._clock.seconds()
+        is_enabling = self._is_enabling(change, system, data)
         self._starts.acquired(member, system)
         self.handovers.acquired(system, loss, data)
         if member == self._me:
@@ -360,8 +379,15 @@ class MoveTracker:
                     cause = None if is_move else _split_brain(owner, member)
                     self._store_loss(system, part, OwnerLoss(owner, cause, taken=(member, now)))
                 elif was_known:
-                    first = self._causes.of_first()
+                    first = ENABLED if is_enabling else self._causes.of_first()
                     self._events.note(TAKEN, system, part, first, source=None, target=member)
+
+    def _is_enabling(self, change: Change, system: str, data: Sequence[str]) -> bool:
+        """Return whether an acquisition is due to `flip enable`, even before that applies here."""
+        config = self._config.current
+        if config.is_disabled(system):
+            return (active_revision(change.record) or 0) > config.revision
+        return self.handovers.follows_enabling(system, data)
 
     def _lost(
         self, change: Change, system: str, data: Sequence[str], loss: OwnerLoss | None
@@ -404,7 +430,7 @@ class MoveTracker:
     ) -> Sequence[str]:
         """Report the lost data points that no acquisition will follow, and return the others.
 
-        These are replicas, and data points that are no longer configured.
+        These are replicas, and data points that are disabled or no longer configured.
         """
         movable = self._movable(member, system, data)
         gone = [datum for datum in data if datum not in movable]
@@ -484,9 +510,13 @@ class MoveTracker:
         configured = self._config.current.systems.get(system)
         return configured is not None and configured.type in ONE_OWNER
 
+    def _needs_one_owner(self, system: str) -> bool:
+        return self._has_one_owner(system) and not self._config.current.is_disabled(system)
+
     def _points(self, system: str) -> Container[str]:
+        """Return the data points of a system that should be served."""
         configured = self._config.current.systems.get(system)
-        return configured.points if configured is not None else ()
+        return () if configured is None or configured.disabled else configured.points
 
     def _report_unserved(self) -> None:
         """Report the data points that have been unserved for at least `LATE` seconds."""

@@ -46,6 +46,7 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
             {
                 "system": system.name,
                 "datum": datum,
+                "disabled": system.disabled,
                 "servers": {id: phase.name.lower() for id, phase in claims.items()},
                 "unreached": [
                     id for id in claims if node.membership.quorum_tracker.reachable.get(id) is False
@@ -119,7 +120,7 @@ def _arrival(node: NodeParts, system: System, datum: str, holder: str) -> Arriva
 
 def _next_owner(node: NodeParts, system: System, datum: str, holder: str | None) -> str | None:
     """Return the node to which the placement would assign the data point without `holder`."""
-    if system.type not in ONE_OWNER:
+    if system.type not in ONE_OWNER or system.disabled:
         return None
     candidates = node.reconciler.cluster_view.successors(system.name, holder)
     placement = TOPOLOGIES[system.type].place(

@@ -64,6 +64,8 @@ FIRST: Sequence[str] = (
     AlarmCode.UNSERVED,
     AlarmCode.SERVICE_DOWN,
     AlarmCode.ADDRESS_UNANSWERED,
+    AlarmCode.DISABLED_ACTIVE,
+    AlarmCode.DISABLED_UNCONFIRMED,
 )
 ABSENCES = (AlarmCode.NODE_DOWN, AlarmCode.NODE_STOPPED, AlarmCode.NODE_UNREACHABLE)
 # These already explain why a system's hooks fail or the node is not eligible for it.
@@ -169,7 +171,8 @@ def headline(status: NodeStatus, found: Sequence[NodeProblem]) -> str:
     """Return a one-line summary: the most severe problem and its remedy, or "healthy"."""
     if found:
         return found[0].line
-    data = status.get("data", {}).values()
+    systems = status.get("data", {})
+    data = [system for system in systems.values() if not system.get("disabled")]
     points = sum(system["points"] for system in data)
     served = f", {all_of(points, 'data point')} served" if points else ""
     if moving := sum(len(system.get("moving", ())) for system in data):
@@ -182,7 +185,22 @@ def headline(status: NodeStatus, found: Sequence[NodeProblem]) -> str:
         if any(system["standing"] == "drained" for system in member["systems"].values())
     ]
     reminder = f"; {describe_drained(drained)}" if drained else ""
-    return f"healthy: {nodes} online{served}{reminder}"
+    return f"healthy: {nodes} online{served}{reminder}{_disabled_reminder(systems)}"
+
+
+def _disabled_reminder(systems: Mapping[str, DataStatus]) -> str:
+    disabled = [name for name, system in systems.items() if system.get("disabled")]
+    if not disabled:
+        return ""
+    nodes = sorted({id for name in disabled for id in systems[name].get("stopping", ())})
+    rest = f", and still stopping on {few(nodes, NAMED)}" if nodes else ""
+    return f"; {describe_disabled(disabled)}{rest}"
+
+
+def describe_disabled(systems: Sequence[str]) -> str:
+    """Return "a is disabled", or "a, b are disabled"."""
+    verb = "is" if len(systems) == 1 else "are"
+    return f"{few(sorted(systems), NAMED)} {verb} disabled"
 
 
 def describe_drained(ids: Sequence[str]) -> str:
@@ -547,6 +565,8 @@ def _local_problems(status: NodeStatus) -> Iterator[Alarm]:
         alarm["subject"] for alarm in _active(status) if alarm["code"] == AlarmCode.NO_WATCHDOG
     }
     for name, system in status["systems"].items():
+        if system.get("disabled"):
+            continue  # a failed stop has an alarm of its own
         alarmed = name in explained
         for check in checks_of(system):
             # A role check that answers but fails only says that this node is a standby.

@@ -406,9 +406,11 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
     held = frozenset(_held(reconciler.claims()))
     record = node.membership.roster[node.config.id].record
     points = reconciler.system.data
+    wanted = () if reconciler.system.disabled else reconciler.wanted
     worst_check = node.health.conditions.get(name)
     return {
         "type": reconciler.system.type,
+        "disabled": reconciler.system.disabled,
         "groups": {
             point.id: list(point.members)
             for point in reconciler.system.special.values()
@@ -416,7 +418,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
         },
         "units": list(reconciler.system.units),
         "stopped_units": [] if node.units is None else node.units.stopped(name),
-        "wanted": [datum for datum in points if datum in reconciler.wanted],
+        "wanted": [datum for datum in points if datum in wanted],
         "held": [datum for datum in points if datum in held],
         "failed": _relapses(reconciler) | reconciler.failures(),
         "waiting": {
@@ -470,6 +472,10 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
     """
     name = reconciler.system.name
     holding = reconciler.holdings.get(datum, Holding())
+    if reconciler.system.disabled:
+        if holding.phase is None:
+            return None
+        return _waits_for_hook(reconciler, holding) or "queued for processing"
     wanted = datum in reconciler.wanted
     held = holding.phase is Phase.HELD
     in_desired_state = wanted == held and holding.phase in (None, Phase.HELD)
@@ -489,7 +495,7 @@ def _waits_for_hook(reconciler: SystemReconciler, holding: Holding) -> str | Non
     if holding.running is not None:
         return f"its {holding.running} hook is running"
     if holding.retry is not None:
-        if holding.phase is Phase.RELEASING:
+        if holding.phase is Phase.RELEASING and not reconciler.system.disabled:
             return "its down hook failed: no other node can acquire it until the hook succeeds"
         return "a hook failed and will be retried shortly"
     return None

@@ -144,6 +144,7 @@ class SystemStatus(TypedDict):
     """The desired and the actual state of one system on this node."""
 
     type: str
+    disabled: NotRequired[bool]  # as in `DataStatus`
     groups: NotRequired[dict[str, list[str]]]  # members by data point, unless equal to its ID
     units: NotRequired[list[str]]  # the systemd units of each data point, in start order
     stopped_units: NotRequired[list[str]]  # under a pause: held units that were last seen stopped
@@ -246,6 +247,8 @@ class DataStatus(TypedDict):
     failing: NotRequired[dict[str, list[str]]]  # by owner: held, but its health check fails
     shortages: NotRequired[list[str]]  # during an outage: the servers and voters that are lacking
     behind_barrier: NotRequired[list[str]]  # unserved until a lease from before a change has ended
+    disabled: NotRequired[bool]  # it must run nowhere, so no data point counts as `unserved`
+    stopping: NotRequired[dict[str, list[str]]]  # by node: what it still claims while `disabled`
 
 
 class TroubleFields(TypedDict):
@@ -309,6 +312,7 @@ class OwnershipFields(TypedDict):
 
     system: str
     datum: str  # the data point's ID
+    disabled: NotRequired[bool]  # its system must run nowhere
     servers: dict[str, str]  # claim phase by node ID
     unreached: list[str]  # those of `servers` that this node cannot reach
     broken: NotRequired[list[str]]  # those of `servers` that hold it, while it works on no node

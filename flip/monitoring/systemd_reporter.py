@@ -9,6 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.log import Logger, few
 from flip.monitoring.parts import NodeParts
+from flip.monitoring.problems import describe_disabled
 from flip.plurals import portion, quantity
 from flip.process.systemd import SystemdLink
 from flip.reconciler.cluster_view import ClusterView
@@ -161,11 +162,9 @@ class StartupProgress:
             return "the initial sync"
         if parts.hold_down.alarm:
             return "the end of the lease voter hold-down"
-        for name, system in reconciler.systems.items():
-            if not system.acting:
-                return f"the health check and placement of {name}"
-            if not _at_rest(system, reconciler.cluster_view, parts.config.id):
-                return f"the resources of {name} to reach their owners"
+        for system in reconciler.systems.values():
+            if awaited := _awaited_in(system, reconciler.cluster_view, parts.config.id):
+                return awaited
         peers = online_peers(parts)
         # A peer that lost quorum while this node was away has to become ready again.
         if joining := [id for id in peers if self._is_joining(id)]:
@@ -197,20 +196,22 @@ def status_line(parts: NodeParts) -> str:
     """Summarize a node for ``systemctl status``, at less cost than a status document."""
     membership = parts.membership
     reconciler = parts.reconciler
+    disabled = [name for name, system in parts.config.systems.items() if system.disabled]
     if reconciler.readiness.leaving:
         state = "is out of the cluster and acquires no resources"
     elif not membership.has_quorum:
         state = "has no quorum and acquires no resources"
     elif not reconciler.readiness.open:
         state = "is waiting for the initial sync"
-    elif ineligible := reconciler.eligibility.ineligible:
+    elif ineligible := sorted({*reconciler.eligibility.ineligible}.difference(disabled)):
         state = f"is not eligible for {few(ineligible, NAMED)}"
     else:
         state = "is ready"
     claims = reconciler.claims().values()
     held = sum(phase is Phase.HELD for phases in claims for phase in phases.values())
     nodes = portion(len(online_peers(parts)) + 1, len(membership.roster), "node")
-    return f"{membership.roster.me} {state}; {nodes} online; holds {quantity(held, 'resource')}"
+    line = f"{membership.roster.me} {state}; {nodes} online; holds {quantity(held, 'resource')}"
+    return f"{line}; {describe_disabled(disabled)}" if disabled else line
 
 
 def online_peers(parts: NodeParts) -> list[str]:
@@ -218,6 +219,16 @@ def online_peers(parts: NodeParts) -> list[str]:
     roster = parts.membership.roster
     reachable = parts.membership.quorum_tracker.reachable
     return [id for id in roster.others if roster.present(id) and reachable.get(id)]
+
+
+def _awaited_in(system: SystemReconciler, view: ClusterView, me: str) -> str | None:
+    """Return what a starting node is waiting for in one system, if anything."""
+    name = system.system.name
+    if system.system.disabled:
+        return f"the resources of {name} to stop" if system.claims() else None
+    if not system.acting:
+        return f"the health check and placement of {name}"
+    return None if _at_rest(system, view, me) else f"the resources of {name} to reach their owners"
 
 
 def _at_rest(system: SystemReconciler, view: ClusterView, me: str) -> bool:

@@ -148,7 +148,10 @@ class UnitWatch:
                 message = f"{name}: this node {effect}: {few([fault.message for fault in faults])}"
                 yield Alarm(AlarmCode.UNIT_UNUSABLE, message, name, name, faults[0].remedy)
             if strays := self._strays.get(name):
-                message = f"{name}: {few(strays)} runs on this host, which is not its owner"
+                fault = (
+                    f"although {name} is disabled" if system.disabled else "which is not its owner"
+                )
+                message = f"{name}: {few(strays)} runs on this host, {fault}"
                 # The units are in start order, so they are stopped in reverse.
                 action = (
                     f"Run as root: systemctl stop {shlex.join(reversed(strays[:_STRAYS_NAMED]))}"

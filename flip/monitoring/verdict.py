@@ -8,6 +8,8 @@ that no host serves, from the start of its release: it is *moving* during a plan
 on schedule, and otherwise *unserved*. A *failing* data point has an owner whose health check fails.
 The *defects* of a host are the faults that it reports and that its claims do not show
 (`flip.wire.impairments.Defects`).
+
+A disabled system has no gaps and no risks; `flip.monitoring.disabled_systems` has its alarms.
 """
 
 from __future__ import annotations
@@ -91,7 +93,7 @@ def verdict(
     redundant = [
         system
         for name, system in config.systems.items()
-        if system.data and _server_count(configured, name) > 1
+        if system.data and not system.disabled and _server_count(configured, name) > 1
     ]
     risks: dict[tuple[AlarmCode, str], Alarm] = {}
     # While a configuration is being activated, the outdated nodes are about to follow.
@@ -105,7 +107,7 @@ def verdict(
             for system in redundant:
                 if (risk := after.obstacle(system)) is not None:
                     risks.setdefault((risk.code, risk.subject), risk)
-    failures = [*_overdue_starts(hosts), *_peer_failures(config, hosts, transitions)]
+    failures = [*_overdue_starts(config, hosts), *_peer_failures(config, hosts, transitions)]
     return Assessment(data, [*failures, *risks.values()])
 
 
@@ -128,10 +130,11 @@ def _server_count(configured: Layout, system: str) -> int:
     return sum(system in server.systems for server in configured.servers.values())
 
 
-def _overdue_starts(hosts: Mapping[str, ServerView]) -> Iterator[Alarm]:
+def _overdue_starts(config: Config, hosts: Mapping[str, ServerView]) -> Iterator[Alarm]:
     """Yield an alarm for each node with a service that is still starting, or has died at once."""
     for id, host in hosts.items():
-        if data := _sorted_data(host.impairments.defects.overdue):
+        overdue = host.impairments.defects.overdue
+        if data := sorted(datum for name, datum in overdue if not config.is_disabled(name)):
             text = f"{id} has started {few(data, NAMED)}, but no verification has passed yet"
             yield Alarm(AlarmCode.START_UNCONFIRMED, text, id)
 
@@ -158,7 +161,10 @@ def _reported_failures(config: Config, id: str, reported: Impairments) -> Iterat
         text = f"{id} has an address of {few(stray, NAMED)} that flip did not add"
         yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
     if stray := _sorted_data(defects.stray_units):
+        systems = {name for name, _ in defects.stray_units}
         text = f"{id} runs a unit of {few(stray, NAMED)}, but is not its owner"
+        if all(map(config.is_disabled, systems)):
+            text = f"{id} runs a unit of {few(stray, NAMED)}, whose system is disabled"
         yield Alarm(AlarmCode.UNIT_STRAY, text, id, action=action)
     if dead := _sorted_data(defects.unanswered):
         more = " and perhaps more" if len(dead) >= impairments.NAMED else ""
@@ -211,6 +217,8 @@ def _unreachable(config: Config, owner: str, point: Point) -> Alarm:
 def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) -> DataStatus:
     """Return which data points of a system lack an owner or a replica, or have two owners."""
     transitions = _unless_failed(cluster, system, transitions)
+    if system.disabled:
+        return _disabled(cluster, system, transitions)
     stuck = _possibly_kept(cluster, system, transitions)
     held = {id: cluster.served(id, system, stuck) for id in cluster.hosts}
     # A harmful host setting may keep a node's VIPs from answering, so they do not count as served.
@@ -252,6 +260,31 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         "failing": failing,
         "shortages": _shortages(cluster, system, unserved, [*failing]),
         "behind_barrier": [datum for datum in unserved if datum in system.fenced],
+        "disabled": False,
+        "stopping": {},
+    }
+
+
+def _disabled(cluster: ClusterOutlook, system: System, transitions: Transitions) -> DataStatus:
+    """Return the state of a disabled system, which lacks nothing."""
+    has_one_owner = TOPOLOGIES[system.type].single_owner
+    twice, unreleased = _twice(cluster, system, transitions) if has_one_owner else ([], {})
+    claims = {id: host.claims.get(system.name) for id, host in cluster.hosts.items()}
+    return {
+        "points": len(system.data),
+        "unserved": [],
+        "twice": twice,
+        "unreleased": unreleased,
+        "moving": [],
+        "incomplete": {},
+        "hindered": {},
+        "blocked": {},
+        "starting": {},
+        "failing": {},
+        "shortages": [],
+        "behind_barrier": [],
+        "disabled": True,
+        "stopping": {id: list(data) for id, data in claims.items() if data},
     }
 
 

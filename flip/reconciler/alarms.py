@@ -207,6 +207,9 @@ class NoHealthyNodeAlarm:
         if self._resumed:
             return
         for name, system in self._systems.items():
+            if system.system.disabled:
+                self.alarms.pop(name, None)
+                continue
             candidates = system.placement.candidates
             if not candidates.servers and not candidates.nobody_fit:
                 continue  # a node whose health is still unknown is no sign of recovery

@@ -15,7 +15,7 @@ another one back. While peers serve, time alone therefore never ends a quarantin
   `flip restart` changes nothing.
 - The hook program or its configuration changes, `hook_timeout` rises, or a failed group loses a
   member.
-- An operator runs `flip retry`.
+- An operator runs `flip retry`, or disables the system.
 - `alive` succeeds after all, because all nodes are candidates when all have failed.
 
 While the dry run fails, neither of the first two applies, because a retry would fail as well.
@@ -362,12 +362,17 @@ class Quarantine:
 
     def reset(self) -> None:
         """End the quarantine and clear the failure history, at an operator's request."""
+        self._forget_failures(QuarantineEvent.FAILURES_CLEARED)
+
+    def _forget_failures(self, event: QuarantineEvent) -> None:
         self._losses.clear()
-        self._feed(QuarantineEvent.FAILURES_CLEARED)
+        self._feed(event)
         self._recovery = None
 
     def update(self) -> None:
         """Check for stability and for evidence of recovery; call once per pass."""
+        if self._system.disabled:
+            self._forget_failures(QuarantineEvent.DISABLED)
         before = self._unfit
         self._unfit = self._eligibility.unhealthy(self._name)
         for ended in sorted(before.keys() - self._unfit.keys()):

@@ -100,6 +100,7 @@ class QuarantineEvent(enum.Enum):
 
     VANISHED = "a resource disappeared"
     FAILURES_CLEARED = "'flip retry'"
+    DISABLED = "the system is disabled"
     HOOKS_CHANGED = "the hook or its configuration changed"
     RESTARTED = "a new run or a new reconciler continues this state"
     DRY_RUN_PASSED = "a dry run succeeded"
@@ -166,7 +167,8 @@ def step(state: QuarantineState, input: Input, now: float) -> QuarantineState:
         return state
     if input is QuarantineEvent.FAILURES_CLEARED:
         return QuarantineState(Free(input.value))
-    if input is QuarantineEvent.HOOKS_CHANGED:  # failures of other hooks do not count
+    if input is QuarantineEvent.HOOKS_CHANGED or input is QuarantineEvent.DISABLED:
+        # The failures of other hooks, or from before a repair, do not count.
         free = stage if isinstance(stage, Free) else Free(input.value)
         return replace(state, stage=free, trust=max(0, state.trust))
     if isinstance(stage, Free):

@@ -49,9 +49,10 @@ DROP_COUNTERS = (*LOST, *(DROPPED + error.__name__ for error in WireError.__subc
 HOOK_OUTCOMES = tuple(product(("alive", "down"), (True, False)))  # (hook, whether it succeeded)
 # The values of `reason` in events; one that is missing here is exported from its first move on.
 MOVE_REASONS = (
-    "back", "check", "configuration", "confirmed-down", "division", "double", "down", "drained",
-    "failing", "fit", "isolated", "lapsed", "link", "not-ready", "penalty", "restarted",
-    "restarting", "returned", "role", "stopped", "undrained", "unfit", "unguarded", "vacant",
+    "back", "check", "configuration", "confirmed-down", "disabled", "division", "double", "down",
+    "drained", "enabled", "failing", "fit", "isolated", "lapsed", "link", "not-ready", "penalty",
+    "restarted", "restarting", "returned", "role", "stopped", "undrained", "unfit", "unguarded",
+    "vacant",
 )  # fmt: skip
 
 
@@ -74,6 +75,8 @@ class MoveCounter:
         reported = self._reported[about.system]
         if event.kind == UNSERVED:
             reported.update(about.data)
+        elif event.kind == "disabled":
+            reported.clear()
         elif is_takeover(event):
             self._moves[about.system, about.reason or ""] += len(about.data)
             outages = reported.intersection(about.data) if about.reason in PLANNED else about.data
@@ -339,6 +342,11 @@ def _system_metrics(status: NodeStatus) -> Iterator[Any]:
             "flip_moving",
             "Data points that are not served because of a planned move that is on schedule.",
             {system: len(fields["moving"]) for system, fields in cluster},
+        ),
+        (
+            "flip_disabled",
+            "1 if the system is disabled, otherwise 0.",
+            {system: int(fields["disabled"]) for system, fields in cluster},
         ),
         (
             "flip_served_twice",

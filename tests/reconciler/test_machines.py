@@ -247,7 +247,7 @@ class QuarantineTests(MachineCase):
                 return stage.earned or steady or needed
             case Event.DRY_RUN_PASSED:
                 return stage.dry_run is quarantine.DryRun.REPEATED
-        return input in (Event.FAILURES_CLEARED, Event.HOOKS_CHANGED)
+        return input in (Event.FAILURES_CLEARED, Event.HOOKS_CHANGED, Event.DISABLED)
 
     def test_only_failures_begin_and_only_evidence_ends_a_quarantine(self):
         Event = quarantine.QuarantineEvent

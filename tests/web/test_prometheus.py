@@ -11,7 +11,8 @@ from pathlib import Path
 from hamcrest import assert_that, empty, equal_to, greater_than
 
 from flip.alarms import AlarmCode, Severity
-from tests.cluster.case import ClusterTestCase
+from flip.simulation.faults import read
+from tests.cluster.case import CHECK, ClusterTestCase, system
 from tests.required import require
 from tests.samples import sampled
 from tests.web.sites import scrape
@@ -88,10 +89,14 @@ class PrometheusTests(ClusterTestCase):
             'flip_member_drained{job="j",instance="a",member="b"}': "0",
             'flip_member_drained{job="j",instance="b",member="b"}': "1",
             'flip_member_paused{job="j",instance="b",member="b"}': "1",
+            'flip_disabled{job="j",instance="a",system="s"}': "0",
+            'flip_disabled{job="j",instance="a",system="t"}': "1",
+            'flip_disabled{job="j",instance="b",system="t"}': "1",
         }
         rows = (
             {"labels": '{job="j",system="s",datum="d",member="b"}', "value": 0},
             {"labels": '{job="j",member="b"}', "value": 3},
+            {"labels": '{job="j",system="t"}', "value": 1},
         )
         panels = json.loads((FOLDER / "grafana.json").read_text())["panels"]
         targets = [panel["targets"][0] for panel in panels if panel["type"] == "table"]
@@ -114,6 +119,17 @@ class PrometheusTests(ClusterTestCase):
             "eval_time": "1m",
             "exp_samples": [{"labels": f'{{job="{code}"}}', "value": 1} for code in codes],
         }
+        self.evaluate(series, [query], rule_files=[str(FOLDER / "flip.rules.yml")])
+
+    def test_disabled_system_with_failing_checks_triggers_no_alert(self):
+        world = self.cluster(system(disabled=True, check=CHECK))
+        read("fail-check flip,flip1@0").impose(world)
+        world.start()
+        world.run(15)
+        samples = scrape(world, "flip")
+        assert_that(samples['flip_check_passing{check="",system="ip"}'], equal_to(0))
+        series = [{"series": name, "values": f"{value:f}x20"} for name, value in samples.items()]
+        query = {"expr": "ALERTS", "eval_time": "20m", "exp_samples": []}
         self.evaluate(series, [query], rule_files=[str(FOLDER / "flip.rules.yml")])
 
     def evaluate(self, series, queries, **settings):

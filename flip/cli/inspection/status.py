@@ -336,6 +336,11 @@ def _show_systems(status: Status, page: Page) -> None:
         page.line("This node is an arbiter: it votes but has no systems.")
     if status.get("drained"):
         page.line("This node is drained until 'flip undrain', also for systems that are added.")
+    for name, data in status.get("data", {}).items():
+        if data.get("disabled"):
+            nodes = few(list(data.get("stopping", ())))
+            text = f"not stopped yet on {nodes}" if nodes else f"until 'flip enable {name}'"
+            page.paragraph(Cell(f"{name}: DISABLED:", "yellow"), text)
     for name, system in status["systems"].items():
         if (remaining := system.get("paused")) is not None:
             text = (
@@ -456,6 +461,8 @@ def _describe_units(system: Mapping[str, Any]) -> str:
     """Describe a system's units, and say that they run only if nothing casts doubt on that."""
     units = ", ".join(system["units"])
     if not system["held"]:
+        if system.get("disabled"):
+            return f"does not start {units} while disabled"
         return f"runs {units} when it takes over"
     if system.get("paused") is not None:
         text = f"does not restart {units} during the pause"
@@ -626,13 +633,17 @@ def _show_point(point: Point, page: Page, *, in_touch: bool) -> None:
         since = f", since {when(arrival['time'])} ({lasted(age)})"
     if point["servers"]:
         page.line(name, " is on ", _servers(point), since)
-    else:
+    elif not point.get("disabled"):
         page.line(name, " has ", Cell("NO OWNER", "bold red"))
     if arrival is not None:
         page.paragraph(Cell("reason:"), arrival["text"])
     if point["why"]:  # this node has not yet applied the placement
         page.paragraph(Cell("on this node:"), point["why"])
-    if not in_touch:
+    if point.get("disabled"):
+        page.line(
+            name, " is ", Cell("DISABLED", "yellow"), f" until 'flip enable {point['system']}'"
+        )
+    elif not in_touch:
         page.paragraph(Cell("next owner:"), "none, because there is no quorum; see 'flip status'")
     elif next_owner is not None:
         page.line("next owner: ", next_owner)
@@ -656,7 +667,8 @@ def _servers(point: Point) -> Cell:
 def _show_points(points: list[Point], more: int, page: Page) -> None:
     rows: list[Row] = [["DATA POINT", "SYSTEM", "OWNER"]]
     for point in points:
-        servers = _servers(point) if point["servers"] else Cell("NONE", "bold red")
+        vacant = Cell("DISABLED", "yellow") if point.get("disabled") else Cell("NONE", "bold red")
+        servers = _servers(point) if point["servers"] else vacant
         rows.append([point["datum"], point["system"], servers])
     page.table(rows)
     if more:

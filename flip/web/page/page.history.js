@@ -249,10 +249,18 @@ function held(id) {
 function gaps() {
   const found = known.filter((event) => event.kind === "taken" && event.unserved >= 0.05);
   const isOpen = (event) => event.data.some((datum) => status.data[event.system]?.unserved.includes(datum));
-  const open = known.filter((event) => event.kind === "unserved" && isOpen(event));
+  // No `taken` event has the length of an outage that lasted until its system was disabled.
+  const end = (outage) => {
+    const isTaken = (event) => event.kind === "taken" && event.data.some((datum) => outage.data.includes(datum));
+    const follows = (event) => event.id > outage.id && event.system === outage.system;
+    const next = known.find((event) => follows(event) && (event.kind === "disabled" || isTaken(event)));
+    if (next?.kind === "disabled") return next.time;
+    return isOpen(outage) ? Infinity : null;
+  };
+  const reported = known.filter((event) => event.kind === "unserved");
   return [
     ...found.map((event) => ({ from: event.time - event.unserved, to: event.time, event })),
-    ...open.map((event) => ({ from: event.time - event.unserved, to: Infinity, event })),
+    ...reported.map((event) => ({ from: event.time - event.unserved, to: end(event), event })).filter((gap) => gap.to),
   ];
 }
 

@@ -104,7 +104,9 @@ function show(troubles) {
   $("node").parentElement.className = count ? troubles[0].severity : "good";
   const systems = Object.entries(status.data);
   const moving = systems.reduce((sum, [, data]) => sum + data.moving.length, 0);
-  const healthy = moving ? `healthy, ${quantity(moving, "data point")} moving` : "healthy";
+  const disabled = systems.filter(([, data]) => data.disabled).map(([name]) => name);
+  let healthy = moving ? `healthy, ${quantity(moving, "data point")} moving` : "healthy";
+  if (disabled.length) healthy += `, ${few(disabled)} disabled`;
   verdict = count ? `${troubles[0].severity.toUpperCase()}: ${quantity(count, "problem")}` : healthy;
   setText($("worst"), count ? troubles[0].text : "");
   $("troubles").replaceChildren(...troubles.map(trouble));
@@ -129,6 +131,7 @@ function isCritical(data) {
 
 function system([name, data]) {
   const made = element("li", `${name}: ${quantity(data.points, "data point")}`);
+  if (data.disabled) made.append(", ", element("span", "disabled", "moving"));
   const units = status.systems[name]?.units ?? [];
   if (units.length) made.append(", ", element("span", `units: ${few(units)}`, "dim"));
   if (data.twice.length) made.append(", ", element("span", `split brain: ${few(data.twice)}`, "bad"));
@@ -240,7 +243,8 @@ function showMembers() {
     // Render only the nodes that changed; a cluster can have hundreds.
     const { state, votes, paused, systems } = member;
     const claims = Object.keys(systems).map((name) => [...conditions(id, name).values()]);
-    const key = JSON.stringify([find, state, member.status, votes, reached(member), paused, systems, claims]);
+    const disabled = Object.keys(systems).filter((name) => status.data[name]?.disabled);
+    const key = JSON.stringify([find, state, member.status, votes, reached(member), paused, systems, claims, disabled]);
     if (key !== shown.key) {
       shown.key = key;
       showMember(shown.element, id, member, find);
@@ -260,7 +264,8 @@ function showMember(where, id, member, find) {
   const there = isPresent(member);
   const systems = Object.entries(member.systems);
   // Waiting for failback and being a standby are normal for a spare node.
-  const excluded = systems.some(([, one]) => !one.eligible && !["returned", "standby"].includes(one.standing));
+  const enabled = systems.filter(([name]) => !status.data[name]?.disabled);
+  const excluded = enabled.some(([, one]) => !one.eligible && !["returned", "standby"].includes(one.standing));
   const drained = systems.length && systems.every(([, one]) => one.standing === "drained");
   const doubtful =
     member.state === "probably_down" || !reached(member) || member.status !== "active" || member.paused || excluded;

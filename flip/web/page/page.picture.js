@@ -283,7 +283,8 @@ function aboutDatum(system, datum) {
   const latest = moves.slice(0, 5).map((event) => `${moment(event)}: ${event.text}`);
   const isNext = upcoming.system === system && upcoming.datum === datum && upcoming.id && !owners.includes(upcoming.id);
   const next = isNext && (owners.length ? `next owner: ${upcoming.id}` : `assigned to ${upcoming.id}`);
-  return [`${system}: ${datum}`, owners.length ? has : "no owner", next, ...latest];
+  const vacant = status.data[system]?.disabled ? "disabled" : "no owner";
+  return [`${system}: ${datum}`, owners.length ? has : vacant, next, ...latest];
 }
 
 function choose(event) {
