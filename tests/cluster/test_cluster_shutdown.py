@@ -217,8 +217,8 @@ class FaultTests(ShutdownCase):
         self.serve(job=JOB | {"hook_timeout": 1000}, job_servers=["n1", "n2"])
         self.fault("fail-stop n1,n2/job.service")
         self.leave("n1", "n2")
-        standbys = [self.world["n1"], self.world["n2"]]
-        self.world.run_until(lambda: all(is_exiting(one.beliefs.record) for one in standbys), 60)
+        standbys = [self.world[id].running_node.parts.membership.own for id in ("n1", "n2")]
+        self.world.run_until(lambda: all(is_exiting(own.record) for own in standbys), 60)
         self.expect_steps(0.02, "n0 -VIP")
         self.await_exit("n1", "n2")
         self.expect_no_reset(f"n0 -{DB}", f"n0 -{MOUNT}")
