@@ -19,12 +19,14 @@ def plan(config: Config, unavailable: Mapping[str, Collection[str]] | Collection
     :param unavailable: the IDs of the ineligible servers, either for all systems or as a mapping by
         system.
     :returns: system -> server -> data points. Every server is included, in placement order, with an
-        empty list if it holds nothing.
+        empty list if it holds nothing, as in a disabled system.
     """
     placements: Plan = {}
     for name, system in config.systems.items():
         ineligible = unavailable.get(name, ()) if isinstance(unavailable, Mapping) else unavailable
         servers = config.servers_of(name)
+        if system.disabled:
+            ineligible = servers
         eligible = set(servers).difference(
             (ineligible,) if isinstance(ineligible, str) else ineligible
         )

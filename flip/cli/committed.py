@@ -21,6 +21,7 @@ from flip.cli.local_nodes import STATUS_TIMEOUT, answering_sockets
 from flip.config import Config
 from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
+from flip.config.changes.disabled import with_kept_flags
 from flip.config.changes.merge import merge
 from flip.config.loading import OWNERS_ONLY, assemble, read_document, refuse_join_file
 from flip.config.parsing.document import Document
@@ -234,6 +235,9 @@ def _wanted(
     :param is_node_file: whether `file` is the one that the running node uses.
     """
     base = base_of(state)
+    if base is not None:
+        base = with_kept_flags(base, revision.file)
+    file = with_kept_flags(file, revision.file)
     is_join_file = "cluster" not in file
     if is_join_file or equivalent(file, revision.file):
         return revision.file, ""

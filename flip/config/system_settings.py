@@ -112,7 +112,9 @@ SYSTEM = (
         "disabled",
         FLAG,
         False,
-        "Whether the system runs nowhere. `flip disable` and `flip enable` change it.",
+        "Whether the system runs nowhere. `flip disable` and `flip enable` change it, and a file"
+        " that omits it [keeps it](../operations/reconfiguration.md#disabled-systems). Not allowed"
+        " with a role check.",
     ),
     Setting(
         "type",

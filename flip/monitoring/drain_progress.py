@@ -75,7 +75,9 @@ def _handover_progress(node: NodeParts, only: Sequence[str] | None, waited: floa
     if not node.membership.ready:
         return DrainProgress("unknown", _describe_unready(claimed))
     roster = node.membership.roster
-    configured = [(name, datum) for name in names for datum in node.config.systems[name].data]
+    configured = [
+        (name, datum) for name in _enabled(node, names) for datum in node.config.systems[name].data
+    ]
     points = list(dict.fromkeys(claimed + configured))
     since = node.clock.seconds() - waited
     handover = judge_handover(
@@ -99,6 +101,11 @@ def _handover_progress(node: NodeParts, only: Sequence[str] | None, waited: floa
     return DrainProgress("served", _describe_result(node, names))
 
 
+def _enabled(node: NodeParts, names: Sequence[str]) -> list[str]:
+    """Return the systems that other nodes have to take over; a disabled one only has to stop."""
+    return [name for name in names if not node.config.systems[name].disabled]
+
+
 def _describe_unready(claimed: Sequence[Point]) -> str:
     """Say what a node that cannot judge its peers knows of its own part in a drain."""
     own_part = "claims nothing"
@@ -112,6 +119,9 @@ def _describe_unready(claimed: Sequence[Point]) -> str:
 
 def _describe_result(node: NodeParts, names: Sequence[str]) -> str:
     """Describe a complete drain, without saying that a service works if it may not."""
+    if not _enabled(node, names):
+        return f"{few(names, NAMED)} {'is' if len(names) == 1 else 'are'} disabled"
+    names = _enabled(node, names)
     systems = few(names, NAMED)
     data = data_status(node)
     if failing := [name for name in names if data[name].get("failing")]:
@@ -166,7 +176,8 @@ def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterat
     system = reconciler.systems[name]
     if not reconciler.eligibility.has(ExclusionCause.DRAINED, name):
         yield f"{name} has been undrained meanwhile"
-    yield from _last_resort(node, name)
+    if not system.system.disabled:
+        yield from _last_resort(node, name)
     if Phase.HELD in system.claims().values() and (reason := why_kept(node, name)):
         yield f"this node keeps serving {name} while {reason}"
     for failing_system, datum in handover.failing_releases.get(node.config.id, ()):
@@ -299,7 +310,7 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
     for programs in (node.state_hooks, *node.notifiers):
         yield from programs.pending_in(names)
     verdict = data_status(node)
-    for name in names:
+    for name in _enabled(node, names):
         if name not in verdict:
             yield "this node to be a member of the cluster"
         elif unserved := verdict[name]["unserved"] + verdict[name].get("moving", []):

@@ -37,6 +37,7 @@ async def local_activity(
     if systems:
         with_permissions = False
         survey = await in_thread(host.units, [*systems.values()], with_permissions)
+    unmanaged = parts.addresses.defects().stray if parts.addresses else ()
     return {
         name: SystemActivity(
             config.revision,
@@ -44,6 +45,7 @@ async def local_activity(
             awaited=next(_awaited(parts, name), ""),
             failure=next(_failures(parts, name), ""),
             strays=_strays(systems[name], survey, data) if name in systems else (),
+            unmanaged=tuple(sorted(datum for system, datum in unmanaged if system == name)),
         )
         for name, data in unreleased.items()
     }

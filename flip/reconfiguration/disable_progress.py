@@ -92,6 +92,14 @@ def _answered(name: str, activity: SystemActivity, revision: int, waited: float)
         return _NodeStop(MOVING, "stopping")
     if activity.awaited:
         return _NodeStop(MOVING, f"waiting for {activity.awaited}")
+    return _released(activity)
+
+
+def _released(activity: SystemActivity) -> _NodeStop:
+    """Judge a host on which flip itself runs nothing any more."""
+    if activity.unmanaged:
+        text = f"it has {few(activity.unmanaged)}, which flip did not add. See 'flip status' there"
+        return _NodeStop(FAILED, text)
     if activity.strays is None:
         return _NodeStop(UNKNOWN, "systemd does not answer. See 'flip status' there")
     if activity.strays:

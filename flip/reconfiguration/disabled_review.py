@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from flip.config import Config
 from flip.config.changes.disabled import DISABLED, flags_of
 from flip.config.changes.withdrawn import withdrawn_in
-from flip.config.resources import system_origins
+from flip.config.resources import resources_by_system, sources
 from flip.consensus.revision import Revision, Values
 from flip.consensus.service import ConsensusService
 from flip.errors import CannotAgree
@@ -32,24 +32,23 @@ def unasked_switches(
     flags = flags_of(file)
     for origin, name in _switches(before, after):
         flag = flags[name]
-        was_enabled = name in before.systems and not before.systems[name].disabled
+        keeps_flag = name in before.systems and before.systems[name].disabled == flag
+        verb, effect = ("disable", "stop") if flag else ("enable", "start")
+        command = f"'flip {verb} {origin}'"
         path = ("cluster", "system", name, DISABLED)
-        if flag is None or (was_enabled and not flag):
-            yield (
-                f"{name}: this would start resources of the disabled system {origin}; run"
-                f" 'flip enable {origin}' first"
-            )
+        if flag is None or keeps_flag:
+            yield f"{name}: this would {effect} resources of {origin}; run {command} first"
         elif number := withdrawn_in(path, flag, current.withdrawn):
-            verb = "disable" if flag else "enable"
             yield (
                 f"{name}: the file would {verb} it again, which revision {number} has undone;"
-                f" remove \"{DISABLED}\" from the file, or run 'flip {verb} {origin}' first"
+                f' remove "{DISABLED}" from the file, or run {command} first'
             )
 
 
 def _switches(before: Config, after: Config) -> Iterator[tuple[str, str]]:
     """Yield the old and the new system of the resources that get a different flag."""
-    for name, origins in system_origins(before.systems, after.systems).items():
+    old = resources_by_system(before.systems)
+    for name, origins in sources(old, resources_by_system(after.systems), among=old).items():
         for origin in dict.fromkeys((name, *origins)):
             former = before.systems.get(origin)
             if former is not None and former.disabled != after.systems[name].disabled:

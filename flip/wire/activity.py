@@ -14,6 +14,7 @@ class SystemActivity(msgspec.Struct, array_like=True, frozen=True):
     :ivar failure: describes a release or a program that has failed; or empty.
     :ivar strays: the running units of all other data points, in start order; None if systemd did
         not answer.
+    :ivar unmanaged: the data points with a VIP that is on the host, but that flip has not added.
     """
 
     revision: int
@@ -21,3 +22,4 @@ class SystemActivity(msgspec.Struct, array_like=True, frozen=True):
     awaited: str = ""
     failure: str = ""
     strays: tuple[str, ...] | None = ()
+    unmanaged: tuple[str, ...] = ()

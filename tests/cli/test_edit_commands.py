@@ -16,6 +16,7 @@ import flip.control.client
 from flip.cli import main
 from flip.errors import ControlUnavailable
 from tests.cli.case import CommandCase
+from tests.reconfiguration.case import with_system
 
 EARLIER = {"key": "old", "servers": {"b": {}}}
 FILE = {
@@ -73,6 +74,16 @@ class EditTests(SynchronousTestCase):
         """Run `flip data` and return the data that it requests."""
         assert_that(self.run_flip("data", *words)[0], equal_to(0))
         return self.requests[-1]["cluster"]["system"]["ip"]["data"]
+
+    def test_revert_neither_enables_nor_disables(self) -> None:
+        disabled = with_system(FILE, disabled=True)
+        enabled = with_system(FILE, disabled=False)
+        for former, self.file in ((FILE, disabled), (enabled, disabled), (disabled, FILE)):
+            self.former = former
+            assert_that(self.run_flip("revert")[0], equal_to(2))
+            self.former = with_system(former, delay=70)
+            assert_that(self.run_flip("revert")[1], contains_string("ip stays"))
+            assert_that(self.requests.pop(), equal_to(with_system(self.file, delay=70)))
 
     def test_add_skips_existing_data_and_remove_finds_a_group_by_id(self) -> None:
         assert_that(self.data("add", "ip", "v", "x", "v"), equal_to(["x", ["y", "z"], "v"]))

@@ -280,6 +280,11 @@ class UnplannedReleaseTests(Case):
         self.apply(described(data=[VIP6]))
         self.assert_reset_at_once()
 
+    def test_disabled_system(self):
+        self.serving()
+        self.apply(described(disabled=True))
+        self.assert_reset_at_once()
+
     def test_changed_vip(self):
         self.serving()
         self.apply(described({"virtual_mac": "00:00:5e:00:01:33"}))
@@ -324,6 +329,12 @@ class InterruptionTests(Case):
         self.delay_revisions("n0")
         self.inject("move ip/n1", then=5)
         self.assert_was_reset()
+
+    def test_disabling_ends_draining(self):
+        self.draining()
+        self.apply(described(disabled=True))
+        self.assert_was_reset()
+        self.assert_ended("disabled")
 
     def test_turning_it_off_ends_draining(self):
         self.draining()

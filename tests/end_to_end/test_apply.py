@@ -42,6 +42,25 @@ class ApplyTests(DaemonTestCase):
         statuses = [cluster.status(id) for id in IDS]
         return [status["config"]["revision"] if status else -1 for status in statuses]
 
+    def test_disable_and_enable(self) -> None:
+        cluster = self.start_cluster()
+        node = "-c", str(cluster.write("same.json")), "--id", "flip2"
+
+        def run(status: int, *words: str) -> str:
+            done = cluster.flip(*words, *node)
+            assert_that(done.returncode, equal_to(status), done.stdout + done.stderr)
+            return done.stdout + done.stderr
+
+        with quiet_nodes(cluster):
+            assert_that(run(0, "disable", "ip", "--yes"), contains_string("stopped everywhere"))
+        assert_that(run(0, "apply", "--yes"), contains_string("ip stays disabled"))
+        assert_that(run(0, "config", "--history"), contains_string("ip.disabled"))
+        assert_that(cluster.flip("plan", *node[:2]).stdout, contains_string("runs nowhere"))
+        cluster.nodes["flip1"].send(SIGTERM)
+        cluster.nodes["flip1"].wait(10)
+        assert_that(run(3, "disable", "ip"), contains_string("flip confirm-down flip1"))
+        assert_that(json.loads(run(0, "enable", "ip", "--json"))["state"], equal_to("served"))
+
     def test_apply_revert_and_reload_reach_all_nodes(self) -> None:
         """A revision survives a restart, and no other data point is released."""
         cluster = self.start_cluster()

@@ -316,6 +316,7 @@ GENERATORS = {
         "remove_on_start": one_of(True, False),
         "on_isolation": one_of("hold", "release"),
         "alive_attempts": one_of(1, 2),
+        "disabled": one_of(True, False),
         "retry_after": one_of(30_000, 600_000),
         "check": lambda draft, system: states.checks(draft.rng),
         "all_unfit": one_of("stay", "divide", "release"),

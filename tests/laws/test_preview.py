@@ -260,7 +260,8 @@ def compare_owners(preview, truth, held):
 
 def compare_outages(preview, truth, served, after):
     """Yield a fault unless the refusals match the lost resources and the killed hooks."""
-    found = [one for system in after.systems.values() for one in slots(system)]
+    enabled = (system for system in after.systems.values() if not system.disabled)
+    found = [one for system in enabled for one in slots(system)]
     reachable = truth.reachable(after)
     lost = {one[1:] for one in found if one.resource in served - reachable}
     hurt = {one[1:] for one in found if one.resource in served and one[1:] in truth.killed}

@@ -13,7 +13,8 @@ from hamcrest import (
 )
 
 from flip.units.findings import Survey
-from tests.cluster.case import larger
+from flip.wire.impairments import Defects
+from tests.cluster.case import CHECK, larger
 from tests.cluster.role_case import ROLE
 from tests.cluster.service_case import DB, PROVIDER, VIP
 from tests.reconfiguration.case import with_system
@@ -90,6 +91,11 @@ class DisableTests(DisableCase):
         self.disable()
         self.fault(f"start-unit n2/{DB}")
         assert_that(self.disable(), names("n2", "failed", f"systemctl stop {DB}"))
+
+    def test_vip_that_flip_did_not_add(self):
+        self.service(PROVIDER)
+        self.node("n2").parts.addresses.defects = lambda: Defects(stray=frozenset({("ip", VIP)}))
+        assert_that(self.disable(), names("n2", "failed", "did not add"))
 
     def test_cut_off_owner(self):
         self.service()
@@ -184,6 +190,18 @@ class EnableTests(DisableCase):
         self.disable()
         self.fault("reboot n0", 10)
         assert_that(self.enable(), SERVED)
+
+    def test_failing_check_is_awaited(self):
+        self.service({**PROVIDER, "check": CHECK})
+        self.disable()
+        self.world.fault("all checks fail")
+        for machine in self.world.machines.values():
+            machine.check_faults.fails.add("ip")
+        self.world.run(10)
+        request = self.commit(False)
+        assert_that(self.follow(request, limit=20), has_entries(state="moving"))
+        self.world["n0"].check_faults.fails.clear()
+        assert_that(self.follow(request), SERVED)
 
     def test_failed_start_is_followed_to_the_next_owner(self):
         self.service()

@@ -121,6 +121,14 @@ class OlderNodeTests(ReconfigurationCase):
         self.restart("n2")
         assert_that(self.apply(changed)["outcome"], equal_to("decided"))
 
+    def test_disable_is_refused(self):
+        self.running()
+        self.patch(service, "MAINTENANCE", 0)
+        self.restart("n2")
+        request = {"system": "ip", "disabled": True, "force": True}
+        refusal = self.refused(self.result, self.node().disable_command.commit(request))
+        assert_that(refusal, string_contains_in_order("disabled", "n2", phrases.UNSUPPORTED))
+
     def assert_unordered(self):
         assert_that(self.node().config.systems["ip"].order, equal_to(()))
 

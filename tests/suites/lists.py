@@ -50,6 +50,7 @@ SLOW = (
     "tests.reconfiguration.test_broken_installation",
     "tests.reconfiguration.test_config_commands.EffectTests",
     "tests.reconfiguration.test_config_commands.KeyTests",
+    "tests.reconfiguration.test_disabled_files",
     "tests.reconfiguration.test_edits",
     "tests.reconfiguration.test_fences",
     "tests.reconfiguration.test_founders",

@@ -335,6 +335,8 @@ def _print_placement(
     tall: list[Row] = [["", *(_label(case, basis) for case in cases)]]
     tall += [[id, *cells[id]] for id in ids]
     page.table(wide if page.fits(wide) else tall)
+    if system.disabled:
+        page.paragraph(Cell("  disabled:"), f"it runs nowhere until 'flip enable {system.name}'.")
     if system.role_check:
         text = f"the owner is the primary, by its {system.role_check.title}."
         if basis.live:
