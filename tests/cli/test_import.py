@@ -210,6 +210,21 @@ class ImportTests(ImportCase):
         assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
         assert_that(load(self.file).systems["web"].units, equal_to(("web.service",)))
 
+    def test_vip_first_requires_converted_units(self):
+        self.assert_refused(f"{PAIR} --vip-first", "only to the units of --units")
+        self.assert_refused(f"{PAIR} --units --vip-first", "omit it and --vip-first")
+
+    def test_vip_first_reaches_every_host_and_is_no_longer_recommended(self):
+        scripts = 'notify_master "service web start"\nnotify_backup "service web stop"'
+        self.path.write_text(self.path.read_text().replace("smtp_alert", scripts))
+        assert_that(self.convert(f"{PAIR} --units --vip-first"), equal_to(0), self.err.getvalue())
+        assert "--vip-first" not in self.err.getvalue()
+        line = self.out.getvalue()
+        self.move_to("192.0.2.2", "ens3")
+        assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
+        assert_that(load(self.file).systems["web"].vip_first)
+        assert_that(self.file.read_text(), contains_string("Started after the VIPs"))
+
     def test_every_vip_of_a_service_is_listed(self):
         scripts = 'notify_master "service web start"\nnotify_backup "service web stop"'
         text = self.path.read_text().replace("smtp_alert", scripts)

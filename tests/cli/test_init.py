@@ -151,6 +151,23 @@ class InitTests(CommandCase):
             assert_that(self.init(f"{options} --unit a.service"), equal_to(0))
             assert "lease" not in read_document(self.file).value["cluster"]["system"]["service"]
 
+    def test_vip_first_gives_the_same_files_when_repeated_and_on_other_hosts(self):
+        for _ in range(2):
+            assert_that(self.init(f"{THREE} --unit a.service --vip-first"), equal_to(0))
+        system = from_document(self.file, read_document(self.file), "web1").systems["service"]
+        assert_that(system.vip_first)
+        files = self.files()
+        assert_that(files["flip.json"], contains_string("in this order, after the VIPs"))
+        self.move_to("192.0.2.2")
+        assert_that(self.init(self.out.getvalue().removeprefix("flip init ")), equal_to(0))
+        assert_that(self.files(), equal_to(files))
+
+    def test_vip_first_requires_a_unit_and_a_vip_in_the_options(self):
+        without_vip = THREE.replace(" --vip 192.0.2.10", "")
+        self.assert_refused(f"{THREE} --vip-first", "there is no --unit")
+        self.assert_refused(f"{without_vip} --unit a.service --vip-first", "there is no --vip")
+        self.assert_refused(f"{self.line()} --vip-first", "--vip-first cannot be used with --from")
+
     def test_only_the_mount_of_a_pair_is_unsafe(self):
         for nodes in (PAIR, THREE):
             for units in ("", "--unit a.service", "--unit srv.mount"):

@@ -69,6 +69,11 @@ def add(subparsers: Any) -> None:
         help="replace notify scripts that only start and stop systemd units, and allow these units",
     )
     option(
+        "--vip-first",
+        action="store_true",
+        help="with --units: start the units after the VIPs, as keepalived does (recommended)",
+    )
+    option(
         "--script-users",
         action="store_true",
         help="run scripts as the user that they had, root included; this lifts the sandbox, so that"

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 Settings = Mapping[str, Any]  # the JSON value of a configuration file
 
 # The options that describe the cluster, and so conflict with an invitation.
-CLUSTER_OPTIONS = ("node", "vip", "interface", "witness", "port", "unit", "fence")
+CLUSTER_OPTIONS = ("node", "vip", "interface", "witness", "port", "unit", "fence", "vip_first")
 CUTOVER_ADVICE = (
     "Do not start flip beside the daemon that it replaces. Run 'flip check' on each node, then\n"
     "follow docs/guides/migration.md."
@@ -65,6 +65,12 @@ def add(subparsers: Any) -> None:
         "--unit",
         action="append",
         help="a systemd unit that moves with the VIPs; repeat it in start order",
+    )
+    option(
+        "--vip-first",
+        action="store_true",
+        default=None,  # like the other `CLUSTER_OPTIONS`
+        help="start the units after the VIPs, for a service that binds addresses only at its start",
     )
     option(
         "--fence", choices=["watchdog"], help="reset a host that does not stop its units in time"
@@ -110,7 +116,7 @@ def add_directory(parser: argparse.ArgumentParser) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.cli.installation.init_settings import COMMENTS, KEY_FILE, commented
+    from flip.cli.installation.init_settings import KEY_FILE, commented
     from flip.programs.hooks import find_hooks
 
     file = args.directory / paths.SYSTEM_FILE.name
@@ -137,7 +143,7 @@ def run(args: argparse.Namespace) -> int:
         for problem in error.problems:
             print(f"flip init: the configuration would be invalid: {problem}", file=sys.stderr)
         return BAD_CONFIGURATION
-    write(config, {file: commented(settings, imported_comments or COMMENTS), key_file: f"{key}\n"})
+    write(config, {file: commented(settings, imported_comments), key_file: f"{key}\n"})
     _report(config, key_file, remarks)
     others = [id for id in config.servers if id != config.id]
     if others and args.invitation is None:
@@ -334,7 +340,8 @@ def _received(args: argparse.Namespace) -> tuple[Settings, str, Comments | None]
     """
     for name in CLUSTER_OPTIONS:
         if getattr(args, name) is not None:
-            raise UnusableOption(f"--{name} cannot be used with --from: all hosts share one file")
+            flag = name.replace("_", "-")
+            raise UnusableOption(f"--{flag} cannot be used with --from: all hosts share one file")
     lines = invitation.from_stdin() if args.invitation == "-" else [os.fsencode(args.invitation)]
     try:
         content = invitation.read(lines)

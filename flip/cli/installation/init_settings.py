@@ -92,6 +92,12 @@ COMMENTS: Comments = {
     **{("cluster", "system", SERVICE, *path): text for path, text in SERVICE_COMMENTS.items()},
     **{("cluster", "system", SYSTEM, *path): text for path, text in SYSTEM_COMMENTS.items()},
 }
+VIP_FIRST_COMMENTS: Comments = {
+    **COMMENTS,
+    ("cluster", "system", SERVICE, "units"): (
+        "Started in this order, after the VIPs. After an edit, run 'flip allow' as root."
+    ),
+}
 
 
 def from_options(args: argparse.Namespace) -> dict[str, Any]:
@@ -103,6 +109,12 @@ def from_options(args: argparse.Namespace) -> dict[str, Any]:
     if not args.node or not (args.vip or args.unit):
         raise UnusableOption(
             "specify each node with --node ID=IP, and each VIP with --vip IP or unit with --unit"
+        )
+    if args.vip_first and not (args.vip and args.unit):
+        missing = "--unit" if args.vip else "--vip"
+        raise UnusableOption(
+            f"--vip-first starts units after their VIPs, but there is no {missing}; add one, or"
+            " omit --vip-first"
         )
     nodes = read_nodes(args.node)
     witness_ips = [_witness_address(option) for option in args.witness or ()]
@@ -180,7 +192,10 @@ def _service_system(
     if not is_exclusive:  # the VIPs of an exclusive system already expire with its lease
         config["kernel_lease"] = KERNEL_LEASE
     data = args.vip if len(args.vip) == 1 else [args.vip]  # a nested list is one group
-    return system | {"provider": "address", "config": config, "data": data, "units": args.unit}
+    system |= {"provider": "address", "config": config, "data": data, "units": args.unit}
+    if args.vip_first:
+        system["vip_first"] = True
+    return system
 
 
 def _lease_for_device() -> int:
@@ -283,8 +298,18 @@ def _detect_gateway(node_ips: Iterable[str], vips: Collection[str]) -> str:
     )
 
 
-def commented(settings: Mapping[str, Any], comments: Comments = COMMENTS) -> str:
-    """Return the text of a configuration file, with a comment above each setting that has one."""
+def _default_comments(settings: Mapping[str, Any]) -> Comments:
+    service = settings.get("cluster", {}).get("system", {}).get(SERVICE, {})
+    return VIP_FIRST_COMMENTS if service.get("vip_first") else COMMENTS
+
+
+def commented(settings: Mapping[str, Any], comments: Comments | None = None) -> str:
+    """Return the text of a configuration file, with a comment above each setting that has one.
+
+    :param comments: by default, those of ``flip init``.
+    """
+    if comments is None:
+        comments = _default_comments(settings)
     # A value takes several lines if a setting inside it has a comment. So do the servers.
     expanded = {path[:length] for path in comments for length in range(len(path))}
     expanded.add(("servers",))
