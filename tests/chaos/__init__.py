@@ -8,5 +8,6 @@ A *round* builds a cluster, disturbs it, repairs it, and judges what was observe
     the verdict     promises, expectations, causes, bounds, excuses
     the campaign    rounds, report, __main__
 
-The verdict is a function of the timeline alone, which has nothing that flip says about itself.
+The verdict is a function of the timeline alone. Of what flip says about itself, that has only the
+success of commands.
 """

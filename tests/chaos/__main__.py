@@ -38,8 +38,8 @@ def main() -> int:
     options = _parse_arguments()
     try:
         _check_machine()
-        # An old node would lack the planted defect, and could hide it. It also cannot drain.
-        old = None if options.plant or options.draining else installed_release(OLD_RELEASE)
+        # An old node would lack the planted defect, and could hide it. It suits no focus either.
+        old = None if options.plant or options.focus else installed_release(OLD_RELEASE)
     except SkipTest as reason:
         print(f"make chaos cannot run: {reason}", file=sys.stderr)
         return 2
@@ -52,7 +52,7 @@ def main() -> int:
     with suppress(KeyboardInterrupt):
         versions = Versions(install(directory / "code", DEFECTS.get(options.plant)), old)
         seeds = range(options.seed, options.seed + options.rounds)
-        play_round = partial(play, versions=versions, parent=directory, draining=options.draining)
+        play_round = partial(play, versions=versions, parent=directory, focus=options.focus)
         with closing(_play_all(seeds, options.jobs, play_round)) as finished:
             for result in finished:
                 results.append(result)
@@ -62,7 +62,7 @@ def main() -> int:
     _keep_only(failed, directory)
     print("", *report.summary(results), sep="\n")
     for result in failed:
-        print("", *report.failure(result, options.plant, options.draining), sep="\n")
+        print("", *report.failure(result, options.plant, options.focus), sep="\n")
     return report.exit_status(results, options.rounds)
 
 
@@ -73,7 +73,10 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=0, help="the seed of the first round")
     parser.add_argument("--jobs", type=int, default=jobs, help="rounds that run side by side")
     parser.add_argument("--plant", choices=DEFECTS, help="run a copy of flip with this defect")
-    parser.add_argument("--draining", action="store_true", help="drain connections in all rounds")
+    group = parser.add_mutually_exclusive_group()
+    focus = partial(group.add_argument, dest="focus", action="store_const", default="")
+    focus("--draining", const="draining", help="drain connections in all rounds")
+    focus("--services", const="services", help="play only disable, shutdowns and vip_first")
     options = parser.parse_args()
     if min(options.rounds, options.jobs) < 1:
         parser.error("--rounds and --jobs must be at least 1")

@@ -56,7 +56,7 @@ def isolation(nodes: int) -> float:
 
 def held_outage(resource: Resource) -> float:
     """Return the longest network outage that an owner with `hold` always survives."""
-    margin = KERNEL_LATENESS if resource.is_vip else HOOK_TIMEOUT + 0.3
+    margin = HOOK_TIMEOUT + 0.3 if resource.has_service else KERNEL_LATENESS
     return 0.75 * (HOLD_LEASE - margin) - PING_TIMEOUT / 3 - 0.1
 
 

@@ -17,16 +17,33 @@ from tests.chaos.timeline import State, Timeline, Verb, duration, periods
 class Cause(Enum):
     NONE = auto()  # nothing has happened, or only harmless faults
     HANDOVER = auto()  # a planned move or a failback
-    DISRUPTION = auto()  # a fault that affects the owner, or a change of the resource's terms
+    DISRUPTION = auto()  # a fault that affects the owner, a change of terms, or `flip disable`
 
 
 def find_cause(history: Timeline, owner: str, resource: Resource) -> Cause:
     """Return what can explain that an owner ceases to serve at the end of `history`."""
-    if _is_harmed(history, owner, resource) or _is_changing(history, resource):
+    is_unwanted = history[-1].hosts(Verb.UNWANTED, resource.name)
+    if is_unwanted or _is_harmed(history, owner, resource) or _is_changing(history, resource):
         return Cause.DISRUPTION
     if _is_told_to_move(history, owner, resource) or _may_fail_back(history, owner, resource):
         return Cause.HANDOVER
     return Cause.NONE
+
+
+def is_planned_stop(history: Timeline, owner: str, resource: Resource) -> bool:
+    """Return whether no fault can have cost a stopping owner its quorum, or given it a rival."""
+    *_, run = periods(history, lambda state: state.has(owner, Verb.SERVES, resource.name))
+    if resource.kind is Kind.FENCED:  # the voters of an orderly shutdown stay for it
+        run = [state for state in run if not state.hosts(Verb.HALTING)]
+    # A stop that has lost its VIP does not get it back, however long it lasts.
+    slow = [state for state in run if state.has(owner, Verb.STOPPING, resource.name)]
+    began = slow[0].begin if slow else history[-1].begin
+    since = began - bounds.recovery(resource.kind, len(servers(history[-1])))
+    hosts = {owner}
+    if not resource.is_exclusive:  # a former owner may return with its claim
+        hosts = hosts.union(*(state.hosts(Verb.SERVES, resource.name) for state in history))
+    states = [state for state in run if state.end > since]
+    return all(can_keep(state, host, resource) for state in states for host in hosts)
 
 
 def may_overlap(history: Timeline, resource: Resource) -> bool:

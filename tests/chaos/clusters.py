@@ -17,6 +17,7 @@ EXCLUSIVE_LEASE = 7
 FENCED_LEASE = 12
 HOLD_LEASE = 13
 HOOK_TIMEOUT = 2
+SLOW_HOOK_TIMEOUT = 120  # of the services that may stop slowly
 DRAINING_TIME = 8
 # These keep a node's files in the lab's directory. `flip config` does not print them.
 NODE_LOCAL = {"key_file": "key", "state_dir": "state-{id}", "control": "{id}.sock"}
@@ -41,6 +42,7 @@ class Resource(NamedTuple):
     :ivar fails_back: False for `"failback": "manual"`.
     :ivar is_checked: whether it depends on the shared health check.
     :ivar drains: whether its system has `connection_draining`.
+    :ivar vip_first: whether it is a VIP with a service, which starts after it.
     """
 
     name: str
@@ -49,10 +51,19 @@ class Resource(NamedTuple):
     fails_back: bool = True
     is_checked: bool = False
     drains: bool = False
+    vip_first: bool = False
 
     @property
     def is_vip(self) -> bool:
         return self.name[0].isdigit()
+
+    @property
+    def has_service(self) -> bool:
+        return self.vip_first or not self.is_vip
+
+    @property
+    def can_drain(self) -> bool:
+        return self.kind in (Kind.ORDINARY, Kind.PAIR) and not self.has_service
 
     @property
     def is_sharded(self) -> bool:
@@ -91,10 +102,7 @@ class Cluster(NamedTuple):
 
     def with_draining(self) -> Cluster:
         """Return this cluster with `connection_draining` in every system that can have it."""
-        resources = (
-            resource._replace(drains=resource.kind in (Kind.ORDINARY, Kind.PAIR))
-            for resource in self.resources
-        )
+        resources = (resource._replace(drains=resource.can_drain) for resource in self.resources)
         return self._replace(resources=tuple(resources))
 
 
@@ -108,6 +116,9 @@ DATABASE = Resource("db", Kind.FENCED, "store")
 PRIMARY_VIP = Resource("10.77.0.150", Kind.ROLE, "writer")
 HELD_JOB = JOB._replace(kind=Kind.HOLD)
 HELD_VIP = EXCLUSIVE_VIP._replace(kind=Kind.HOLD)
+SIP = Resource("10.77.0.160", Kind.ORDINARY, "sip", vip_first=True)
+HELD_SERVICE = Resource("10.77.0.161", Kind.HOLD, "tunnel", vip_first=True)
+FENCED_SERVICE = Resource("10.77.0.162", Kind.FENCED, "files", vip_first=True)
 # A record that lists all of these names fits no datagram.
 CUSTOMER_VIPS = tuple(
     Resource(
@@ -128,6 +139,9 @@ REPLICAS = Cluster("replicas", "abc", (PRIMARY_VIP,), arbiter="c")
 HOLDING = Cluster("holding", "abcde", (HELD_VIP, HELD_JOB, *VIPS), voters="abc")
 PROXIES = Cluster("proxies", "abc", VIPS)
 FIFTY = Cluster("fifty systems", "abc", CUSTOMER_VIPS, arbiter="c")
+PHONES = Cluster("phones", "abc", (SIP, HELD_SERVICE, *VIPS), voters="abc", spare="d")
+TUNNELS = Cluster("tunnels", "abcde", (HELD_SERVICE, SIP), voters="abc")
+FILES = Cluster("files", "abc", (FENCED_SERVICE, HELD_SERVICE, SIP), voters="abc", spare="d")
 
 
 def configuration(cluster: Cluster, addresses: dict[str, str]) -> Json:
@@ -150,8 +164,13 @@ def _system(resource: Resource, cluster: Cluster) -> Json:
     system: Json = {"type": "failover", "data": []}
     if resource.is_vip:
         system.update(provider="address", config={"interface": "eth0"})
-    else:
-        system.update(alive=SERVICE, down=SERVICE, hook_timeout=HOOK_TIMEOUT * 1000)
+    if resource.has_service:
+        hook = [SERVICE, "beside"] if resource.is_vip else SERVICE
+        must_fit_lease = resource.kind in (Kind.EXCLUSIVE, Kind.HOLD)
+        timeout = HOOK_TIMEOUT if must_fit_lease else SLOW_HOOK_TIMEOUT
+        system.update(alive=hook, down=hook, hook_timeout=timeout * 1000)
+    if resource.vip_first:
+        system.update(vip_first=True)
     if resource.is_exclusive:
         system.update(exclusive=True, voters=[*cluster.voters])
     else:
@@ -174,6 +193,6 @@ def _settings_of_kind(resource: Resource) -> Json:
         case Kind.HOLD:
             return {"lease": HOLD_LEASE * 1000, "on_isolation": "hold"}
         case Kind.FENCED:
-            return {"lease": FENCED_LEASE * 1000, "hook_timeout": 120_000, "fence": "watchdog"}
+            return {"lease": FENCED_LEASE * 1000, "fence": "watchdog"}
         case Kind.ROLE:
             return {"check": {"role": True, "standby": 10, "run": [SERVICE]}}

@@ -13,7 +13,7 @@ from copy import deepcopy
 
 from flip.consensus.voters import awaits_leases
 from tests.chaos import edits
-from tests.chaos.clusters import NODE_LOCAL, Json
+from tests.chaos.clusters import NODE_LOCAL, Json, Kind
 from tests.chaos.faults import neighbours
 from tests.chaos.lab import Lab
 from tests.chaos.observers import NoVerdict
@@ -35,6 +35,42 @@ def move(lab: Lab, host: str) -> None:
     target = lab.random.choice(lab.peers(host))
     lab.observers.begin(host, Verb.MOVED, lab.cluster.resources[0].name)
     _start(lab, host, "move", lab.cluster.resources[0].name, target)
+
+
+def disable(lab: Lab, host: str) -> None:
+    resource = lab.cluster.resources[0]
+    system = edits.system_name(_download(lab, host), resource)
+    lab.observers.begin(host, Verb.UNWANTED, resource.name)
+    _start(lab, host, "disable", system, "--yes")
+
+
+def await_disable(lab: Lab, host: str) -> None:
+    """Wait for `disable`. If it reports success, hold flip to that."""
+    _, process = _await_latest(lab)
+    if process.wait(0) == 0:
+        lab.observers.begin(host, Verb.DISABLED, lab.cluster.resources[0].name)
+
+
+def enable(lab: Lab, host: str) -> None:
+    """Enable the first resource, and wait until the command has succeeded."""
+    resource = lab.cluster.resources[0]
+    system = edits.system_name(_download(lab, host), resource)
+    late_start = lab.directory / f"late-{resource.name}"  # see service.sh
+    if resource.kind is not Kind.HOLD:  # whose `hook_timeout` is too short
+        late_start.touch()
+    lab.observers.end(Verb.DISABLED)
+    _start(lab, host, "enable", system, "--yes")
+    await_success(lab)
+    lab.observers.end(Verb.UNWANTED)
+    late_start.unlink(missing_ok=True)
+
+
+def apply_older_file(lab: Lab, host: str) -> None:
+    """Add a data point in a file from before `disable`, which must not enable the system."""
+    resource = lab.cluster.resources[0]
+    with _changing(lab, host) as file:
+        del edits.systems(file)[edits.system_name(file, resource)]["disabled"]
+        edits.add_data_point(file, beside=resource)
 
 
 def rename(lab: Lab, host: str) -> None:

@@ -72,9 +72,20 @@ def reaches_voters(state: State, host: str) -> bool:
     return _is_majority(state, reached, Verb.VOTERS)
 
 
+def occupied(state: State, resource: Resource) -> set[str]:
+    """Return the hosts that have any part of a resource: its VIP or its service."""
+    return state.hosts(Verb.HOLDS, resource.name) | state.hosts(Verb.SERVES, resource.name)
+
+
+def complete(state: State, resource: Resource) -> set[str]:
+    """Return the hosts that have all parts of a resource."""
+    holders = state.hosts(Verb.HOLDS, resource.name)
+    return holders & state.hosts(Verb.SERVES, resource.name) if resource.vip_first else holders
+
+
 def is_served(state: State, resource: Resource) -> bool:
     """Return whether a resource works, on a host where it can stay."""
-    owners = state.hosts(Verb.HOLDS, resource.name) - state.hosts(Verb.DOWN)
+    owners = complete(state, resource) - state.hosts(Verb.DOWN)
     owners -= state.hosts(Verb.STOPPING, resource.name) | state.hosts(Verb.UNHEALTHY)
     if resource.is_vip:
         owners &= state.hosts(Verb.ANSWERS, resource.name)
@@ -85,7 +96,7 @@ def is_served(state: State, resource: Resource) -> bool:
 
 def is_owed(state: State, resource: Resource) -> bool:
     """Return whether the guarantees ask for a resource to be served."""
-    if state.hosts(Verb.STOPPING, resource.name):
+    if state.hosts(Verb.STOPPING, resource.name) or state.hosts(Verb.UNWANTED, resource.name):
         return False
     return any(_can_serve(state, group, resource) for group in _connected_groups(state))
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from itertools import permutations
 
 from tests.chaos import switch
-from tests.chaos.clusters import CLIENT, DATABASE, WITNESS
+from tests.chaos.clusters import CLIENT, FENCED_LEASE, WITNESS
 from tests.chaos.expectations import are_connected
 from tests.chaos.lab import Lab
 from tests.chaos.timeline import Fact, Verb
@@ -161,9 +161,17 @@ def _note(lab: Lab, links: list[Link], verb: Verb) -> None:
 
 
 def slow_stop(lab: Lab, host: str) -> None:
-    """Make the next stop of the fenced service last for several leases."""
-    seconds = lab.random.randint(35, 50)
-    (lab.directory / f"{host}.slow-{DATABASE.name}").write_text(str(seconds))
+    """Make the next stop of the cluster's first resource last for several leases."""
+    _delay_stop(lab, host, lab.random.randint(35, 50))
+
+
+def long_stop(lab: Lab, host: str) -> None:
+    """Make that stop last for more than one lease."""
+    _delay_stop(lab, host, FENCED_LEASE + lab.random.randint(3, 10))
+
+
+def _delay_stop(lab: Lab, host: str, seconds: int) -> None:
+    (lab.directory / f"{host}.slow-{lab.cluster.resources[0].name}").write_text(str(seconds))
 
 
 def fail_check(lab: Lab, host: str) -> None:

@@ -17,7 +17,7 @@ OLD_RELEASE = "2358fcfe"  # 0.2.0
 
 
 class Defect(NamedTuple):
-    """A method that does nothing but return a constant."""
+    """A method or function that does nothing but return a constant."""
 
     module: str
     method: str
@@ -28,6 +28,10 @@ DEFECTS = {
     "ignored-grants": Defect("flip.exclusive.voter", "_Ledger.is_free", True),
     "no-failover": Defect("flip.membership.roster", "Roster.accuse", None),
     "no-deadline": Defect("flip.addresses.draining.copies", "LoopbackCopies._seconds_left", 1.0),
+    "hasty-voters": Defect("flip.reconciler.voter_exit", "VoterExit._find_dependents", ()),
+    "hasty-commands": Defect("flip.cli.progress", "follow", {"state": "served", "text": ""}),
+    "service-first": Defect("flip.reconciler.vip_first", "VipFirst.applies", False),
+    "always-planned": Defect("flip.reconciler.planned_stops", "PlannedStops.is_planned", True),
 }
 
 

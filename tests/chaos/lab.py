@@ -120,6 +120,9 @@ class Lab:
             self.observers.begin(host, Verb.DOWN)
         for host in exited & state.hosts(Verb.LEAVING) - state.hosts(Verb.DOWN):
             self.observers.begin(host, Verb.DOWN)
+        if state.hosts(Verb.HALTING):
+            for host in exited & state.hosts(Verb.LEAVING) - state.hosts(Verb.OFF):
+                self.machines[host].power_off()
         for name, process in self.commands.items():
             if state.hosts(Verb.RUNS, name) and not process.running:
                 self.observers.end(Verb.RUNS, target=name)

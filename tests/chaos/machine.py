@@ -113,7 +113,7 @@ class Machine:
             self._observers.begin(self.name, Verb.DOWN)
             self._observers.begin(self.name, Verb.OFF)
             self._signal_all(signal.SIGSTOP)  # so that none reacts to the death of another
-            self._observers.end(Verb.HOLDS, Verb.STOPPING, host=self.name)
+            self._observers.end(Verb.HOLDS, Verb.SERVES, Verb.STOPPING, host=self.name)
             self._switch.plug(self._host, False)
             self._switch.forget(self._host)
             self._erase_memory()
@@ -135,8 +135,9 @@ class Machine:
         wait_until(lambda: not self._signal_all(signal.SIGKILL), f"{self.name} has no process")
         if self._daemon is not None:
             self._daemon.close()
-        for delay in self._directory.glob(f"{self.name}.slow-*"):
-            delay.unlink()
+        for kind in ("slow", "running"):  # see service.sh
+            for marker in self._directory.glob(f"{self.name}.{kind}-*"):
+                marker.unlink()
         *in_memory, _ = VolatileFile(self._directory / f"state-{self.name}/any").for_reading()
         for record in in_memory:
             shutil.rmtree(Path(record).parent)

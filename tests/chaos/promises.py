@@ -8,15 +8,24 @@ from itertools import dropwhile, pairwise
 from typing import NamedTuple
 
 from tests.chaos import bounds
-from tests.chaos.causes import Cause, find_cause, is_single_event, may_overlap, was_shared
+from tests.chaos.causes import (
+    Cause,
+    find_cause,
+    is_planned_stop,
+    is_single_event,
+    may_overlap,
+    was_shared,
+)
 from tests.chaos.clusters import FENCED_LEASE, Kind, Resource
 from tests.chaos.excuses import failure_during_restart, find_excuse
 from tests.chaos.expectations import (
+    complete,
     deadline,
     is_contested,
     is_out,
     is_served,
     may_have_quorum,
+    occupied,
     reaches_voters,
     servers,
 )
@@ -61,11 +70,12 @@ def judge(timeline: Timeline, resources: Sequence[Resource]) -> list[Breach]:
 
 def never_two_owners(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
     def owners(state: State) -> list[str]:
-        return sorted(state.hosts(Verb.HOLDS, resource.name))
+        return sorted(occupied(state, resource))
 
     tolerance = bounds.KERNEL_SKEW if resource.is_vip else 0.0
     for period in periods(timeline, lambda state: len(owners(state)) > 1):
-        if duration(period) > tolerance:
+        runs_twice = any(len(state.hosts(Verb.SERVES, resource.name)) > 1 for state in period)
+        if runs_twice or duration(period) > tolerance:
             detail = f"on {' and '.join(owners(period[0]))} for {duration(period):.2f} s"
             yield Breach(period[0].begin, "two owners", resource, detail)
 
@@ -101,7 +111,7 @@ def released_on_request(timeline: Timeline, resource: Resource) -> Iterator[Brea
     def is_vacating(state: State, host: str) -> bool:
         return state.has(host, Verb.VACATING)
 
-    limit = bounds.DELAY + (0.0 if resource.is_vip else bounds.SERVICE_STOP)
+    limit = bounds.DELAY + (bounds.SERVICE_STOP if resource.has_service else 0.0)
     for period, host in _kept(timeline, resource, is_vacating, limit):
         detail = f"kept by {host} for {duration(period):.2f} s"
         yield Breach(period[0].begin, "slow handover", resource, detail)
@@ -209,6 +219,49 @@ def accepts_new_connections(timeline: Timeline, resource: Resource) -> Iterator[
             yield Breach(period[0].begin, "no new connections", resource, detail)
 
 
+def runs_nowhere_while_disabled(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    def runs(state: State) -> bool:
+        return bool(state.hosts(Verb.DISABLED, resource.name) and occupied(state, resource))
+
+    for period in periods(timeline, runs):
+        hosts = " and ".join(sorted(occupied(period[0], resource)))
+        detail = f"on {hosts} for {duration(period):.2f} s"
+        yield Breach(period[0].begin, "runs while disabled", resource, detail)
+
+
+def runs_once_enabled(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for period in periods(timeline, lambda state: bool(state.hosts(Verb.UNWANTED, resource.name))):
+        last = period[-1]
+        if last is not timeline[-1] and not complete(last, resource):
+            yield Breach(last.end, "not enabled", resource, "although the command has succeeded")
+
+
+def stopped_before_power_off(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for state, fact in beginnings(timeline, Verb.OFF):
+        if state.hosts(Verb.HALTING) and fact.host in occupied(state, resource):
+            yield Breach(state.begin, "unclean shutdown", resource, f"of {fact.host}")
+
+
+def vip_surrounds_its_service(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    for state, fact in beginnings(timeline, Verb.BARE_START):
+        yield Breach(state.begin, "start without VIP", resource, f"on {fact.host}")
+    for state, fact in beginnings(timeline, Verb.BARE_STOP):
+        if is_planned_stop(until(timeline, state), fact.host, resource):
+            yield Breach(state.begin, "stop without VIP", resource, f"on {fact.host}")
+
+
+def vip_awaits_no_stop_without_quorum(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    def stops_alone(state: State, host: str) -> bool:
+        is_stopping = resource.vip_first and state.has(host, Verb.STOPPING, resource.name)
+        is_up = not state.has(host, Verb.DOWN)
+        return is_stopping and is_up and not may_have_quorum(state, host, resource)
+
+    nodes = max((len(servers(state)) for state in timeline), default=0)
+    for period, host in _kept(timeline, resource, stops_alone, bounds.isolation(nodes)):
+        detail = f"on {host} for {duration(period):.1f} s"
+        yield Breach(period[0].begin, "VIP remains", resource, detail)
+
+
 COMMON_PROMISES = (
     served_in_time,
     interrupted_only_for_a_cause,
@@ -217,6 +270,11 @@ COMMON_PROMISES = (
     copied_only_by_an_owner,
     copies_end_in_time,
     accepts_new_connections,
+    runs_nowhere_while_disabled,
+    runs_once_enabled,
+    stopped_before_power_off,
+    vip_surrounds_its_service,
+    vip_awaits_no_stop_without_quorum,
 )
 PROMISES = {
     Kind.ORDINARY: (one_connected_owner, overlaps_only_for_a_cause, expires_without_daemon),
@@ -247,8 +305,9 @@ def _judge_gap(history: Timeline, gap: Timeline, after: State, resource: Resourc
     cause = find_cause(history, owner, resource)
     if cause is Cause.DISRUPTION:
         return ""
-    is_kept = all(state.has(owner, Verb.HOLDS, resource.name) for state in gap)
-    if resource.is_vip and is_kept:  # only the answers were missing
+    is_kept = all(owner in complete(state, resource) for state in gap)
+    is_stopping = gap[0].has(owner, Verb.STOPPING, resource.name)
+    if resource.is_vip and is_kept and not is_stopping:  # only the answers were missing
         return "interrupted" if net_duration(gap) > bounds.ALLOWANCE else ""
     if cause is Cause.NONE:
         return "interrupted"
@@ -299,8 +358,10 @@ def _kept(
 def _needs_reset(last_lease: Timeline, host: str, resource: Resource) -> bool:
     """Return whether a host could neither stop a resource nor keep its lease."""
     latest = last_lease[-1]
+    if latest.hosts(Verb.HALTING):
+        return False
     if latest.has(host, Verb.UNGUARDED):
-        return any(state.has(host, Verb.HOLDS, resource.name) for state in last_lease)
+        return any(host in occupied(state, resource) for state in last_lease)
     if not latest.has(host, Verb.STOPPING, resource.name):
         return False
     if any(state.has(host, Verb.DOWN) for state in last_lease):

@@ -6,13 +6,23 @@ import math
 import textwrap
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
 
 from tests.chaos import bounds
+from tests.chaos.causes import is_planned_stop
 from tests.chaos.clusters import Kind, Resource
 from tests.chaos.expectations import bound, is_out
 from tests.chaos.installation import OLD_RELEASE
 from tests.chaos.rounds import Result
-from tests.chaos.timeline import Verb, beginnings, between, concerning, duration, net_duration
+from tests.chaos.timeline import (
+    Verb,
+    beginnings,
+    between,
+    concerning,
+    duration,
+    net_duration,
+    until,
+)
 
 MOST_BREACHES = 8  # that are printed for a round
 ROW = "{:<17}{:>7}{:>7}{:>14}{:>17}{:>17}{:>8}"
@@ -51,10 +61,10 @@ def describe(result: Result) -> Iterator[str]:
         yield f"    incomplete: {result.problem}"
 
 
-def failure(result: Result, defect: str | None, draining: bool) -> Iterator[str]:
+def failure(result: Result, defect: str | None, focus: str) -> Iterator[str]:
     """Yield what a reader needs to investigate a round."""
     plant = f" PLANT={defect}" if defect else ""
-    programme = " DRAINING=1" if draining else ""
+    programme = f" {focus.upper()}=1" if focus else ""
     yield from describe(result)
     yield f"    evidence: {result.directory}/timeline, and the logs beside it"
     yield f"    repeat:   make chaos SEED={result.seed} ROUNDS=1{plant}{programme}"
@@ -78,9 +88,45 @@ def summary(results: Sequence[Result]) -> Iterator[str]:
         f"Rounds with connection draining: {sum(result.cluster.drains for result in results)};"
         f" {_reached(results, Verb.DRAINS)} drained, {_reached(results, Verb.FORWARDS)} forwarded."
     )
+    yield _tally("Rounds that reached", (name for result in results for name in features(result)))
     yield _tally("Breaches", (breach.name for result in results for breach in result.breaches))
     yield _tally("Excused", (breach.excuse for result in results for breach in result.excused))
     yield _tally("Rounds", map(verdict, results))
+
+
+def features(result: Result) -> list[str]:
+    """Return what a round has reached of `flip disable`, the shutdown and `vip_first`."""
+    story = between(result.timeline, result.settled, math.inf)
+
+    def saw(*verbs: Verb) -> bool:
+        return any(all(map(state.hosts, verbs)) for state in story)
+
+    starts = beginnings(result.timeline, Verb.SERVES)
+    has_started = any(state.begin > result.settled for state, _ in starts)
+    has_all = saw(Verb.DISABLED) and saw(Verb.HALTING) and has_started
+    reached = {
+        "disable": saw(Verb.DISABLED),
+        "shutdown": saw(Verb.HALTING),
+        "shutdown with a slow stop": saw(Verb.HALTING, Verb.STOPPING),
+        "start after the VIP": has_started,
+        "planned stop before the VIP": _has_planned_stop(result),
+        "all three features": has_all,
+        "all three with hold": has_all and result.cluster.kind is Kind.HOLD,
+        "all three with a change": has_all and ("apply", 0) in result.commands,
+        "all three with a removal": has_all and saw(Verb.REMOVED),
+    }
+    return [name for name, is_reached in reached.items() if is_reached]
+
+
+def _has_planned_stop(result: Result) -> bool:
+    """Return whether a service has stopped at a time when the checker demands its VIP."""
+    resources = {resource.name: resource for resource in result.cluster.resources}
+    return any(
+        is_planned_stop(until(result.timeline, before), fact.host, resources[fact.target])
+        for before, after in pairwise(result.timeline)
+        for fact in before.facts - after.facts
+        if fact.verb is Verb.SERVES and fact.target in resources and after.begin > result.settled
+    )
 
 
 def _row(kind: Kind, results: Sequence[Result]) -> str:

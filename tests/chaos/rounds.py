@@ -15,7 +15,7 @@ from tests.chaos.installation import Versions
 from tests.chaos.lab import STEADY, Lab, open_lab
 from tests.chaos.observers import NoVerdict
 from tests.chaos.promises import Breach, judge
-from tests.chaos.stories import DRAINING_PROGRAMME, NEVER_MIXED, PROGRAMME, Story
+from tests.chaos.stories import NEVER_MIXED, PROGRAMMES, SERVICE_PROGRAMME, Story
 from tests.chaos.timeline import Timeline, Verb, between
 
 MIXED_SHARE = 0.25  # of the rounds have nodes of the previous release
@@ -52,23 +52,24 @@ class Result:
         return not self.breaches and not self.problem
 
 
-def play(seed: int, versions: Versions, parent: Path, draining: bool = False) -> Result:
+def play(seed: int, versions: Versions, parent: Path, focus: str = "") -> Result:
     """Play and judge a round, in a new directory below `parent`.
 
-    :param draining: whether the round must have `connection_draining`.
+    :param focus: a key of `PROGRAMMES`.
     """
     random = Random(seed)
-    programme = DRAINING_PROGRAMME if draining else PROGRAMME
+    programme = PROGRAMMES[focus]
     cluster, story = programme[seed % len(programme)]
     result = Result(seed, cluster, story, parent / str(seed))
     result.directory.mkdir()
     code = dict.fromkeys(cluster.hosts, versions.new)
     old = _choose_old_hosts(cluster, random)
-    if versions.old is not None and story not in NEVER_MIXED:
+    can_mix = story not in NEVER_MIXED and (cluster, story) not in SERVICE_PROGRAMME
+    if versions.old is not None and can_mix:
         result.old = old
         code |= dict.fromkeys(old, versions.old)
     is_chosen = Random(f"draining {seed}").random() < DRAINING_SHARE
-    if draining or (is_chosen and not result.old):
+    if focus == "draining" or (is_chosen and not result.old):
         result.cluster = cluster = cluster.with_draining()
     try:
         with open_lab(cluster, result.directory, code, random) as lab:

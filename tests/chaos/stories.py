@@ -1,7 +1,7 @@
 """What happens to a settled cluster in a round.
 
 Random faults rarely meet a narrow window, so most stories lead into one first. All stay within the
-assumptions of docs/guarantees.md: for example, only a fenced service stops slowly.
+assumptions of docs/guarantees.md: for example, an exclusive service without a fence stops quickly.
 """
 
 from __future__ import annotations
@@ -13,15 +13,19 @@ from tests.chaos import bounds, commands, faults
 from tests.chaos.clusters import (
     FENCED,
     FIFTY,
+    FILES,
     FIVE,
     HOLDING,
     PAIR,
+    PHONES,
     PROXIES,
     REPLICAS,
     TRIO,
+    TUNNELS,
     Cluster,
     Kind,
 )
+from tests.chaos.expectations import occupied
 from tests.chaos.lab import STEADY, Lab, Step
 from tests.chaos.timeline import Fact, Verb
 
@@ -248,9 +252,90 @@ def stale_primary(lab: Lab) -> None:
     _strike(lab, FAULTS, lab.random.randint(1, 2))
 
 
+def shutdown(lab: Lab) -> None:
+    """All hosts power off while the fenced service needs longer than a lease to stop."""
+    for host in lab.members():
+        lab.do(faults.long_stop, host)
+    _power_cycle(lab)
+
+
+def shutdown_during_change(lab: Lab) -> None:
+    """All hosts power off while a command is already stopping the fenced service."""
+    change = lab.random.choice([commands.disable, commands.rename, commands.remove_server])
+    if change is commands.remove_server:
+        _grow(lab)
+    _begin_slow_stop(lab, [change])
+    _power_cycle(lab)
+    if change is commands.disable:
+        lab.do(commands.enable, lab.random.choice(lab.members()))
+
+
+def maintenance(lab: Lab) -> None:
+    """A system is disabled. It stays so through a change and a shutdown, until it is enabled."""
+    change = lab.random.choice([commands.apply_older_file, commands.rename, commands.remove_server])
+    if change is commands.remove_server and lab.cluster.spare:
+        _grow(lab)
+    (owner,) = lab.owners()
+    if lab.cluster.kind is not Kind.HOLD:
+        lab.do(faults.long_stop, owner)
+    _disable(lab, lab.members())
+    commands.await_success(lab)
+    lab.do(change, owner)
+    commands.await_success(lab)
+    lab.await_outcome(STEADY)
+    _power_cycle(lab)
+    lab.do(commands.enable, lab.random.choice(lab.members()))
+
+
+def outdated_standby(lab: Lab) -> None:
+    """A standby misses `flip disable`, and cannot fetch the change when it returns among faults."""
+    (owner,) = lab.owners()
+    resource = lab.cluster.resources[0]
+    standby = lab.random.choice(lab.peers(owner))
+    lab.do(faults.block_tcp, standby)
+    lab.do(faults.power_off, standby)
+    lab.await_outcome(2 * STEADY)
+    _disable(lab, lab.members())
+    lab.wait(lambda: not occupied(lab.observers.state(), resource), "the disabled system to stop")
+    lab.observers.begin(owner, Verb.DISABLED, resource.name)  # the lab knows what flip cannot
+    lab.start(standby)
+    _strike(lab, (*FAILURES, *INTERRUPTIONS), lab.random.randint(0, 2))
+    lab.await_outcome()
+    _repair_and_enable(lab)
+
+
+def disabled_while_holding(lab: Lab) -> None:
+    """The owner and a voter are cut off and renew the lease, so `flip disable` must not succeed."""
+    (owner,) = lab.owners()
+    lab.do(faults.isolate_with_voter, owner)
+    lab.await_outcome()
+    _disable(lab, [peer for peer in lab.peers(owner) if peer not in faults.neighbours(lab, owner)])
+    _repair_and_enable(lab)
+
+
+def isolated_while_stopping(lab: Lab) -> None:
+    """The owner is cut off during a planned stop, and so must not keep its VIP until the end."""
+    owner = _begin_slow_stop(lab, [commands.drain, commands.move, faults.stop])
+    lab.pause(lab.random.choice(PAUSES))
+    lab.do(faults.isolate, owner)
+
+
 Story = Callable[[Lab], None]
 
-# Seeds take these in turn, so that any 32 consecutive rounds play them all.
+# The rounds of `--services`. The previous release lacks what they test.
+SERVICE_PROGRAMME: tuple[tuple[Cluster, Story], ...] = (
+    (FILES, maintenance),
+    (FILES, shutdown),
+    (PHONES, isolated_while_stopping),
+    (TUNNELS, disabled_while_holding),
+    (FILES, shutdown_during_change),
+    (PHONES, outdated_standby),
+    (TUNNELS, maintenance),
+    (FENCED, shutdown),
+    (FILES, random_steps),
+    (PHONES, maintenance),
+)
+# Seeds take these in turn, so that any 42 consecutive rounds play them all.
 PROGRAMME: tuple[tuple[Cluster, Story], ...] = (
     (TRIO, one_failure),
     (FENCED, stuck_owner),
@@ -284,11 +369,13 @@ PROGRAMME: tuple[tuple[Cluster, Story], ...] = (
     (FIVE, minority),
     (FENCED, harmless_faults),
     (HOLDING, random_steps),
+    *SERVICE_PROGRAMME,
 )
 # With `--draining`, every second round aims at the short time for which connections drain.
 _AIMED = cycle((cluster, faults_while_draining) for cluster in (PROXIES, PAIR, PROXIES))
 _ELIGIBLE = [(cluster, story) for cluster, story in PROGRAMME if cluster.with_draining().drains]
 DRAINING_PROGRAMME = tuple(chain.from_iterable(zip(_AIMED, _ELIGIBLE, strict=False)))
+PROGRAMMES = {"": PROGRAMME, "draining": DRAINING_PROGRAMME, "services": SERVICE_PROGRAMME}
 # These can meet a defect of the previous release.
 NEVER_MIXED = (removed_while_holding, former_owner_returns, relayed_crash, partial_partition)
 
@@ -321,6 +408,44 @@ def _time(lab: Lab, host: str, event: str) -> None:
 
 def _grow(lab: Lab) -> None:
     lab.do(commands.add_server, lab.cluster.spare)
+    lab.await_outcome()
+
+
+def _disable(lab: Lab, hosts: Sequence[str]) -> None:
+    """Run `flip disable` to its end on one of the hosts."""
+    host = lab.random.choice(hosts)
+    lab.do(commands.disable, host)
+    commands.await_disable(lab, host)
+
+
+def _repair_and_enable(lab: Lab) -> None:
+    """End all faults, confirm that the system has stopped everywhere, and enable it."""
+    faults.repair(lab)
+    commands.await_all(lab)
+    lab.await_outcome()
+    _disable(lab, lab.members())
+    commands.await_success(lab)
+    lab.do(commands.enable, lab.random.choice(lab.members()))
+
+
+def _power_cycle(lab: Lab) -> None:
+    """Shut all hosts down, at once or in any order, and boot the members again.
+
+    As under systemd, a host loses its power when its daemon has exited.
+    """
+    members = lab.members()
+    gap = lab.random.choice([0, 0, 1, 4])
+    lab.observers.begin(lab.cluster.hosts, Verb.HALTING)
+    for host in lab.random.sample(lab.cluster.hosts, len(lab.cluster.hosts)):
+        if lab.machines[host].has_daemon:
+            lab.do(faults.stop, host)
+            lab.pause(gap)
+    leaving = lab.observers.state().hosts(Verb.LEAVING)
+    lab.wait(lambda: leaving <= lab.observers.state().hosts(Verb.OFF), "all hosts to power off")
+    lab.observers.end(Verb.HALTING)
+    for host in lab.random.sample(members, len(members)):
+        lab.pause(lab.random.choice(PAUSES))
+        lab.start(host)
     lab.await_outcome()
 
 

@@ -20,6 +20,9 @@ class Verb(StrEnum):
     ACCEPTS = auto()  # it serves the client's new TCP connections to a VIP that can drain
     DRAINS = auto()  # it has a copy of the VIP on lo, which does not count as holding it
     FORWARDS = auto()  # it has an nftables table of the netdev family
+    SERVES = auto()  # the service beside a VIP runs
+    BARE_START = auto()  # for a moment: that service has missed its VIP at its start
+    BARE_STOP = auto()  # the same, at the end of its stop
     STOPPING = auto()  # its service is in a slow stop
     RESET = auto()  # its watchdog device has expired
     EXITED = auto()  # its daemon has ended unasked
@@ -39,6 +42,9 @@ class Verb(StrEnum):
     CHANGED = auto()  # the operator has tried there to change the `edits.terms` of a resource
     MOVED = auto()  # the operator has tried there to change the placement of a resource
     REMOVED = auto()  # the operator has tried to remove its server
+    UNWANTED = auto()  # from the start of `flip disable` until `flip enable` has succeeded
+    DISABLED = auto()  # from the success of `flip disable` until `flip enable` starts
+    HALTING = auto()  # all hosts are being shut down in order, without any fault
     UNHEALTHY = auto()  # its shared health check fails
     VACATING = auto()  # it has accepted a drain or a stop, in a healthy cluster
     PRIMARY = auto()
@@ -51,6 +57,12 @@ class Verb(StrEnum):
     VOTERS = auto()
 
 
+_REACTIONS = frozenset(
+    {Verb.HOLDS, Verb.ANSWERS, Verb.ACCEPTS, Verb.DRAINS, Verb.FORWARDS}
+    | {Verb.SERVES, Verb.BARE_START, Verb.BARE_STOP}
+)
+
+
 class Fact(NamedTuple):
     """A statement, such as "a holds db" or "a cut b"."""
 
@@ -61,7 +73,7 @@ class Fact(NamedTuple):
     @property
     def disturbs(self) -> bool:
         """True if flip gets time to react when this fact begins or ends."""
-        return self.verb not in (Verb.HOLDS, Verb.ANSWERS, Verb.ACCEPTS, Verb.DRAINS, Verb.FORWARDS)
+        return self.verb not in _REACTIONS
 
 
 class Event(NamedTuple):
