@@ -165,8 +165,8 @@ without `voters` |
 - one of flip's settings in a `config` where it has no effect, such as `exclusive`, or
   `kernel_lease` without the provider. Common names such as `port` pass if the system has programs
   of your own, which may read them;
-- a setting that others leave without effect, such as `watchdog_device` without a `fence`, or
-  `"on_isolation": "release"` with a `quorum` of 1;
+- a setting that others leave without effect, such as `watchdog_device` without a `fence`,
+  `vip_first` without VIPs or a service, or `"on_isolation": "release"` with a `quorum` of 1;
 - a lease too short for the number of addresses;
 - a `max_packet` too small for the system names;
 - in the container image, state without a volume, exclusive hooks, units or a fence;

@@ -106,7 +106,8 @@ SYSTEM = (
         "vip_first",
         FLAG,
         False,
-        "Whether the service starts after its VIPs, and stops before them in a planned stop.",
+        "Whether the service [starts after its VIPs](units.md#vip-first), and stops before them in"
+        " a planned stop. It needs `provider`, and `units` or hooks.",
     ),
     Setting(
         "disabled",

@@ -521,7 +521,7 @@ class Reconciler:
         self.cluster_view.ranks.apply(MismatchEvent.SEPARATED)  # peers may have taken over (R7)
         self.roles.update(voted_down=True)
         for system in self.systems.values():
-            system.stops.voted_down()
+            system.voted_down()
         self._reannouncer.repeat()
 
     def _pauses_changed(self) -> None:

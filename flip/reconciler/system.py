@@ -123,9 +123,9 @@ class SystemReconciler:
             concurrency=lambda: concurrency(self.system),
             stuck_after=lambda: stuck_after(self.system),
         )
-        self.stops = PlannedStops(resource_table, cluster_view, self._gates, permit, is_healthy)
+        self._stops = PlannedStops(resource_table, cluster_view, self._gates, permit, is_healthy)
         self._vip_first = order = VipFirst(
-            resource_table, runner, verify_runner, self.stops.is_planned, self._ends_start
+            resource_table, runner, verify_runner, self._stops.is_planned, self._ends_start
         )
         self._attempts = Attempts(
             resource_table, clock, runner, permit, self._hook_queue, quarantine, journal, order
@@ -320,7 +320,7 @@ class SystemReconciler:
         gates_changed = self._gates.update(self.system, readiness, state, giving_way)
         if readiness.leaves(self.system.name):
             self._handover.hurry()
-        self.stops.update()
+        self._stops.update()
         self._vip_first.review()
         if gates_changed:
             self.mark_all()
@@ -360,6 +360,11 @@ class SystemReconciler:
             if holding is not None and (holding.phase is Phase.HELD or holding.running == "alive"):
                 holding.announce_again()
                 self.mark((datum,))
+
+    def voted_down(self) -> None:
+        """Note that peers have taken this node for down, and may have acquired its VIPs."""
+        self._stops.voted_down()
+        self._vip_first.review()
 
     def crashed(self, datum: str, reason: str) -> None:
         """Handle the failure of a held data point's unit, which systemd is about to restart."""

@@ -63,6 +63,7 @@ from flip.reconfiguration.prediction import predict
 from flip.reconfiguration.reload import Reload
 from flip.reconfiguration.review_report import (
     key_warnings,
+    order_changes,
     review_refusals,
     review_warnings,
     risks_old_leases,
@@ -372,7 +373,7 @@ class ConfigCommands:
         lost = now.lost.keys() - now.members.keys()
         changed = changes(before, after, {*wanted.leaving, *lost})
         answer: Answer = {
-            "changes": changed + server_changes(now, wanted),
+            "changes": changed + order_changes(before, after) + server_changes(now, wanted),
             "doubts": warnings,
             "refusals": refusals,
             "risks_two_owners": bool(doubled) or risks_old_leases(refusals, wanted, answers),

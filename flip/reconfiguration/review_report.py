@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from flip.config import Config
 from flip.config.changes.description import describe
 from flip.consensus import older_nodes
 from flip.consensus.objections import Objection
@@ -84,6 +85,15 @@ def key_warnings(current: Revision, wanted: Revision) -> list[str]:
     if has_rotated and wanted.old_key != current.old_key and current.old_key in wanted.keys:
         return ["key: this is the previous key, so the last rotation is undone"]
     return []
+
+
+def order_changes(before: Config, after: Config) -> list[str]:
+    """Say for each system whose `vip_first` changes that a running service does not notice."""
+    return [
+        f"{name}: vip_first restarts nothing; it takes effect at the next start or stop"
+        for name, system in after.systems.items()
+        if name in before.systems and system.vip_first != before.systems[name].vip_first
+    ]
 
 
 def server_changes(current: Revision, wanted: Revision) -> list[str]:

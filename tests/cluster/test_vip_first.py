@@ -1,6 +1,6 @@
 """`vip_first` in simulated clusters."""
 
-from hamcrest import assert_that, empty, equal_to, has_item
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 
 from flip.monitoring.status import status
 from flip.simulation.distributions import Uniform
@@ -75,6 +75,12 @@ class VipFirstCase(ServiceCase):
             self.world["n1"].hook_time = Uniform(seconds, seconds)
         self.fault(f"slow-start n1/{DB}:{seconds}s", "drain n0")
         self.expect("n1", 1, *UP[: 2 if "units" in settings else 1])
+
+    def lapse(self, owner):
+        """Let the lease of a node run out, although it keeps its quorum."""
+        for id in self.world.machines:
+            self.patch(self.parts(id).lease_server, "_ignores", lambda *arguments: True)
+        self.world.run_until(lambda: self.parts(owner).lease_client.permits["ip"].lapsed(VIP), 10)
 
     def parts(self, id):
         return self.world[id].running_node.parts
@@ -162,6 +168,8 @@ class PlannedTests(VipFirstCase):
     def test_changing_the_setting_restarts_nothing_and_orders_the_next_stop(self):
         for before, after, steps in ((UNITS, PLAIN, PLANNED), (PLAIN, UNITS, UNPLANNED)):
             self.agreed(before)
+            preview = apply(self.world, "n2", described(**after), dry=True)
+            assert_that(preview["changes"], has_item(contains_string("at the next start")))
             self.change(after)
             self.expect_steps(3)
             self.fault("drain n0")
@@ -210,9 +218,7 @@ class UnplannedTests(VipFirstCase):
 
     def test_lapsed_lease_ends_a_planned_stop_but_leaves_the_fence_armed(self):
         self.stopping(FENCED)
-        for id in ("n1", "n2"):
-            self.patch(self.parts(id).lease_server, "_ignores", lambda *arguments: True)
-        self.world.run_until(lambda: self.parts("n0").lease_client.permits["ip"].lapsed(VIP), 10)
+        self.lapse("n0")
         self.expect("n0", 0.1, "-VIP")
         assert_that(self.world["n0"].watchdog.armed)
 
@@ -224,6 +230,27 @@ class UnplannedTests(VipFirstCase):
             self.fault("drain n0")
             self.lift("cut n0")
             self.expect("n0", 5, "-VIP")
+
+    def test_vip_goes_first_if_the_service_has_failed(self):
+        self.agreed(PLAIN)
+        self.parts("n0").reconciler.systems["ip"].crashed(VIP, "exit status 1")
+        self.world["n0"].leave()
+        self.expect("n0", 2, *UNPLANNED)
+
+    def test_taking_peer_ends_a_planned_stop_once_this_node_was_voted_down(self):
+        self.agreed(PLAIN)
+        self.fault(f"slow-stop n0/{DB}:9s", "latency 20-40ms")
+        apply(self.world, "n1", described(**PLAIN, order=["n1"]))
+        self.expect("n0", 1)
+        self.parts("n0").reconciler._voted_down()
+        self.expect("n0", 0.1, "-VIP")
+
+    def test_proof_of_a_peer_ends_a_planned_stop(self):
+        self.stopping(PLAIN)
+        reconciler = self.parts("n0").reconciler
+        reconciler.cluster_view.yielded.add(POINT)
+        reconciler.reconsider()
+        self.expect("n0", 0.1, "-VIP")
 
     def test_failed_stop_removes_the_vip_before_its_retry(self):
         for settings in (PLAIN, FENCED):
@@ -276,6 +303,51 @@ class StartTests(VipFirstCase):
             self.starting(settings, 40)
             self.fault("drain n1")
             self.expect("n1", 2, *UNPLANNED)
+
+    def test_lapsed_lease_removes_the_vip(self):
+        self.starting(FENCED, 40)
+        self.lapse("n1")
+        self.world.run(0.1)
+        assert_that(self.steps.seen, has_item("n1 -VIP"))
+
+    def test_owner_that_returns_during_a_start_leaves_one_vip(self):
+        for failback, owner in (("manual", "n1"), ("auto", "n0")):
+            self.agreed(HOOKS | {"failback": failback})
+            self.world["n1"].hook_time = Uniform(40, 40)
+            self.fault("cut n0")
+            self.expect("n1", 6, "+VIP")
+            self.lift("cut n0")
+            self.world.run(5)
+            hosts = [id for id, machine in self.world.machines.items() if machine.addressed]
+            assert_that(hosts, equal_to([owner]))
+
+    def test_service_waits_for_a_vip_that_another_host_has(self):
+        self.agreed(PLAIN | {"config": {"interface": "eth0", "on_conflict": "wait"}})
+        self.fault(f"conflict {VIP}", "drain n0")
+        self.expect("n1", 4)
+        self.lift(f"conflict {VIP}")
+        self.expect("n1", 6, *UP)
+
+    def test_each_instance_of_a_template_has_its_own_vip(self):
+        self.agreed(PLAIN | {"units": ["sip@.service"], "data": [VIP, "192.0.2.21"]})
+        self.fault(f"slow-stop n0/sip@{VIP}.service:3s", "drain n0")
+        self.expect("n0", 1, "-sip@192.0.2.21.service", "-VIP")
+        self.expect("n0", 3, f"-sip@{VIP}.service", "-VIP")
+
+    def test_unit_that_was_started_by_hand_is_restarted(self):
+        self.agreed(PLAIN | {"units": [DB]})
+        self.fault(f"start-unit n1/{DB}")
+        self.world.run(1)
+        self.fault("drain n0")
+        self.await_owner("n1")
+        assert_that(self.steps.seen[-2:], equal_to([f"n1 -{DB}", f"n1 +{DB}"]))
+
+    def test_failure_of_a_new_hook_leaves_a_working_service_its_vip(self):
+        self.agreed(HOOKS)
+        self.world["n0"].hanging.add(("alive", VIP))
+        self.change(HOOKS | {"alive": "other", "hook_timeout": 1000})
+        self.await_failure("n0")
+        self.expect("n0", 0)
 
     def test_isolation_removes_the_vip_until_quorum_returns(self):
         for settings in (PLAIN, HOOKS):

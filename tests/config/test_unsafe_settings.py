@@ -104,6 +104,11 @@ class EffectTests(WarningCase):
         self.expect("watchdog_device", HOOKS, exclusive=True)
         self.expect("", HOOKS, exclusive=True, fence="watchdog")
 
+    def test_vip_first_requires_vips_and_a_service(self):
+        self.expect("vip_first", HOOKS, vip_first=True)
+        self.expect("vip_first", VIPS, vip_first=True)
+        self.expect("", VIPS, vip_first=True, units=["sip@.service"])
+
     def test_join_file_may_have_a_watchdog_device(self):
         self.description["watchdog_device"] = "/dev/watchdog1"
         del self.description["cluster"]

@@ -305,6 +305,7 @@ GENERATORS = {
         "alive": hook("start"),
         "down": hook("stop"),
         "units": units,
+        "vip_first": lambda draft, system: not system.get("vip_first"),
         "provider": provider,
         "type": one_of("shard", "sharded", "failover", "replicate"),
         "config": parameters,

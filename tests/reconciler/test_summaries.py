@@ -38,6 +38,7 @@ class UnchangedTests(SynchronousTestCase):
             {"alive": ("start", "--now")},
             {"down": "stop"},
             {"units": ("db.service",)},
+            {"vip_first": True},
             {"on_acquire": "reroute"},
             {"on_release": "reroute"},
             {"keepalived_notify": (NotifyScripts("a", False, {}, (), {"notify": "reroute"}),)},

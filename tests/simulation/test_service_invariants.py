@@ -8,6 +8,7 @@ from flip.hooks import units
 from flip.kernel.interface import AddAddress
 from flip.programs import services
 from flip.reconciler import attempts, resource_table, verification
+from flip.reconciler.vip_first import VipFirst
 from flip.simulation import hooks
 from flip.simulation.services import UnitState
 from flip.simulation.world import Violation
@@ -52,6 +53,20 @@ class PlantedFaultTests(ServiceCase):
         self.swap_service_and_vip()
         with self.violates("ServiceOrder", "under the VIP"):
             self.fault("drain n0")
+
+    def test_units_before_the_vip_despite_vip_first(self):
+        self.patch(VipFirst, "applies", lambda *arguments: False)
+        with self.violates("ServiceOrder", "started without its VIP"):
+            self.start(**UNITS, vip_first=True)
+
+    def test_vip_that_waits_for_an_unplanned_stop(self):
+        self.running(**UNITS, vip_first=True, on_isolation="release")
+        self.patch(VipFirst, "review", lambda order: None)
+        self.fault(f"slow-stop n0/{DB}:40s", "drain n0")
+        self.world.run(1)
+        with self.violates("ServiceOrder", "in an unplanned stop"):
+            self.fault("cut n0")
+            self.world.run(8)
 
     def test_needless_restart(self):
         self.running(**UNITS)

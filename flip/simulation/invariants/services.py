@@ -191,11 +191,7 @@ class ServiceOrder(Invariant):
     def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
         """Check that a VIP comes up on top of its whole service, unless that is damaged."""
         if True in self._orders(machine, point):
-            for unit in machine.services.of(point):
-                if has:
-                    self._predating.add((machine.id, point))
-                elif unit.state is UnitState.ACTIVATING:
-                    self._note_unbound(machine, unit, point)
+            self._note_running_units(machine, point, has)
             return
         if not has or (machine.id, point) in self._damaged:
             return
@@ -210,6 +206,18 @@ class ServiceOrder(Invariant):
             and not self._predates_service(machine, point)
         ):
             raise self.violated(f"{machine.id} adds the VIP of {point[1]} without {missing[0]}")
+
+    def _note_running_units(self, machine: Machine, point: Point, has: bool) -> None:
+        """Record the units that may miss a VIP that comes or goes, whoever has started them."""
+        system = self.truth.configs.system(machine, point[0])
+        if system is None:
+            return
+        for name in units_of(system, point[1]):
+            unit = machine.services[name]
+            if has and unit.runs:
+                self._predating.add((machine.id, point))
+            elif not has and unit.state is UnitState.ACTIVATING:
+                self._note_unbound(machine, unit, point)
 
     def _predates_service(self, machine: Machine, point: Point) -> bool:
         """Return whether a VIP was acquired before its system had a service, and awaits release."""
