@@ -62,6 +62,11 @@ PATCH_HOST = Procedure(
     "Patch or reboot a host",
     ("health", "plan --down web1", "flip drain --wait", "flip undrain", "health"),
 )
+SHUT_DOWN = Procedure(
+    MAINTENANCE,
+    "Shut down the whole cluster",
+    ("poweroff", "flip disable service", "poweroff", "flip enable service"),
+)
 
 MIGRATION = "guides/migration.md"
 IMPORT = Procedure(MIGRATION, "Import", ("flip import",))

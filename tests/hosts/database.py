@@ -1,5 +1,6 @@
 """Hosts that run the recipe of docs/guides/services.md, with a client and an outside observer."""
 
+import json
 import re
 import sys
 import threading
@@ -20,6 +21,8 @@ from tests.watchdog import stand_in
 
 VIP = "192.0.2.20"
 MOUNT, POSTGRESQL = "srv-db.mount", "postgresql@15-main.service"
+LOG = "/var/log/postgresql/postgresql-15-main.log"
+RECOVERY = "automatic recovery in progress"  # in that log
 GUIDE = "guides/services.md"
 # The hosts share a directory instead of a disk.
 DISK = "What=/dev/disk/by-label/db", "What=/mnt/disk\nType=none\nOptions=bind"
@@ -37,6 +40,11 @@ SAMPLING = 0.02  # seconds between two looks at the hosts
 def guide(heading):
     """Return the code blocks of the guide's section whose heading contains some words."""
     return manual.blocks(GUIDE, heading)
+
+
+def settings(block):
+    """Parse a code block of the guide that has members of a JSON object."""
+    return json.loads(f"{{{block}}}")
 
 
 def is_mounted(host):
@@ -143,6 +151,10 @@ class DatabaseCase(ClusterCase):
             host.run(line)
         self.everywhere(start)
         self.wait_until_healthy()
+        configuration = self.configuration()
+        configuration["cluster"]["system"]["service"].update(settings(*guide("frozen database")))
+        self.apply(configuration)
+        self.wait_until_healthy()
         self.rows = Rows(self.network)
 
     def add_watchdog(self, host):
@@ -192,6 +204,24 @@ class DatabaseCase(ClusterCase):
 
         wait_until(complete, "one host has the mount, PostgreSQL and the VIP")
         return found[0]
+
+    def standby(self):
+        """Return a host other than the owner."""
+        owner = self.owner()
+        return next(host for host in self.hosts if host is not owner)
+
+    def configuration(self):
+        """Return the committed configuration."""
+        return json.loads(self.hosts[0].run("flip config 2> /dev/null"))
+
+    def apply(self, configuration):
+        """Commit a configuration."""
+        self.hosts[0].write("/root/changed.json", json.dumps(configuration))
+        self.hosts[0].run("flip apply --yes /root/changed.json")
+
+    def count_logged(self, text):
+        """Return how often PostgreSQL has logged a text, on all hosts together."""
+        return "".join(self.everywhere(f"cat {LOG}")).count(text)
 
     def wait_for_move(self, host):
         """Wait until a different host has everything."""

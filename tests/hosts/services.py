@@ -3,7 +3,6 @@
 Setting up the hosts takes longer than most disturbances, so each test applies several in turn.
 """
 
-import json
 import time
 from itertools import groupby
 
@@ -27,6 +26,7 @@ from tests.hosts.database import (
     guide,
     is_mounted,
     runs_postgresql,
+    settings,
 )
 from tests.hosts.traffic import Removals
 from tests.waiting import wait_until
@@ -34,7 +34,7 @@ from tests.waiting import wait_until
 POWER_OFF = 15.0  # seconds of outage, in addition to the start of the service
 SLOW = 20  # seconds; longer than the lease and than `hook_timeout`
 SLOW_START = f"ExecStartPre=sleep {SLOW}"
-STOP_BY_SIGNAL = "ExecStop=\nKillMode=mixed\nKillSignal=SIGINT"  # also resumes a stopped postmaster
+STOP_BY_SIGNAL = "ExecStop=\nKillMode=mixed\nKillSignal=SIGINT"
 SLOW_STOP = f"{STOP_BY_SIGNAL}\nExecStop=sleep {SLOW}"
 UNSTOPPABLE = "ExecStop=\nKillSignal=SIGCONT\nSendSIGKILL=no\nTimeoutStopSec=1"
 KILL = "systemctl kill --kill-whom=main --signal=KILL"
@@ -48,27 +48,8 @@ ExecStopPost=sh -c 'echo %H stop >> /mnt/job.log'
 """
 
 
-def settings(block):
-    """Parse a code block of the guide that has members of a JSON object."""
-    return json.loads(f"{{{block}}}")
-
-
 class ServiceCase(DatabaseCase):
     """The disturbances."""
-
-    def standby(self):
-        """Return a host other than the owner."""
-        owner = self.owner()
-        return next(host for host in self.hosts if host is not owner)
-
-    def configuration(self):
-        """Return the committed configuration."""
-        return json.loads(self.hosts[0].run("flip config 2> /dev/null"))
-
-    def apply(self, configuration):
-        """Commit a configuration."""
-        self.hosts[0].write("/root/changed.json", json.dumps(configuration))
-        self.hosts[0].run("flip apply --yes /root/changed.json")
 
     def wait_for_alarm(self, host, code):
         """Wait until a host has raised an alarm."""
@@ -141,21 +122,6 @@ class ServiceCase(DatabaseCase):
             self.wait_for_alarm(owner, "quarantined")
             owner.run("flip retry")
 
-    def hang(self):
-        configuration = self.configuration()
-        configuration["cluster"]["system"]["service"].update(settings(*guide("on its owner")))
-        self.override([self.owner()], STOP_BY_SIGNAL)
-        with self.disturbance("the postmaster hangs, with verify") as owner:
-            postmaster = self.postmaster(owner)
-            self.apply(configuration)
-            time.sleep(35)  # longer than the check needs to fail; nothing may happen
-            assert_that(self.postmaster(owner), equal_to(postmaster))
-            owner.run(f"systemctl kill --kill-whom=main --signal=STOP {POSTGRESQL}")
-            wait_until(
-                lambda: self.postmaster(owner) not in (postmaster, "0"), "a restart", interval=0.5
-            )
-        assert_that(self.owner(), equal_to(owner))
-
     def fail_to_stop(self, name, remains, remedy):
         """Drain an owner on which something `remains` until the test runs the `remedy`."""
         with self.disturbance(f"{name}, for at least {SLOW} s") as owner:
@@ -224,9 +190,9 @@ class ServiceCase(DatabaseCase):
         self.override([owner], "")
 
     def restart_by_hand(self):
-        with self.disturbance("flip pause, and PostgreSQL stopped for 8 s") as owner:
+        with self.disturbance("flip pause, and PostgreSQL stopped for 12 s") as owner:
             owner.run(f"flip pause; systemctl stop {POSTGRESQL}")
-            time.sleep(8)  # four verifications; nothing may happen
+            time.sleep(12)  # two verifications; nothing may happen
             assert_that((runs_postgresql(owner), self.holders(VIP)), equal_to((False, [owner])))
             owner.run(f"systemctl start {POSTGRESQL}; flip resume")
         assert_that(self.owner(), equal_to(owner))
@@ -330,7 +296,6 @@ class FencedTests(ServiceCase):
         self.restart_flip("upgrade of flip", "dpkg --install /mnt/later.deb")
         self.restart_by_hand()
         self.run_timer()
-        self.hang()
 
 
 class UnfencedTests(ServiceCase):
