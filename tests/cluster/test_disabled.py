@@ -55,6 +55,16 @@ class NodeTests(DisableCase):
     def test_only_a_new_start_of_flip_stops_such_a_fenced_unit(self):
         self.restore(FENCED)
 
+    def test_cleanup_without_a_claim_is_awaited(self):
+        self.running()
+        self.disable()
+        self.world["n2"].hook_time = Uniform(8, 8)
+        self.restart("n2")
+        assert_that(self.node("n2").parts.reconciler.claims(), empty())
+        request = self.commit(True)
+        assert_that(self.follow(request, limit=0), has_entries(text="n2: stopping"))
+        assert_that(self.follow(request), has_entries(state="stopped"))
+
     def test_notify_script_gets_backup_and_is_awaited(self):
         self.service({**PROVIDER, "keepalived_notify": [{"name": "VI", "notify": "notify"}]})
         self.world["n0"].hook_time = Uniform(3, 3)

@@ -128,10 +128,13 @@ class DisableTests(DisableCase):
         assert_that(self.disable(), names("n0", "failed", "still serves"))
 
     def test_outdated_standby_starts_nothing(self):
-        self.service()
+        """It would be the caretaker, because no updated node is healthy (R7)."""
+        self.service({**PROVIDER, "check": CHECK})
         self.outdate("n2")
         assert_that(self.disable(), names("n2", "unverified", "outdated"))
-        self.fault("drain n0,n1", 30)
+        for id in ("n0", "n1"):
+            self.world[id].check_faults.fails.add("ip")
+        self.world.run(30)
         assert_that(self.served(), empty())
 
     def test_concurrent_enable(self):
