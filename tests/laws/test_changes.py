@@ -192,7 +192,10 @@ def behaviour(world):
             found[name, datum] = owners if able or system.all_unfit != "stay" else bool(owners)
     for id, machine in nodes.items():
         troubles = status(machine.node.parts)["troubles"]
-        found[id, "problems"] = sorted({one["code"] for one in troubles})
+        codes = {one["code"] for one in troubles}
+        if len(nodes) < len(world.machines):
+            codes.discard("disabled-unconfirmed")  # only in the twin did that node have the flag
+        found[id, "problems"] = sorted(codes)
     return found
 
 
