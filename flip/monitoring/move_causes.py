@@ -52,6 +52,7 @@ VACANT = Cause("vacant", "no previous owner seen since this node started")
 RECOMPUTED = Cause("division", "the cause is unknown to this node")
 ISOLATED = Cause("isolated", "this node lost quorum")
 LAPSED = "lapsed"  # the reason for a lease that this node has lost
+STOPPED = "stopped"  # the reason for a graceful shutdown
 REANNOUNCED = Cause("reannounced", "it is still the owner")
 CONFIGURATION = Cause("configuration", "the configuration changed")
 DISABLED = Cause("disabled", "the system was disabled")
@@ -122,6 +123,7 @@ class MoveCauses:
     :param waits: tells `flip undrain` from other ends of a wait for failback.
     :param lease_loss: returns why this node has just lost a lease of a system, or None.
     :param config: gives the lease voters of each system.
+    :param departing_voters: returns the voters for whose shutdown a system must stop (E17).
     """
 
     def __init__(
@@ -132,12 +134,14 @@ class MoveCauses:
         waits: FailbackWaits | None = None,
         lease_loss: Callable[[str], str | None] = lambda system: None,
         config: ConfigSource | None = None,
+        departing_voters: Callable[[str], Sequence[str]] = lambda system: (),
     ) -> None:
         self._me = me
         self._seconds = seconds
         self._own = own
         self._waits = waits
         self._lease_loss = lease_loss
+        self._departing_voters = departing_voters
         self._config = config
         # The latest cause and its time, by system or `_ALL_SYSTEMS`.
         self._latest: dict[str, tuple[float, Cause]] = {}
@@ -212,6 +216,9 @@ class MoveCauses:
             return restarted(member)
         if member == self._me and (lapse := self._lease_loss(system)):
             return Cause(LAPSED, lapse)
+        if voters := self._departing_voters(system):
+            text = f"the shutdown of {few(voters)} left no majority of the lease voters"
+            return Cause(STOPPED, text)
         return self._of_handover(before, after, system)
 
     def _of_handover(self, before: Record | None, after: Record, system: str) -> Cause:
@@ -354,7 +361,7 @@ def restarted(member: str) -> Cause:
 
 
 def _stopped(member: str) -> Cause:
-    return Cause("stopped", f"{member} was stopped")
+    return Cause(STOPPED, f"{member} was stopped")
 
 
 def _configuration(record: Record | None) -> object:

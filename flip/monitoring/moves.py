@@ -23,7 +23,8 @@ states:
                None if that is unknown
 
 A data point that is releasing or vacant for `LATE` seconds gets an `unserved` event, unless the
-health verdict counts it as a planned move.
+health verdict counts it as a planned move. A node that is shutting down leaves the gaps that
+shutdowns cause to the nodes that stay.
 
 `_arrived` handles the acquisitions, `_lost` the lost claims, and `_phase_changed` the other
 changes. A replica, or a data point that is disabled or no longer configured, is never vacant: it is
@@ -60,6 +61,7 @@ from flip.monitoring.move_causes import (
     DISABLED,
     ENABLED,
     REANNOUNCED,
+    STOPPED,
     Cause,
     FailbackWaits,
     MoveCauses,
@@ -69,6 +71,7 @@ from flip.monitoring.move_events import MoveEvents
 from flip.monitoring.move_messages import RELEASED, TAKEN, UNSERVED
 from flip.monitoring.outage_starts import LastPasses, OutageStarts, has_fault
 from flip.monitoring.status_types import DataStatus
+from flip.reconciler.exiting_voters import needed_exiting_voters
 from flip.timers import Timers
 from flip.wire.claims import Phase, differing
 from flip.wire.messages import Status, active_revision
@@ -123,7 +126,9 @@ class MoveTracker:
         self._holders = holders
         self._yielded = yielded
         waits = FailbackWaits(membership.roster, self._config)
-        self._causes = MoveCauses(config.id, clock.seconds, own, waits, lease_loss, self._config)
+        self._causes = MoveCauses(
+            config.id, clock.seconds, own, waits, lease_loss, self._config, self._departing_voters
+        )
         self.last_claims: dict[str, Claims] = {}
         self._starts = OutageStarts(self._config, clock.seconds, membership, last_passes)
         self._service = service
@@ -506,6 +511,15 @@ class MoveTracker:
             owners.append(owner)
         return owners
 
+    def _departing_voters(self, name: str) -> list[str]:
+        """Return the voters that have left or are exiting, if a system must stop for them (E17)."""
+        system = self._config.current.systems.get(name)
+        if system is None:
+            return []
+        roster = self._membership.roster
+        exiting = needed_exiting_voters(system, roster, self._membership.quorum_tracker.reachable)
+        return sorted({*exiting, *roster.left.intersection(system.voters)}) if exiting else []
+
     def _has_one_owner(self, system: str) -> bool:
         configured = self._config.current.systems.get(system)
         return configured is not None and configured.type in ONE_OWNER
@@ -529,7 +543,7 @@ class MoveTracker:
             self._attribute_yielded(system, ended)
             for loss, data in _grouped(list(losses), list(losses.values())):
                 noticed = loss.noticed
-                if loss.reported or noticed is None:
+                if loss.reported or noticed is None or self._is_part_of_shutdown(loss):
                     continue
                 is_due = noticed + LATE <= now and is_informed
                 unserved = _unexcused(service().get(system), loss, data) if is_due else []
@@ -539,6 +553,10 @@ class MoveTracker:
         self._flush()
         if again:
             self._timers.start(LATE, self._report_unserved)
+
+    def _is_part_of_shutdown(self, loss: OwnerLoss) -> bool:
+        is_leaving = self._membership.own.record.status in (Status.LEAVING, Status.LEFT)
+        return is_leaving and loss.cause is not None and loss.cause.reason == STOPPED
 
     def _note_unserved(
         self, system: str, data: Sequence[str], loss: OwnerLoss, noticed: float

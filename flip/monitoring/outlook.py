@@ -246,9 +246,13 @@ class ClusterOutlook:
         working = self._working_voters(system)
         needed = majority(len(system.voters))
         if system.exclusive and len(working) < needed:
-            lacking = few([id for id in system.voters if id not in working], NAMED)
+            lacking = [id for id in system.voters if id not in working]
+            records = (self.hosts[id].record for id in lacking)
+            # A voter that is shutting down still renews leases.
+            is_leaving = any(record and record.status == Status.LEAVING for record in records)
+            fault = "cannot count on" if is_leaving else "gets no grant from"
             required = portion(needed, len(system.voters), "voter")
-            found.insert(0, f"a lease needs {required} and gets no grant from {lacking}")
+            found.insert(0, f"a lease needs {required} and {fault} {few(lacking, NAMED)}")
         return found
 
     def _are_all_hindered(self, servers: Iterable[str], system: str) -> bool:

@@ -458,7 +458,23 @@ def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
     alarm = Alarm(AlarmCode.UNSERVED, text, name, name)
     action = _unserved_remedy(blocked=list(blocked), hindered=list(held), starting=list(starting))
     action = action or _barrier_remedy(status, system) or _unready_remedy(status, name)
+    action = action or _stopped_voters_remedy(status, name)
     return alarm if action is None else alarm._replace(action=action)
+
+
+def _stopped_voters_remedy(status: NodeStatus, system: str) -> str | None:
+    """Return the remedy if graceful shutdowns leave a system too few lease voters."""
+    grants = status["systems"][system].get("grants") if system in status["systems"] else None
+    if grants is None:
+        return None
+    stopped = [
+        id
+        for id, member in status["members"].items()
+        if id in grants["voters"] and member["status"] in ("leaving", "left")
+    ]
+    if len(grants["voters"]) - len(stopped) >= grants["quorum"]:
+        return None
+    return f"Start flip on {few(stopped, NAMED)} again, unless the whole cluster is to stop"
 
 
 def _barrier_remedy(status: NodeStatus, system: DataStatus) -> str | None:

@@ -145,6 +145,13 @@ class BrowserTests(DaemonTestCase):
         self.nodes.flip("undrain", *node)
         self.nodes.wait(lambda: not self.browser.value(marked), 30, "no longer marked")
 
+    def test_disabled_system_is_named_and_healthy(self):
+        second, first = DATA
+        self.await_page("healthy", "", flip=[first], flip1=[second, MARKUP], flip2=[])
+        self.nodes.flip("disable", "ip", "--yes", "-c", str(self.nodes.write()), "--id", "flip")
+        self.await_page("healthy, ip disabled", "", flip=[], flip1=[], flip2=[])
+        self.nodes.wait(lambda: "disabled" in self.explanation().splitlines(), 30, self.explanation)
+
     def test_frozen_or_dead_node_is_noticed_before_its_status_is_old(self):
         def await_headline(text):
             self.nodes.wait(
