@@ -81,6 +81,7 @@ class HandoversMemory(Memory, frozen=True):
         None in the ticket of a release that did not have this field.
     :ivar initial: the system and name of each initial data point.
     :ivar joined: when the time for those began.
+    :ivar enabled: each system that was enabled, when, and its data points that have yet to start.
     """
 
     releases: tuple[tuple[str, str, str, float], ...] = ()
@@ -88,6 +89,7 @@ class HandoversMemory(Memory, frozen=True):
     gaps: tuple[tuple[str, str, float], ...] | None = None
     initial: tuple[tuple[str, str], ...] = ()
     joined: float | None = None
+    enabled: tuple[tuple[str, float, tuple[str, ...]], ...] = ()
 
 
 class Handovers:
@@ -139,8 +141,11 @@ class Handovers:
         )
         initial = ((name, datum) for name, data in self._initial.items() for datum in sorted(data))
         turned = tuple(self._inputs_changed.items())
+        enabled = tuple(
+            (name, at, tuple(sorted(self._unstarted[name]))) for name, at in self._enabled.items()
+        )
         return HandoversMemory(
-            tuple(releases), turned, tuple(self._gaps()), tuple(initial), self._joined
+            tuple(releases), turned, tuple(self._gaps()), tuple(initial), self._joined, enabled
         )
 
     def _gaps(self) -> Iterable[tuple[str, str, float]]:
@@ -167,6 +172,9 @@ class Handovers:
         for name, datum in memory.initial:
             self._initial.setdefault(name, set()).add(datum)
         self._joined = memory.joined
+        for name, at, unstarted in memory.enabled:
+            self._enabled[name] = self._reconfigured[name] = at
+            self._unstarted[name] = set(unstarted)
 
     def _assume_handover(self) -> None:
         """Allow the exclusive systems time from when the previous run may have handed them over."""

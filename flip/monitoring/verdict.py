@@ -236,8 +236,9 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         twice, unreleased = _twice(cluster, system, transitions)
     else:
         replicas = cluster.replicas(system)
-        # After a change, the replicas are expected to fill all gaps.
-        moving = set(gaps if transitions.reconfigured and replicas else ())
+        # After a change, the replicas are expected to fill all gaps. Peers may have it first.
+        is_changing = transitions.reconfigured or transitions.activating
+        moving = set(gaps if is_changing and replicas else ())
         incomplete = _incomplete(cluster, system, transitions, replicas, served)
     moving |= _initial(cluster, system, gaps, transitions)
     unserved = [datum for datum in gaps if datum not in moving]
@@ -414,6 +415,7 @@ def _unless_failed(
         },
         arriving=transitions.arriving - ids,
         reconfigured=False,
+        activating=False,
         narrowed=False,
     )
 

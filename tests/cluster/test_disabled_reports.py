@@ -14,8 +14,10 @@ from hamcrest import (
     has_item,
     is_not,
 )
+from twisted.internet.task import deferLater
 
 from flip.alarms import AlarmCode
+from flip.assembly import ReconfigurableNode
 from flip.checks import check
 from flip.cli.inspection.status import show, show_owners
 from flip.cli.page import Page
@@ -38,6 +40,8 @@ from tests.web.sites import scrape
 
 IDS = "n0", "n1", "n2"
 ALL = ",".join(IDS)
+CYCLE = {("released", "disabled"), ("taken", "enabled")}
+REPLICAS = with_servers(with_system(FILES["hooks"], type="replicate"), n2={"systems": []})
 THREE = [VIP, "192.0.2.21", "192.0.2.22"]
 
 
@@ -79,7 +83,7 @@ class QuietDisablingTests(DisabledReportCase):
     def cycle(self, file, *steps):
         self.perform(file, self.start_together, self.disable, *steps, self.enable)
         for id in IDS:
-            assert_that(self.moves(id), equal_to({("released", "disabled"), ("taken", "enabled")}))
+            assert_that(self.moves(id), equal_to(CYCLE))
             assert_that(self.events(id, "taken")[-1], is_not(contains_string("without service")))
             assert_that(self.health(id), ends_with("served"))
 
@@ -113,8 +117,7 @@ class QuietDisablingTests(DisabledReportCase):
         self.cycle(with_system(FILES["vip"], type="shard", data=THREE))
 
     def test_replicas_and_an_arbiter(self):
-        file = with_servers(with_system(FILES["hooks"], type="replicate"), n2={"systems": []})
-        self.cycle(file, self.restart_nodes)
+        self.cycle(REPLICAS, self.restart_nodes)
 
     def test_checks_and_links_fail_for_long(self):
         def fail():
@@ -130,6 +133,31 @@ class QuietDisablingTests(DisabledReportCase):
             self.inject("fail-check n0", 8, then=3)
 
         self.cycle(with_system(FILES["vip"], check=CHECK | {"penalty": 10}), fail)
+
+    def test_restart_during_the_start(self):
+        def restart_nodes():
+            self.change(disabled=False)
+            self.inject("upgrade n2", then=10)
+
+        self.perform(REPLICAS, self.start_together, self.disable, restart_nodes)
+        assert_that(self.moves("n2"), equal_to(CYCLE))
+
+    def test_news_of_the_stop_and_start_overtakes_the_change(self):
+        switch = ReconfigurableNode._switch
+
+        async def late(assembly, loaded):
+            if loaded.config.id == "n2":
+                await deferLater(self.node("n2").parts.clock, 1.5)
+            await switch(assembly, loaded)
+
+        def toggle():
+            for disabled in (True, False):
+                self.change(disabled=disabled, then=5)
+
+        self.patch(ReconfigurableNode, "_switch", late)
+        for file in (REPLICAS, FILES["hooks"]):
+            self.perform(file, self.start_together, toggle)
+        assert_that(self.moves("n2"), equal_to(CYCLE))
 
     def test_enabled_during_the_stop(self):
         def change_mind():
@@ -217,6 +245,17 @@ class DisabledAlarmTests(DisabledReportCase):
             assert_that(self.warnings(), has_item(contains_string(text)))
         assert_that(self.mailed("n1"), contains_exactly(contains_string("unhealthy")))
         assert_that(codes(self.world, "n1"), has_item("check-failed"))
+
+    def test_check_that_fails_everywhere_is_not_said_to_recover(self):
+        self.serving("checked")
+        self.inject(f"fail-check {ALL}", then=8)
+        told = len(self.mails("n1"))
+        self.change(disabled=True, then=8)
+        self.expect_health("healthy: ")
+        leads = [text.partition(":")[0] for text in self.mailed("n1")[told:]]
+        assert_that(leads, equal_to(["alarm cleared because ip is disabled"] * 2))
+        self.change(disabled=False, then=8)
+        self.expect_health("[service-down]")
 
     def test_start_that_fails_after_enabling_is_an_outage(self):
         self.serving("hooks")
