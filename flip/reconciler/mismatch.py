@@ -147,6 +147,7 @@ class MismatchWatch:
             return False  # this stage lasts until `VACANCY` has passed
         return any(
             datum not in self._added.get(name, ())
-            for name in self._config.systems
+            for name, system in self._config.systems.items()
+            if not system.disabled
             for datum in view.unclaimed(name)
         )

@@ -146,9 +146,12 @@ class QuietDisablingTests(DisabledReportCase):
         switch = ReconfigurableNode._switch
 
         async def late(assembly, loaded):
-            if loaded.config.id == "n2":
+            if loaded.config.id == "n2" and self.step == "toggle":
                 await deferLater(self.node("n2").parts.clock, 1.5)
             await switch(assembly, loaded)
+
+        def found():
+            self.apply(self.file | {"ping_timeout": 1600})
 
         def toggle():
             for disabled in (True, False):
@@ -156,7 +159,7 @@ class QuietDisablingTests(DisabledReportCase):
 
         self.patch(ReconfigurableNode, "_switch", late)
         for file in (REPLICAS, FILES["hooks"]):
-            self.perform(file, self.start_together, toggle)
+            self.perform(file, self.start_together, found, toggle)
         assert_that(self.moves("n2"), equal_to(CYCLE))
 
     def test_enabled_during_the_stop(self):
@@ -291,6 +294,13 @@ class OutdatedNodeTests(LaggingCase):
         assert_that(holdings(self.world)["n2"], is_not(empty()))
         text = "n2 runs an outdated configuration, and still serves"
         assert_that(self.problems("n0"), has_entries({"disabled-active": contains_string(text)}))
+
+    def test_disabled_system_does_not_shorten_the_time_for_a_rollout(self):
+        self.found()
+        self.commit(with_system(self.file, disabled=True), 3)
+        self.black_hole()
+        self.commit(with_system(self.file, disabled=True, data=["d0"]), 4)
+        assert_that(self.problems("n0"), is_not(has_item("config-mismatch")))
 
     def test_node_that_has_missed_the_enabling_accuses_no_peer(self):
         self.found()
