@@ -1,7 +1,9 @@
 """`vip_first` in simulated clusters."""
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item
+from twisted.internet.defer import fail
 
+from flip.errors import HookFailed
 from flip.monitoring.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.observer import WorldObserver
@@ -218,9 +220,13 @@ class UnplannedTests(VipFirstCase):
 
     def test_lapsed_lease_ends_a_planned_stop_but_leaves_the_fence_armed(self):
         self.stopping(FENCED)
+        # Silent voters also make it ineligible, which would have the same effect.
+        self.patch(self.parts("n0").reconciler.eligibility, "is_faultless", lambda system: True)
         self.lapse("n0")
         self.expect("n0", 0.1, "-VIP")
         assert_that(self.world["n0"].watchdog.armed)
+        # If it had only expired, a late grant would restore it.
+        assert_that(self.parts("n0").addresses.status(*POINT), equal_to(None))
 
     def test_vip_goes_first_if_a_peer_has_taken_it(self):
         for start in (1, 40):  # the peer holds it, or is still starting
@@ -387,6 +393,42 @@ class StartTests(VipFirstCase):
         self.lift("freeze n1")
         self.await_owner("n1")
         self.expect("n1", 0, *STOP, *UP)
+
+    def test_service_does_not_start_without_a_usable_vip(self):
+        self.agreed(PLAIN)
+        tentative = HookFailed("address: it has not passed duplicate address detection")
+        self.patch(self.parts("n1").addresses.provider, "_check", lambda call: fail(tentative))
+        self.fault("drain n0")
+        self.await_failure("n1")
+        self.expect("n1", 0, "+VIP", "-VIP")
+
+    def test_retry_without_quorum_leaves_no_vip(self):
+        self.agreed(PLAIN | {"alive_attempts": 9})
+        self.fault(f"fail-start n1/{DB}", "drain n0")
+        self.await_failure("n1")
+        self.fault("cut n1")
+        self.world.run(10)
+        assert_that(self.world["n1"].addressed, empty())
+
+    def test_service_does_not_start_if_a_release_is_due_once_the_vip_is_there(self):
+        self.agreed(HOOKS)
+        self.fault("drain n0")
+        self.world.run_until(lambda: self.world["n1"].beliefs.claim(POINT), 2)
+        self.world.run_until(lambda: self.world["n1"].beliefs.is_running_hook(POINT), 2)
+        self.world["n1"].leave()
+        self.expect("n1", 1, "+VIP", "-VIP")
+
+    def test_vip_stays_away_while_the_stop_of_a_restart_fails(self):
+        self.starting(HOOKS | {"hook_timeout": 4000}, 3)
+        self.fault(f"vanish n1/{VIP}", "hang-hook n1/down")
+        self.expect("n1", 9, "-VIP", "+VIP", f"+{VIP}", "-VIP")
+
+    def test_expiry_after_the_start_restarts_nothing(self):
+        self.agreed(EXPIRING, ping_timeout=8000)
+        self.fault("freeze n0")
+        self.expect("n0", 4.5, "-VIP")
+        self.lift("freeze n0")
+        self.expect("n0", 5, "+VIP")
 
     def test_repair_keeps_the_vip(self):
         for settings in (PLAIN, FENCED):
