@@ -18,11 +18,15 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from flip.alarms import AlarmCode
+from flip.config.build import layout
+from flip.config.changes.disabled import flags_of, with_flags, with_kept_flags
+from flip.config.resources import system_origins
 from flip.config.values import ERA
 from flip.consensus.proposer import Outcome
-from flip.consensus.revision import fingerprint, local, shared
+from flip.consensus.revision import Values, fingerprint, local, shared
 from flip.errors import CannotMove, EditConflict, FlipError
 from flip.reconfiguration.config_commands import IN_FORCE
+from flip.reconfiguration.disable_progress import STOPPED
 from flip.reconfiguration.file_watch import summary
 from flip.simulation.daemon import SimulatedNode
 from flip.simulation.environment import Environment
@@ -31,6 +35,7 @@ from flip.simulation.method import Method
 
 PACE = 0.25  # seconds between actions
 _AFTER_RECOVERY = 2.0  # seconds before a repeated change can count as lost again
+_BETWEEN_POLLS = 0.5  # seconds between the requests of `flip disable` and `flip enable`
 _BETWEEN_RESTARTS = 1.0  # seconds
 _AFTER_RESTARTS = 3.0  # seconds for the restarted nodes to commit the file
 
@@ -46,6 +51,7 @@ class Administrator:
     legitimately have lost it, so `done` stays false after any other loss.
 
     :param install: creates the machine for a new server, given its ID and configuration file.
+    :ivar stopped: the systems that `flip disable` has reported as stopped, and that must stay so.
     """
 
     def __init__(
@@ -56,9 +62,10 @@ class Administrator:
         self._rng = random.Random(f"{world.seed} administrator")
         self._tasks: deque[Task] = deque()
         self._ticking = False  # from the first task on
-        # The goal: the latest file, and the fingerprint of its cluster-wide settings.
-        self._file = file
-        self._fingerprint = fingerprint(shared(file))
+        self._file = file  # the latest one
+        self._set_goal(shared(file))
+        self.stopped: set[str] = set()
+        self._renamed: dict[str, str] = {}  # the present name of a system, by each former one
         # Facts about the last change, which `_change` resets as it begins.
         self._refusals: set[str] = set()  # why nodes rejected the current change
         self._lagging: set[str] = set()  # the nodes that had not accepted the previous file
@@ -83,6 +90,15 @@ class Administrator:
     def move(self, name: str, target: str) -> None:
         """Queue a `flip move` behind all earlier changes."""
         self._queue(self._move({"name": name, "target": target}))
+
+    def set_disabled(self, system: str, *, disabled: bool) -> None:
+        """Queue a `flip disable` or `flip enable` behind all earlier changes."""
+        self._queue(self._disable(system) if disabled else self._enable(system))
+
+    def _set_goal(self, cluster_wide: Values) -> None:
+        """Set the expected settings: those of the latest file, and the flags of `flip disable`."""
+        self._goal = cluster_wide
+        self._fingerprint = fingerprint(cluster_wide)
 
     def _queue(self, task: Task) -> None:
         self._tasks.append(task)
@@ -109,10 +125,12 @@ class Administrator:
         }
         self._nodes_at_change = {machine.id: machine.node for machine in self._members()}
         self._force = method is Method.FORCE
+        goal = with_kept_flags(shared(file), self._goal)
+        self._follow_systems(goal)
         if method in (Method.APPLY, Method.FORCE):
             yield from self._apply(file)  # while the goal is still the old file, for `_align`
         self._file = file
-        self._fingerprint = fingerprint(shared(file))
+        self._set_goal(goal)
         if method is Method.RELOAD:
             yield from self._reload_all()
         elif method is Method.RESTART:
@@ -133,7 +151,60 @@ class Administrator:
             cluster_wide = yield from self._ask(_confirmed_file)
         if isinstance(cluster_wide, dict):  # otherwise it is the command's error
             self._file = {**cluster_wide, **local(self._file)}
-            self._fingerprint = fingerprint(cluster_wide)
+            self._set_goal(cluster_wide)
+
+    def _follow_systems(self, goal: Values) -> None:
+        """Record the systems that a new goal renames, and which of them must stay stopped."""
+        flags = flags_of(goal)
+        origins = system_origins(layout(self._goal).systems, layout(goal).systems)
+        renamed = {old: new for new in origins for old in origins[new] if old not in flags}
+        earlier = {old: renamed.get(new, new) for old, new in self._renamed.items()}
+        self._renamed = {old: new for old, new in (earlier | renamed).items() if old not in flags}
+        self.stopped = {*filter(flags.get, (renamed.get(name, name) for name in self.stopped))}
+
+    def _disable(self, system: str) -> Task:
+        """Disable a system, and follow its stop for as long as no other task waits."""
+        name = self._renamed.get(system, system)
+        revision = yield from self._commit_flag(name, disabled=True)
+        request = {"system": name, "disabled": True, "revision": revision}
+        while revision is not None and len(self._tasks) == 1:
+            progress = yield from self._ask(lambda node: node.disable_command.progress(request))
+            if isinstance(progress, dict) and progress["state"] == STOPPED:
+                self._world.note(f"flip disable reports that {name} has stopped")
+                self.stopped.add(name)
+                return
+            yield from self._sleep(_BETWEEN_POLLS)
+
+    def _enable(self, system: str) -> Task:
+        name = self._renamed.get(system, system)
+        self.stopped.discard(name)
+        yield from self._commit_flag(name, disabled=False)
+
+    def _commit_flag(self, name: str, *, disabled: bool) -> _Answer:
+        """Retry a command until it is committed; return the revision, if the system exists."""
+        if name not in flags_of(self._goal):
+            return None
+        self._refusals.clear()
+        request = {"system": name, "disabled": disabled}
+        while True:
+            result = yield from self._ask(lambda node: node.disable_command.commit(request))
+            if _is_committed(result):
+                break
+            if not self._any_committed():
+                yield from self._align()
+            elif isinstance(result, FlipError) and "systemctl stop" in str(result):
+                self._stop_strays()
+            yield from self._sleep(_BETWEEN_POLLS)
+        self._file = with_flags(dict(self._file), {name: None})  # `_move` may have copied the flag
+        self._set_goal(with_flags(self._goal, {name: disabled or None}))
+        return result["revision"]
+
+    def _stop_strays(self) -> None:
+        """Stop the units that were started by hand, as a refusal of `flip enable` advises."""
+        for machine in self._members():
+            for unit in machine.services.units.values():
+                if unit.runs and unit.point is None:
+                    machine.services.systemctl(("stop", "--", unit.name), lambda _: None)
 
     def _recover(self) -> Task:
         """Repeat the last change, which the cluster has lost."""
@@ -141,6 +212,10 @@ class Administrator:
             yield from self._apply(self._file)
         else:
             yield from self._reload_all()
+        for name, flag in flags_of(self._goal).items():
+            systems = (machine.config.systems.get(name) for machine in self._members())
+            if any(system and system.disabled != bool(flag) for system in systems):
+                yield from self._commit_flag(name, disabled=bool(flag))
         yield from self._sleep(_AFTER_RECOVERY)
 
     def _apply(self, file: File) -> Task:

@@ -282,6 +282,10 @@ class Beliefs:
         holdings = self._parts.reconciler.systems[system].holdings.values()
         return any(holding.running in ("alive", "down") or holding.error for holding in holdings)
 
+    def releases_former(self, system: str) -> bool:
+        """Return whether the node has yet to release data points that a system no longer lists."""
+        return any(held.system == system for held in self._parts.reconciler.orphaned.left())
+
     def has_failures(self, system: str) -> bool:
         """Return whether the node reports a failed hook for any data point of a system."""
         return bool(self._parts.reconciler.systems[system].failures())
@@ -303,6 +307,11 @@ class Beliefs:
         system, datum = point
         permit = self._parts.lease_client.permits.get(system)
         return permit is not None and permit.lapsed(datum)
+
+    @property
+    def stays_as_voter(self) -> bool:
+        """True while the node's shutdown waits for a peer that needs its grants (E17)."""
+        return any("lease voter" in awaited for awaited in self._node.shutdown.awaited)
 
     @property
     def can_grant(self) -> bool:

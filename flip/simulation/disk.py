@@ -110,6 +110,10 @@ class MemoryDisk:
     def save(self, content: bytes, name: str = REGISTER) -> None:
         """Store a file durably, which also makes all earlier database writes durable."""
         self.saved[name] = content
+        self.flush()
+
+    def flush(self) -> None:
+        """Make all database writes so far durable."""
         if self._database is not None:
             self._durable = self._database.serialize()
 

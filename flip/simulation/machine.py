@@ -100,6 +100,9 @@ class Machine:
         self.reactor: VirtualReactor | None = None
         self.leaving = False  # the latest daemon has received SIGTERM
         self.stopped = False  # the latest daemon has exited on its own
+        self.started_at = -math.inf  # when the latest daemon started
+        # The seconds that its shutdown took; None if it runs, was killed or is being replaced.
+        self.shutdown_time: float | None = None
         self.retired = False  # the machine is outside the cluster, so `start` does nothing
         self.ticket: RestartTicket | None = None  # for the next run, after a graceful restart
         self._starts = 0  # how often a daemon has started
@@ -265,6 +268,8 @@ class Machine:
             return
         self.adopt(config or self.config)
         self.leaving = self.stopped = self.blind = False
+        self.started_at = self.world.now
+        self.shutdown_time = None
         self.current_hooks.clear()
         self._eligibility.clear()
         if self.ticket is None:  # only a graceful restart keeps a pause
@@ -373,7 +378,14 @@ class Machine:
         self.world.note(f"{self.id} receives SIGTERM")
         self.leaving = True
         self._process_changed()
-        return node.stopService().addCallback(lambda _: self.kill())
+        began = self.clock.seconds()
+
+        def exit(_: object) -> None:
+            if node.next_ticket is None:
+                self.shutdown_time = self.clock.seconds() - began
+            self.kill()
+
+        return node.stopService().addCallback(exit)
 
     def freeze(self, name: str = DAEMON) -> None:
         """Send SIGSTOP to a process."""

@@ -220,6 +220,15 @@ class World(Environment[Machine]):
         """Have the administrator move a data point or a failover system."""
         self._administrate().move(name, target)
 
+    def set_disabled(self, system: str, *, disabled: bool) -> None:
+        """Have the administrator disable or enable a system."""
+        self._administrate().set_disabled(system, disabled=disabled)
+
+    @property
+    def stopped_systems(self) -> Collection[str]:
+        """The systems for which `flip disable` has succeeded, until the operator enables them."""
+        return () if self._administrator is None else self._administrator.stopped
+
     def _administrate(self) -> Administrator:
         if self._administrator is None:
             self._administrator = Administrator(self, self._description, self._install_with)

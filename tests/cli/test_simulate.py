@@ -80,6 +80,31 @@ class FailingServiceTests(SimulateCase):
         assert_that(text, contains_string("2 runs end with an owner whose service fails"))
 
 
+class PlannedWorkTests(SimulateCase):
+    """Disabled systems, and hosts that power off."""
+
+    def test_file_with_a_disabled_system_has_no_outage(self) -> None:
+        file = Path(self.mktemp())
+        file.write_text(json.dumps(system(disabled=True)))
+        picture = Path(f"{self.mktemp()}.svg")
+        code = self.simulate("--duration", "15", "--picture", str(picture), config=str(file))
+        assert_that(code, equal_to(0))
+        assert_that(self.out.getvalue(), contains_string("  disabled\n"))
+        assert_that(picture.read_text(), contains_string(">disabled<"))
+        assert_that(": no answer" in picture.read_text(), equal_to(False))
+
+    def test_poweroff_while_disabled_is_no_outage(self) -> None:
+        faults = "--disable", "ip@3-15", "--poweroff", "flip,flip1,flip2@6-9"
+        for point in self.json(*faults, "--duration", "20")["data"]:
+            ((begin, end),) = point["disabled"]
+            assert_that((int(begin), int(end)), equal_to((3, 15)))
+            assert_that(sum(end - begin for begin, end in point["unanswered"]), less_than(1))
+
+    def test_unknown_system_is_rejected(self) -> None:
+        self.simulate("--disable", "ipp@3")
+        assert_that(self.err.getvalue(), contains_string('there is no system "ipp"'))
+
+
 class ApplyTests(SimulateCase):
     """Configuration changes during a run."""
 

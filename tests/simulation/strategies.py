@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import strategies as st
 
 from flip.simulation.faults import Fault, Span
-from flip.simulation.faults.changes import Apply, MoveTo
+from flip.simulation.faults.changes import Apply, DisableSystem, MoveTo
 from flip.simulation.faults.clocks import ClockStep, Drift, HangDisk, Slow, SlowDisk
 from flip.simulation.faults.detector import BlindDetector
 from flip.simulation.faults.hooks import (
@@ -32,6 +32,7 @@ from flip.simulation.faults.processes import (
     FreezeGuard,
     KillGuard,
     Leave,
+    PowerOff,
     Reboot,
     Restart,
     RestartEmpty,
@@ -101,6 +102,8 @@ def faults() -> st.SearchStrategy[Fault]:
         st.builds(Conflict, spans(), DATA),
         st.builds(Apply, TIMES.map(Span), DATA.filter(bool)),
         st.builds(MoveTo, TIMES.map(Span), DATA.filter(bool), NODES.map(min)),
+        st.builds(DisableSystem, spans(), DATA.filter(bool)),
+        st.builds(PowerOff, spans(), NODES),
         st.builds(Cut, spans(), groups()),
         st.builds(CutOneWay, spans(), groups(2)),
         st.builds(Loss, spans(), PERCENTS),

@@ -51,6 +51,7 @@ TIMES: dict[str, Callable[[Ownership], Sequence[Interval]]] = {
     "TWO OWNERS": lambda point: point.together,
     "SPLIT BRAIN": lambda point: point.apart,
     "LEFTOVER": lambda point: point.leftover,
+    "DISABLED": lambda point: point.disabled,
 }
 
 # The row headings of `show_spreads`, by the name of the result: for each failure, for each data
@@ -172,14 +173,17 @@ def _moves(point: Ownership) -> str:
 def _severity(point: Ownership) -> tuple[bool, float, float, int]:
     """Return a sort key that is greater for a data point that fared worse."""
     with_two_owners = total(point.together) + total(point.apart)
-    ends_ownerless = not (point.live_at_end or point.removed)
     outage = total(union(point.gaps + point.unanswered))
-    return ends_ownerless or point.failing_at_end, outage, with_two_owners, point.moves
+    return point.ends_ownerless or point.failing_at_end, outage, with_two_owners, point.moves
 
 
 def _at_end(point: Ownership) -> Cell:
     if point.removed:
         return Cell("not configured" if not point.owners else f"still on {', '.join(point.owners)}")
+    if point.disabled_at_end and point.owners:
+        return Cell(f"disabled, but still on {', '.join(point.owners)}", "bold red")
+    if point.disabled_at_end:
+        return Cell("disabled")
     dead_owners = ", ".join(id for id in point.owners if id not in point.live_owners)
     if point.live_at_end:
         also = f" (also {dead_owners})" if dead_owners else ""

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, ClassVar, Self
 
 from flip.config import Config
+from flip.config.locations import shown, suggestion
 from flip.errors import BadFault, CannotMove
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import Fault, NodeFault, SingleEvent
@@ -146,6 +147,46 @@ class MoveTo(SingleEvent):
 
 
 @dataclass(frozen=True)
+class DisableSystem(Fault):
+    """``flip disable``, and ``flip enable`` at the end time; each is repeated until committed."""
+
+    kind: ClassVar[str] = "disable"
+    form: ClassVar[str] = "SYSTEM@TIME[-TIME]"
+    example: ClassVar[str] = "ip@20-60"
+    meaning: ClassVar[str] = (
+        "the operator retries flip disable until it succeeds, and flip enable from the end time."
+    )
+    word: ClassVar[str] = "CHANGE"
+
+    system: str
+
+    @classmethod
+    def parse(cls, text: str) -> Self:
+        system, span = notation.timed(text)
+        if not system:
+            raise BadFault("the system is missing")
+        return cls(span, system)
+
+    @property
+    def rest(self) -> str:
+        return f"{self.system}@{self.span}"
+
+    def problems(self, config: Config) -> Iterator[str]:
+        name = self.system
+        if name not in config.systems:
+            yield f"there is no system {shown(name)}{suggestion(name, config.systems)}"
+        elif config.systems[name].role_check:
+            yield f"{shown(name)} has a role check, so it cannot be disabled"
+
+    def impose(self, world: World) -> None:
+        world.set_disabled(self.system, disabled=True)
+
+    def lift(self, world: World, others: Sequence[Fault]) -> None:
+        if all(other.what != self.what for other in others):
+            world.set_disabled(self.system, disabled=False)
+
+
+@dataclass(frozen=True)
 class Reinstall(NodeFault):
     """Hosts that are installed again, with a file that may differ from the cluster's."""
 
@@ -212,7 +253,7 @@ class Unusable(NodeFault):
 def need_consensus(faults: Iterable[Fault]) -> bool:
     """Return whether any of these faults needs nodes that take part in consensus."""
     return any(
-        isinstance(fault, MoveTo | Reinstall)
+        isinstance(fault, MoveTo | DisableSystem | Reinstall)
         or (isinstance(fault, Apply) and fault.method is not None)
         for fault in faults
     )

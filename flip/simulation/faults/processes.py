@@ -99,6 +99,46 @@ def _handle_sigterm(machine: Machine) -> None:
 
 
 @dataclass(frozen=True)
+class PowerOff(Leave):
+    """An orderly shutdown of the host, which waits for the daemon's exit."""
+
+    kind: ClassVar[str] = "poweroff"
+    meaning: ClassVar[str] = (
+        "the host shuts down: SIGTERM, and the power goes once the node has exited."
+        " It boots at the end time."
+    )
+
+    def inject(self, machine: Machine) -> None:
+        if machine.reactor is None:
+            _switch_off(machine)
+            return
+        switch_off = partial(_switch_off, machine)
+        machine.reactor.at_end.append(lambda: machine.world.schedule(0.0, switch_off))
+        machine.reactor.deliver(partial(_handle_host_shutdown, machine))
+
+
+def _handle_host_shutdown(machine: Machine) -> None:
+    # Late, because flip --help imports the faults.
+    from flip.assembly import ReconfigurableNode
+    from flip.reconciler.shutdown import RetryPolicy
+
+    node = machine.running_node
+    assert isinstance(node, ReconfigurableNode)
+    node.shutdown.policy = RetryPolicy.HOST_STOPPING
+    if node.guard is not None:
+        node.guard.host_stopping()
+    if not machine.leaving:
+        machine.leave()
+
+
+def _switch_off(machine: Machine) -> None:
+    if machine.node is None:  # otherwise a different fault has restarted the daemon
+        machine.world.note(f"{machine.id} powers off")
+        machine.disk.flush()
+        machine.reboot()
+
+
+@dataclass(frozen=True)
 class Restart(SingleEvent, NodeFault):
     """A start of the daemon, which is killed first if it is running."""
 

@@ -21,6 +21,7 @@ from flip.simulation.invariants.addresses import (
 from flip.simulation.invariants.claims import BreakBeforeMake, ClaimsPersisted, Minority
 from flip.simulation.invariants.convergence import UnpairedCalls
 from flip.simulation.invariants.detection import FalseDown, MissedDown
+from flip.simulation.invariants.disabled import DisableHonoured
 from flip.simulation.invariants.eligibility import (
     DrainHonoured,
     FailureDetected,
@@ -28,6 +29,7 @@ from flip.simulation.invariants.eligibility import (
     NoNeedlessMove,
     PauseHonoured,
 )
+from flip.simulation.invariants.exits import PromptExit
 from flip.simulation.invariants.failback import FailbackRespected
 from flip.simulation.invariants.fencing import Fenced
 from flip.simulation.invariants.holdings import LegalHoldings
@@ -77,6 +79,7 @@ class Invariants:
             PatientStart(world, truth),
             ServiceRestarted(world, truth),
             Fenced(world, truth),
+            PromptExit(world, truth),
             self.neighbours,
             UnpairedCalls(truth),
             FalseDown(world, truth),
@@ -94,6 +97,7 @@ class Invariants:
             FailureDetected(world, truth),
             DrainHonoured(world, truth),
             PauseHonoured(world, truth),
+            DisableHonoured(world, truth),
             NoNeedlessMove(world, truth),
             FailbackRespected(world, truth),
             HealthyOwnerKept(world, truth),

@@ -7,7 +7,10 @@ process.
 
 from __future__ import annotations
 
+import math
+
 from flip.programs.runner import HookCall
+from flip.reconciler.voter_exit import LIMIT
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
@@ -22,6 +25,10 @@ SWITCH = 1.0  # seconds after a change in which an `alive` of the earlier config
 PLANNED: tuple[str, ...] = (
     "drain",
     "leave",
+    "poweroff",
+    "disable",
+    "reload",
+    "deploy",
     "upgrade",
     "apply",
     "move",
@@ -35,6 +42,8 @@ PLANNED: tuple[str, ...] = (
     "hang-unit",
     "start-unit",
 )
+# The kinds that do their harm when they begin or end, or else through `GroundTruth.lossy`.
+_MOMENTARY = ("kill", "reboot", "latency")
 
 
 class Fenced(Invariant):
@@ -45,6 +54,9 @@ class Fenced(Invariant):
       to learn that. A new daemon learns it by running `down`.
     - A machine is not reset by planned work: if for two leases there was no fault other than
       those in `PLANNED`, its daemon and guard ran, and it reached a majority of the voters.
+    - A voter that has shut down counts as reached, and neither its exit nor its return is a fault
+      (E17). That does not hold if it was killed meanwhile, or has waited for its whole `LIMIT`.
+    - A shutdown does not end while something fenced is active, unless the stop has failed.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -52,31 +64,50 @@ class Fenced(Invariant):
         # The lease and the voters of each fenced data point that is active on a machine.
         self._active: dict[Machine, dict[Point, tuple[float, tuple[str, ...]]]] = {}
         self._changed: dict[Machine, float] = {}  # when its processes or hooks last changed
-        self._disturbed = 0.0  # the time of the last unplanned fault or process change
+        self._shut_down: set[Machine] = set()  # in order, and not started since
+        self._failed_stops: set[tuple[Machine, Point]] = set()  # of what is still active
+        self._disturbed = -math.inf  # the time of the last unplanned fault or process change
+        self._any_endless = False  # whether one has no end time, so that "all faults" may end it
         self._unplanned = 0  # the unplanned faults that have begun, and have an end time to come
 
     def fault(self, text: str, began: bool) -> None:
         """Record a fault that may keep an owner from renewing."""
-        if text.partition(" ")[0] not in PLANNED:
+        kind = text.partition(" ")[0]
+        if kind not in PLANNED and (text != "all faults" or self._any_endless):
             self._disturbed = self.world.now
             has_end = "-" in text.rpartition("@")[2]  # "KIND TARGET@BEGIN-END"
-            if has_end:
+            self._any_endless |= not has_end
+            if has_end and kind not in _MOMENTARY:
                 self._unplanned += 1 if began else -1
 
     def process_changed(self, machine: Machine) -> None:
-        """Record a start or a failure; a stop also counts on the other machines, as a voter's."""
+        """Record a start or a failure, which counts on all machines, and check a shutdown."""
         self._changed[machine] = self.world.now
-        if not (machine.leaving and machine.running):
+        if machine.shutdown_time is not None and machine.shutdown_time < LIMIT:
+            self._shut_down.add(machine)
+            self._check_exit(machine)
+        elif machine in self._shut_down:
+            self._shut_down.remove(machine)
+        elif not (machine.running and (machine.leaving or self.world.now == 0)):
             self._disturbed = self.world.now
 
+    def _check_exit(self, machine: Machine) -> None:
+        """Check for a reset that a poweroff would hide."""
+        for point in self._active.get(machine, ()):
+            if (machine, point) not in self._failed_stops:
+                raise self.violated(f"{machine.id} exits without having stopped {point[1]}")
+
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
-        """Record that the machine may have just learnt of a release."""
+        """Record that the machine may have just learnt of a release, or of its failure."""
+        if call.event == "down" and not good:
+            self._failed_stops.add((machine, (call.system, call.datum)))
         self._changed[machine] = self.world.now
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
         """Check that the device is armed."""
         active = self._active.setdefault(machine, {})
         if not serves:
+            self._failed_stops.discard((machine, point))
             if active.pop(point, None):
                 self._changed[machine] = self.world.now
         elif is_fenced(self.truth, machine, point[0]):
@@ -117,6 +148,8 @@ class Fenced(Invariant):
         if not machine.running or any(guard.frozen for guard in machine.guards.values()):
             return False
         reached = [world[id] for id in truth.ids(truth.neighbours(machine.id)) if id in voters]
+        gone = (host for host in self._shut_down if host.id in voters)
+        reached += (host for host in gone if truth.mutual(machine.id, host.id))
         quick = all(host.slowness <= WORK for host in (machine, *reached))
         return quick and 2 * len(reached) > len(voters)
 

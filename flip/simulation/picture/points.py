@@ -70,9 +70,10 @@ def draw_points(plot: Plot, scene: Scene, y: float) -> float:
 
 
 def _is_affected(point: Ownership) -> bool:
-    """Return whether a data point ends without an owner, or has a visible gap or overlap."""
+    """Return whether a data point ends ownerless, was disabled, or has a gap or overlap."""
     return bool(
-        not (point.live_at_end or point.removed)
+        point.ends_ownerless
+        or point.disabled
         or any(gap.length >= NOTABLE for gap in point.gaps + point.unanswered)
         or any(overlap.interval.length >= BRIEF for overlap in _overlaps(point))
     )
@@ -88,6 +89,8 @@ def _draw_row(plot: Plot, scene: Scene, point: Ownership, y: float) -> None:
     spans = scene.live_spans(point)
     _draw_owners(plot, scene, point, spans, overlaps, y)
     _draw_gaps(plot, name, point, y)
+    for interval in point.disabled:
+        _label_first(plot, without(interval, (owned for owned, _ in spans)), "disabled", y, FAINT)
     for gap in _gaps(point, plot.end):
         if gap.length >= NOTABLE:
             _label_gap(plot, gap, spans, y)
@@ -240,6 +243,7 @@ def _draw_counts(plot: Plot, data: Sequence[Ownership], y: float) -> float:
             "url(#answered)",
             [gap for point in data for gap in _gaps(point, plot.end)],
         ),
+        ("disabled", FAINT, [span for point in data for span in point.disabled]),
         ("two owners", "url(#double)", [span for point in data for span in point.together]),
         ("split brain", "url(#apart)", [span for point in data for span in point.apart]),
         ("leftover", "url(#leftover)", [span for point in data for span in point.leftover]),
@@ -255,9 +259,13 @@ def _draw_counts(plot: Plot, data: Sequence[Ownership], y: float) -> float:
 
 def _gaps(point: Ownership, end: float) -> list[Interval]:
     """Return the intervals without a live owner: the whole time, if it never had one."""
-    return [Interval(point.added, end)] if point.placed is None else point.gaps
+    return _enabled(point, end) if point.placed is None else point.gaps
 
 
 def _unanswered(point: Ownership, end: float) -> list[Interval]:
     """Return the intervals without an answer: the whole time, if it never had a live owner."""
-    return [Interval(point.added, end)] if point.placed is None else point.unanswered
+    return _enabled(point, end) if point.placed is None else point.unanswered
+
+
+def _enabled(point: Ownership, end: float) -> list[Interval]:
+    return without(Interval(point.added, end), point.disabled)

@@ -55,6 +55,8 @@ class Ownership:
     :ivar failing: the parts of `unanswered` in which it was active on a machine, but the service
         there failed.
     :ivar failing_at_end: whether the run ends in such an interval.
+    :ivar disabled: the intervals in which its system was disabled, which count as no outage.
+    :ivar disabled_at_end: whether the run ends in such an interval.
     """
 
     system: str
@@ -74,6 +76,13 @@ class Ownership:
     removed: bool = False
     failing: list[Interval] = field(default_factory=list)
     failing_at_end: bool = False
+    disabled: list[Interval] = field(default_factory=list)
+    disabled_at_end: bool = False
+
+    @property
+    def ends_ownerless(self) -> bool:
+        """True if the data point should have a live owner at the end of the run, and has none."""
+        return not (self.live_at_end or self.removed or self.disabled_at_end)
 
     @property
     def live_at_end(self) -> bool:
@@ -131,7 +140,7 @@ class Answers:
     @property
     def ownerless(self) -> list[Ownership]:
         """The data points that end without a live owner."""
-        return [point for point in self.data if not (point.live_at_end or point.removed)]
+        return [point for point in self.data if point.ends_ownerless]
 
     @property
     def failing(self) -> list[Ownership]:

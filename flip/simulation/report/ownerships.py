@@ -63,6 +63,9 @@ class Ownerships:
         configured = self._configured(point)
         ownership.added = configured[0].begin
         ownership.removed = configured[-1].end < end
+        ownership.disabled = common(self._disabled(name), configured)
+        ownership.disabled_at_end = any(interval.end == end for interval in ownership.disabled)
+        wanted = common(without(Interval(0.0, end), ownership.disabled), configured)
         ownership.owners = [id for id, series in self._served[point].items() if series.now]
         by_machine = self.live(point)
         ownership.live_owners = [
@@ -80,9 +83,9 @@ class Ownerships:
                 for interval in series.when(True, end)
             )
             nowhere = without(since, served)
-            ownership.gaps = common(gaps, configured)
-            ownership.unanswered = common(unanswered, configured)
-            ownership.nowhere = common(nowhere, configured)
+            ownership.gaps = common(gaps, wanted)
+            ownership.unanswered = common(unanswered, wanted)
+            ownership.nowhere = common(nowhere, wanted)
             failing = self._while_asked(point, self._failing[point])
             ownership.failing = common(failing, ownership.unanswered)
             ownership.failing_at_end = any(interval.end == end for interval in ownership.failing)
@@ -103,6 +106,14 @@ class Ownerships:
             interval
             for interval, config in spans
             if name in config.systems and datum in config.systems[name].points
+        )
+
+    def _disabled(self, name: str) -> list[Interval]:
+        """Return the intervals in which a system was disabled."""
+        return union(
+            interval
+            for interval, config in self._recording.configs.spans(self._end)
+            if name in config.systems and config.systems[name].disabled
         )
 
     def _while_asked(self, point: Point, flags: Mapping[str, Series[bool]]) -> Iterator[Interval]:

@@ -20,7 +20,8 @@ from flip.config.declarations import MAX_VOTERS
 from flip.errors import FlipError
 from flip.plurals import quantity
 from flip.simulation.schedules.campaign import Generator, Progress, campaign, keep
-from flip.simulation.schedules.generator import FENCED_CHANGES, HOLD_CHANGES, generate
+from flip.simulation.schedules.generator import FENCED_CHANGES, HOLD_CHANGES, PLANNED_WORK, generate
+from flip.simulation.schedules.maintenance_reach import Reached
 from flip.simulation.schedules.play import play
 
 INTERRUPTED = 130  # the shell's exit status for a command ended by Ctrl-C
@@ -124,6 +125,10 @@ def _report(progress: Progress) -> None:
         )
         for event, count in sorted(tally.window_events.items()):
             print(f"    {event}: {count}")
+    if progress.next > PLANNED_WORK:
+        print("passed schedules that reached each feature:")
+        for feature in Reached:
+            print(f"{tally.reached.get(feature, 0):8}  {feature}")
     if tally.unguarded:
         print(f"two owners while flip and its watchdog were down: {tally.unguarded:.1f} s in total")
 

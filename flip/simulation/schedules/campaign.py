@@ -43,6 +43,7 @@ class Tally:
     :ivar simulated: the total simulated seconds.
     :ivar in_window: the number of passed schedules that reached the stop window (`StopWindow`).
     :ivar window_events: the number of those schedules, by the kind of event in the window.
+    :ivar reached: the number of passed schedules, by the feature of planned work that they reached.
     """
 
     count: int = 0
@@ -53,6 +54,7 @@ class Tally:
     simulated: float = 0.0
     in_window: int = 0
     window_events: dict[str, int] = field(default_factory=dict)
+    reached: dict[str, int] = field(default_factory=dict)
 
     def __iadd__(self, other: Tally) -> Self:
         self.count += other.count
@@ -65,6 +67,8 @@ class Tally:
         self.in_window += other.in_window
         for event, count in other.window_events.items():
             self.window_events[event] = self.window_events.get(event, 0) + count
+        for feature, count in other.reached.items():
+            self.reached[feature] = self.reached.get(feature, 0) + count
         return self
 
     def recovery(self, share: float) -> int:
@@ -127,6 +131,7 @@ def play_seeds(seeds: range, generator: Generator = generate) -> Tally:
         tally.overlap = max(tally.overlap, outcome.overlap)
         tally.unguarded += outcome.unguarded
         tally.simulated += outcome.simulated
+        tally += Tally(reached=dict.fromkeys(outcome.reached, 1))
         if outcome.window_events:
             tally += Tally(in_window=1, window_events=dict.fromkeys(outcome.window_events, 1))
     return tally

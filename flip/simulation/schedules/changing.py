@@ -68,7 +68,7 @@ def changing(
     duration = max(schedule.duration, round(moments[-1] + AFTER, 2))
     background = _background_faults(rng, schedule, files, duration, services=services)
     faults = (*faults, *activations, *background)
-    fitting = tuple(_tolerable(faults, (schedule.config, *files.values())))
+    fitting = tuple(tolerable(faults, (schedule.config, *files.values())))
     return replace(schedule, faults=fitting, files=files, duration=duration)
 
 
@@ -119,12 +119,12 @@ def _draw_changes(
         kind, description, config = change
         name = f"{len(files) + 1}-{kind}"
         files[name] = description
-        method = _method(rng, kind) if consensus else "rollout"
+        method = random_method(rng, kind) if consensus else "rollout"
         activations.append(f"{method} {name}@{at}")
     return files, activations
 
 
-def _method(rng: random.Random, kind: str) -> str:
+def random_method(rng: random.Random, kind: str) -> str:
     """Return the kind of fault that commits a kind of change by consensus."""
     if kind == "key":
         return "rotate"
@@ -165,7 +165,7 @@ def _disaster(rng: random.Random, schedule: Schedule) -> Schedule:
     return replace(schedule, faults=tuple(faults), files=files, duration=back + 13)
 
 
-def _tolerable(faults: Iterable[str], descriptions: Iterable[Mapping[str, Any]]) -> Iterator[str]:
+def tolerable(faults: Iterable[str], descriptions: Iterable[Mapping[str, Any]]) -> Iterator[str]:
     """Yield only the faults that the systems of all these configurations must tolerate."""
     systems = [
         system

@@ -12,14 +12,14 @@ weight or range only tunes how often a case occurs.
 from __future__ import annotations
 
 import random
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Any
 
 from flip.config.sections.points import id_of
 from flip.simulation.faults import Fault, Span
 from flip.simulation.scaling import configured
-from flip.simulation.schedules.changing import changing
+from flip.simulation.schedules.changing import changing, tolerable
 from flip.simulation.schedules.claim_races import claim_race
 from flip.simulation.schedules.clusters import (
     INTERFACE,
@@ -41,6 +41,7 @@ from flip.simulation.schedules.lease_faults import (
     slow_guards,
     stuck,
 )
+from flip.simulation.schedules.maintenance import MaintenancePlan, service_cluster
 from flip.simulation.schedules.outdated import with_outdated_nodes
 from flip.simulation.schedules.roles import with_roles
 from flip.simulation.schedules.schedule import Schedule
@@ -62,6 +63,7 @@ CROWDS = 0.05  # share of address schedules: hundreds of addresses
 SIEGES = 0.4  # share of exclusive schedules: a siege, which targets the lease protocol
 HOLDS = 0.3  # share of exclusive schedules: `on_isolation` is "hold"
 DEMOTIONS = 0.5  # share of schedules with penalties: one node stays demoted after the other faults
+UNDISTURBED = 0.4  # share of schedules with planned work: nothing fails
 DEMOTED = 15.0  # seconds; longer than the cluster may take to move its data points
 
 # The first seed of each kind of schedule; the basic kind begins at 0.
@@ -76,6 +78,7 @@ HUNG_DISKS = 7_000_000  # disks that hang
 OUTDATED = 8_000_000  # nodes that stay on an older configuration
 FENCED_CHANGES = 9_000_000  # changes and faults while a change stops a fenced resource
 HOLD_CHANGES = 10_000_000  # changes and removals while an owner with `hold` is cut off
+PLANNED_WORK = 11_000_000  # `flip disable`, shutdowns and `vip_first`, with changes and removals
 
 
 def generate(seed: int, servers: int | None = None) -> Schedule:
@@ -88,10 +91,13 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     From seed `HUNG_DISKS` on, disks hang in a schedule of any earlier kind. From seed `OUTDATED`
     on, nodes stay on an older configuration for minutes. From seed `FENCED_CHANGES` on, a change
     slowly stops a fenced resource, and from seed `HOLD_CHANGES` on, changes meet an owner that is
-    cut off and keeps its lease.
+    cut off and keeps its lease. From seed `PLANNED_WORK` on, a service is disabled and its cluster
+    is shut down.
 
     :param servers: the cluster size; by default, two to five at random.
     """
+    if seed >= PLANNED_WORK:
+        return _with_planned_work(seed, servers)
     if seed >= HOLD_CHANGES:
         return with_hold_changes(seed, servers)
     if seed >= FENCED_CHANGES:
@@ -161,6 +167,27 @@ def _with_service(seed: int, servers: int | None) -> Schedule:
     if exclusive and rng.random() < 0.8:  # let the first leases be granted
         schedule = _delayed(schedule, config["cluster"]["system"]["s"]["lease"] / 1000)
     return replace(schedule, faults=tuple(sorted(schedule.faults, key=_begin)))
+
+
+def _with_planned_work(seed: int, servers: int | None) -> Schedule:
+    """Return a schedule with planned work on a service, and mostly with faults close to it."""
+    rng = random.Random(seed)
+    config = service_cluster(rng, seed, servers)
+    plan = MaintenancePlan(rng, config)
+    duration = plan.duration
+    draw = _Draw(rng, config, duration, _kinds(config), plan.moments)
+    commands = {draw.upgrade: 0.15, draw.pause: 0.1, draw.move: 0.1, draw.drain: 0.1}
+    faults = plan.faults + [
+        command() for command, share in commands.items() if rng.random() < share
+    ]
+    if rng.random() >= UNDISTURBED:
+        faults += [draw.fault() for _ in range(rng.randint(1, 3))]
+        if rng.random() < 0.4:
+            faults.append(draw.isolate())
+        if rng.random() < 0.4:
+            faults += service_faults(rng, config, duration, plan.moments)
+    fitting = tolerable(faults, (config, *plan.files.values()))
+    return Schedule(config, seed, duration, tuple(sorted(fitting, key=_begin)), files=plan.files)
 
 
 def _with_silence(seed: int, servers: int | None) -> Schedule:
@@ -301,10 +328,17 @@ class _Draw:
 
     Most public methods return one fault of the kind that they are named after. `fault` chooses
     among them by the weights in `kinds`.
+
+    :param moments: the times near which half of the faults begin; by default, two at random.
     """
 
     def __init__(
-        self, rng: random.Random, config: dict[str, Any], duration: float, kinds: Kinds
+        self,
+        rng: random.Random,
+        config: dict[str, Any],
+        duration: float,
+        kinds: Kinds,
+        moments: Sequence[float] = (),
     ) -> None:
         self._rng = rng
         self._kinds = [kind for kind, weight in kinds.items() for _ in range(weight)]
@@ -314,7 +348,7 @@ class _Draw:
         self._holders: list[str] = [
             id for id, server in config["servers"].items() if "systems" in server
         ]
-        self._moments = [rng.uniform(0, duration) for _ in range(2)]
+        self._moments = moments or [rng.uniform(0, duration) for _ in range(2)]
 
     def fault(self) -> str:
         """Return one random fault in text form."""
@@ -350,7 +384,7 @@ class _Draw:
         return faults
 
     def _at(self) -> float:
-        """Return a random time, which half of the time is near one of two common moments."""
+        """Return a random time, which half of the time is near one of the common moments."""
         if self._rng.random() < 0.5:
             at = self._rng.choice(self._moments) + self._rng.uniform(-NEAR, NEAR)
         else:
@@ -403,6 +437,12 @@ class _Draw:
         else:
             groups = [ids[number::sides] for number in range(sides)]
         return f"cut {'/'.join(map(','.join, groups))}@{self._span()}"
+
+    def isolate(self) -> str:
+        """Return a partition that is long enough for a holder to notice its isolation."""
+        begin = self._at()
+        end = round(min(begin + self._rng.uniform(3, 9), self._duration), 3)
+        return f"cut {self._holder()}@{begin}-{end}"
 
     def cut_link(self) -> str:
         kind = self._rng.choice(("cut", "cut-one-way", "cut-one-way"))

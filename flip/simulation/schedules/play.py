@@ -22,6 +22,7 @@ from flip.simulation.invariants import Invariants
 from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
 from flip.simulation.invariants.eligibility import diagnosis_bound
 from flip.simulation.invariants.truth import STRETCH
+from flip.simulation.schedules.maintenance_reach import MaintenanceReach
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.schedules.stop_window import StopWindow
 from flip.simulation.schedules.stops import LEAVING as LEAVING  # a released name
@@ -44,6 +45,7 @@ class ScheduleResult:
         neither flip nor a guard.
     :ivar simulated: the total simulated seconds.
     :ivar window_events: the kinds of event that happened while a change stopped a fenced resource.
+    :ivar reached: the features of planned work that the run has reached; see `Reached`.
     """
 
     recovery: float
@@ -51,6 +53,7 @@ class ScheduleResult:
     unguarded: float
     simulated: float
     window_events: tuple[str, ...] = ()
+    reached: tuple[str, ...] = ()
 
 
 def recovery_bound(config: Config) -> float:
@@ -90,6 +93,7 @@ def play(
     invariants = Invariants(world)
     stops = StopLimit(world)
     window = StopWindow(world)
+    reach = MaintenanceReach(world)
     failures: list[Failure] = []
     with collecting_failures(failures):
         try:
@@ -104,7 +108,8 @@ def play(
             outcome = _recover(world, invariants, stops)
             if failures:
                 raise world.violation(f"a node failed: {failures[0].getTraceback()}", "Error")
-            return replace(outcome, window_events=tuple(sorted(window.events)))
+            reached = tuple(sorted(map(str, reach.features)))
+            return replace(outcome, window_events=tuple(sorted(window.events)), reached=reached)
         except (Violation, BadFault):
             raise
         except Exception as error:  # raised by a node's timer or datagram callback
@@ -145,7 +150,7 @@ def _notice_delay(world: World, kinds: set[str]) -> float:
     A signal may still be queued for a slow process, and a health check that started during a fault,
     even at its last moment, fails only when it finishes. Until then the cluster appears healthy.
     """
-    signal = SIGNAL if kinds & {"leave", "upgrade", "pause"} else 0.0
+    signal = SIGNAL if kinds & {"leave", "poweroff", "upgrade", "pause"} else 0.0
     if kinds.isdisjoint(CHECK_FAULTS):
         return signal
     checks = (check for system in world.base.systems.values() for check in system.checks)

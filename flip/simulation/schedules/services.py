@@ -41,13 +41,19 @@ _FENCED_PING_TIMEOUT = 500
 Settings = dict[str, Any]
 
 
-def add_service(rng: random.Random, config: Settings) -> None:
-    """Give the system units, or hooks beside its provider."""
+def add_service(
+    rng: random.Random, config: Settings, *, fenced: float = FENCED, single: float = 0.75
+) -> None:
+    """Give the system units, or hooks beside its provider.
+
+    :param fenced: the probability that an exclusive system gets a fence.
+    :param single: the probability that only one data point is kept.
+    """
     system = config["cluster"]["system"]["s"]
     system["hook_timeout"] = min(
         system.get("hook_timeout", _LONGEST_HOOK_TIMEOUT), _LONGEST_HOOK_TIMEOUT
     )
-    if rng.random() < 0.75:
+    if rng.random() < single:
         del system["data"][1:]
     if "provider" in system and rng.random() < HOOKS:
         system |= {"alive": "start", "down": "stop"}
@@ -62,7 +68,7 @@ def add_service(rng: random.Random, config: Settings) -> None:
         _set_verify(rng, system)
     if "provider" in system and "lease" in system:
         system["lease"] = max(system["lease"], config["ping_timeout"] + _LEASE_ABOVE_PING)
-    if system.get("exclusive") and rng.random() < FENCED:
+    if system.get("exclusive") and rng.random() < fenced:
         config["ping_timeout"] = _FENCED_PING_TIMEOUT
         system |= {"fence": "watchdog", "lease": _fenced_lease(_FENCED_PING_TIMEOUT)}
     if rng.random() < 0.7:

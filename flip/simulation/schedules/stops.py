@@ -11,6 +11,7 @@ from functools import partial
 
 from flip.programs.call import LONGEST_PAUSE, HookCall
 from flip.reconciler.restart import ACK_LIMIT, BACKOFF, PREPARE_LIMIT
+from flip.simulation.invariants.exits import awaits_peer
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
@@ -93,7 +94,12 @@ class StopLimit(WorldObserver):
         return list(filter(_stops, self._world.machines.values()))
 
     def _excused(self, machine: Machine) -> bool:
-        """Return whether a machine's hook hangs, or has failed or been slow during this stop."""
+        """Return whether a machine's hook hangs, or has failed or been slow during this stop.
+
+        A voter may also wait for a peer's hook.
+        """
+        if machine.leaving and awaits_peer(self._world, machine):
+            self._hindered[machine.id] = machine.node
         started = self._started.get(machine.id, {}).values()
         hangs = any(self._world.now - began > SLOW for began in started)
         return hangs or self._hindered.get(machine.id) is machine.node

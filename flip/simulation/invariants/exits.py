@@ -1,0 +1,64 @@
+"""The invariant that limits the wait of a lease voter that shuts down (E17)."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from flip.exclusive.lease import kept
+from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.truth import PACE
+from flip.simulation.machine import Machine
+from flip.simulation.world import World
+from flip.wire.claims import Phase
+
+NOTICE = 1.0  # seconds for a voter to consult its peers, and for an owner to begin its stop
+
+
+class PromptExit(Invariant):
+    """A voter stays only while a peer is starting or stopping something under its armed device.
+
+    It has `NOTICE` seconds beyond that. After a fault, a change, or the start or end of a process,
+    it may also wait for its grants to expire. The time restarts during a partition or packet loss,
+    and while configurations differ.
+    """
+
+    def process_changed(self, machine: Machine) -> None:
+        """Begin to watch a node that has received SIGTERM."""
+        if machine.leaving and machine.running:
+            self._watch(machine, machine.node, self.world.now)
+
+    def _watch(self, machine: Machine, node: object, since: float) -> None:
+        self.world.schedule(PACE, partial(self._verify, machine, node, since))
+
+    def _verify(self, machine: Machine, node: object, since: float) -> bool:
+        """Check a voter that last had a reason to run at `since`; False means no change."""
+        if machine.node is not node or not machine.running:
+            return False
+        world = self.world
+        if not machine.beliefs.stays_as_voter or self._has_reason(machine):
+            since = world.now
+        elif world.now - since > NOTICE and self.truth.calm > self._longest_grant() + NOTICE:
+            raise self.violated(f"{machine.id} stays as a voter, although no peer needs it")
+        self._watch(machine, node, since)
+        return False
+
+    def _has_reason(self, voter: Machine) -> bool:
+        differ = len({machine.config.digest for machine in self.truth.running()}) > 1
+        if differ or self.truth.lossy or not self.world.network.whole:
+            return True
+        return awaits_peer(self.world, voter)
+
+    def _longest_grant(self) -> float:
+        systems = (system for old in self.world.configurations for system in old.systems.values())
+        return kept(max((system.lease for system in systems if system.fence), default=0.0))
+
+
+def awaits_peer(world: World, voter: Machine) -> bool:
+    """Return whether a voter stays, and a peer's armed device protects a start or a stop."""
+    peers = (peer for peer in world.machines.values() if peer is not voter and peer.node)
+    return voter.beliefs.stays_as_voter and any(
+        peer.beliefs.claim(point) is not Phase.HELD or peer.beliefs.is_running_hook(point, "alive")
+        for peer in peers
+        if peer.watchdog.armed
+        for point in peer.served
+    )
