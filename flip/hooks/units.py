@@ -160,8 +160,11 @@ class Unit:
 
 def main(event: str, datum: str, arguments: list[str]) -> int:
     """Handle `alive`, `down` or `check`, and return the exit status."""
-    if event == "down" and _spared().issuperset(arguments):
+    units = [unit for unit in arguments if unit != RESTART]
+    if event == "down" and _spared().issuperset(units):
         return 0
+    if RESTART in arguments and _spared().issuperset(units):
+        arguments = units  # `vip_first` misses their VIPs, but the cutover has kept those up
     try:
         run(handle(event, datum, arguments))
     except HookError as failure:
@@ -171,7 +174,7 @@ def main(event: str, datum: str, arguments: list[str]) -> int:
 
 
 def _spared() -> set[str]:
-    """Return the units that `down` must leave running, because a cutover is in progress."""
+    """Return the units that must keep running, because a cutover is in progress."""
     try:
         with open(SPARED) as file:
             return set(file.read().split()) if os.path.exists(CUTOVER) else set()

@@ -153,6 +153,14 @@ class SparedUnitTests(ServiceCase):
             assert_that(self.down(), empty())
         assert_that(self.down(), equal_to([f"stop {WEB}"]))
 
+    def test_units_of_a_kept_vip_are_not_restarted_for_vip_first(self):
+        with ExitStack() as cleanup:
+            self.node.spare_services({("web", "vip")}, cleanup)
+            units.main("alive", "vip", [units.RESTART, WEB])
+            assert_that(self.systemd.jobs(), empty())
+        units.main("alive", "vip", [units.RESTART, WEB])
+        assert_that(self.systemd.jobs(), equal_to([f"stop {WEB}", f"start {WEB}"]))
+
     def test_list_of_a_killed_command_is_ignored(self):
         self.node.spare_services({("web", "vip")}, ExitStack())
         self.patch(units, "CUTOVER", self.mktemp())

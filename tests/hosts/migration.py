@@ -37,6 +37,14 @@ GUARD
 echo "$3 $(id -un)" >> /var/log/failover.log
 [ "$3" != MASTER ] || systemctl start haproxy
 """
+START_AND_STOP = """\
+#!/bin/sh
+GUARD
+case $3 in
+    MASTER) systemctl start haproxy ;;
+    *) systemctl stop haproxy ;;
+esac
+"""
 HAPROXY = """\
 defaults
     mode http
@@ -108,6 +116,24 @@ class MigrationTests(ClusterCase):
         self.wait_until_served_by(self.master)  # only its notify script can have started HAProxy
         report("owner powered off: served by the master")
         assert_that(self.master.run("tail -1 /var/log/failover.log"), equal_to("MASTER root"))
+
+    def test_unit_that_binds_its_vip_keeps_running_in_the_cutover_and_then_fails_over(self):
+        (guard,) = manual.blocks(manual.MIGRATION, "Protect your services")
+        for host in self.hosts:
+            host.write("/etc/keepalived/notify.sh", START_AND_STOP.replace("GUARD", guard.strip()))
+            host.run(f"sed -i 's/bind :80/bind {VIP}:80/' /etc/haproxy/haproxy.cfg")
+            host.run("systemctl disable haproxy")
+        self.backup.run("systemctl stop haproxy")
+        self.master.run("systemctl restart haproxy")
+        self.import_file("--units --vip-first")
+        show = "systemctl show --property=MainPID haproxy"
+        before = self.master.run(show)
+        self.succeed(manual.CUT_OVER)
+        self.wait_until_healthy()
+        assert_that(self.master.run(show), equal_to(before))
+
+        self.master.cut_power()
+        self.wait_until_served_by(self.backup)
 
     def test_cutover_that_would_take_root_from_the_notify_script_stops_nothing(self):
         self.everywhere("chmod 755 /etc/keepalived/notify.sh")
