@@ -264,6 +264,7 @@ def shutdown_during_change(lab: Lab) -> None:
     change = lab.random.choice([commands.disable, commands.rename, commands.remove_server])
     if change is commands.remove_server:
         _grow(lab)
+        lab.pause(STEADY)  # the lease with `hold` is longer than the fenced one
     _begin_slow_stop(lab, [change])
     _power_cycle(lab)
     if change is commands.disable:
@@ -280,6 +281,8 @@ def maintenance(lab: Lab) -> None:
         lab.do(faults.long_stop, owner)
     _disable(lab, lab.members())
     commands.await_success(lab)
+    if change is commands.remove_server:
+        lab.pause(bounds.lease_wait(Kind.HOLD))  # the voters can change one lease after a revision
     lab.do(change, owner)
     commands.await_success(lab)
     lab.await_outcome(STEADY)
