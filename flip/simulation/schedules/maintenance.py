@@ -50,6 +50,7 @@ def service_cluster(rng: random.Random, seed: int, servers: int | None) -> Setti
     if rng.random() < 0.35:
         CHANGES["system"](rng, config)
         config["cluster"]["system"][OTHER].pop("exclusive", None)  # it would forbid slow stops
+        config["servers"]["n0"]["systems"] = ["s", OTHER]  # it needs at least one server
     if len(config["servers"]) > 3 and system.get("exclusive") and rng.random() < 0.3:
         system["voters"] = sorted(rng.sample(list(config["servers"]), 3))
     return config
