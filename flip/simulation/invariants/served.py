@@ -66,6 +66,7 @@ class Served(Invariant):
 
     - packets are lost, or late ones are still arriving (those of a dead owner renew its grants);
     - a hook of the system fails, hangs or is waiting for a retry;
+    - `down` still runs for the same resource under the system's former name;
     - a lease voter is in hold-down or cannot write, or a guard is stalled;
     - a node considers all its peers dead;
     - a running node changes the system's settings or the placement;
@@ -205,7 +206,14 @@ class Served(Invariant):
             or any(_is_left_alone(machine, point) for machine in side.machines)
             or self._is_mac_in_use(point, side.outdated)
             or self._has_former_name(point, side.outdated)
+            or any(self._stops_former_name(machine, point) for machine in side.machines)
         )
+
+    def _stops_former_name(self, machine: Machine, point: Point) -> bool:
+        """Return whether a node runs `down` for part of a data point in a different system."""
+        calls = machine.current_hooks.values()
+        stopping = {call.system for call in calls if call.event == "down"} - {point[0]}
+        return bool(stopping and stopping & self._systems_with_resource(machine, point))
 
     def _misplaced(self, side: QuorumSide, name: str) -> Iterator[tuple[Point, str]]:
         """Yield each data point of a single-owner system that is on a node that must give it up."""
