@@ -124,12 +124,13 @@ class SystemReconciler:
             stuck_after=lambda: stuck_after(self.system),
         )
         self._stops = PlannedStops(resource_table, cluster_view, self._gates, permit, is_healthy)
-        self._vip_first = order = VipFirst(
+        vip_first = VipFirst(
             resource_table, runner, verify_runner, self._stops.is_planned, self._ends_start
         )
         self._attempts = Attempts(
-            resource_table, clock, runner, permit, self._hook_queue, quarantine, journal, order
+            resource_table, clock, runner, permit, self._hook_queue, quarantine, journal, vip_first
         )
+        self._vip_first = vip_first
         self._verifier = Verification(
             resource_table,
             clock,
