@@ -257,6 +257,7 @@ class _System:
 
     def __init__(self, placement: SystemPlacement, reconciler: SystemReconciler | None) -> None:
         self.placement = placement
+        self.system = placement._system
         self._reconciler = reconciler
 
     def __getattr__(self, name: str) -> object:

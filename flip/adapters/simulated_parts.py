@@ -47,6 +47,7 @@ from flip.simulation.reactor import VirtualReactor
 from flip.simulation.schedules import Schedule
 from flip.simulation.streams import Connector
 from flip.simulation.world import World
+from flip.wire.activity import SystemActivity
 from flip.wire.messages import ConsensusResponse
 
 T = TypeVar("T")
@@ -354,6 +355,10 @@ class SimulatedFile:
     async def foresee(self, revision: Revision) -> tuple[tuple[()], None]:
         """Return no unservable systems and no forecast."""
         return (), None
+
+    async def activity(self, systems: tuple[str, ...]) -> dict[str, SystemActivity]:
+        """Return no report, as a node of 8b399aa does."""
+        return {}
 
     def reannounce(self) -> None:
         """Re-announce all resources that the node holds."""
