@@ -389,12 +389,12 @@ class ConfigCommands:
         """Return the reasons not to disable or enable the systems for which a change does so."""
         if not any((*flags_of(now.file).values(), *flags_of(file).values())):
             return []
-        from flip.reconfiguration.disabled_review import unasked_switches, unit_refusals
+        from flip.reconfiguration.disabled_review import start_refusals, unasked_switches
 
         before = await self._reloader.view(now)  # this node may not have activated it
         roster = self._node.parts.membership.roster
         unasked = () if sets_flag else unasked_switches(before, final, now, file)
-        return [*unasked, *await unit_refusals(self.consensus, roster, before, final)]
+        return [*unasked, *await start_refusals(self.consensus, roster, before, final)]
 
     async def _configurations(self, wanted: Revision) -> tuple[Config, Config]:
         """Return a revision's configuration at once, and after all servers have joined or left."""

@@ -82,7 +82,8 @@ class DisableCommand:
         if system is None:
             return {"state": FAILED, "text": "It was removed, or none of its servers has joined."}
         if system.disabled != disabled:
-            return {"state": FAILED, "text": "A later change of the configuration has undone this."}
+            text = "A later change has undone this. Find out why before you repeat the command."
+            return {"state": FAILED, "text": text}
         if disabled:
             return judge_stop(parts, system, answers[name], revision, waited)
         return judge_start(parts, system, waited)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 
-from flip.config import Config
+from flip.config import Config, System
 from flip.config.changes.disabled import DISABLED, flags_of
 from flip.config.changes.withdrawn import withdrawn_in
 from flip.config.resources import resources_by_system, sources
@@ -55,34 +55,44 @@ def _switches(before: Config, after: Config) -> Iterator[tuple[str, str]]:
                 yield origin, name
 
 
-async def unit_refusals(
+async def start_refusals(
     consensus: ConsensusService, roster: Roster, before: Config, after: Config
 ) -> list[str]:
-    """Ask the hosts about the units of the systems that a change wakes; return the refusals.
+    """Ask the hosts what runs of the systems that a change wakes; return the refusals.
 
     :raises CannotAgree: a stray unit runs. No option overrides that, so that forcing a change past
         a dead host cannot also start a service beside a restore.
     """
     switched = (before.systems[origin] for origin, _ in _switches(before, after))
-    names = sorted({system.name for system in switched if system.disabled and system.units})
+    names = sorted({system.name for system in switched if system.disabled})
     if not names:
         return []
     refusals = []
     strays = []
     for name, answers in (await ask_activity(consensus, roster, names)).items():
+        system = before.systems[name]
         for id in before.servers_of(name):
             activity = answers.get(id)
             if activity is not None and activity.strays:
                 strays.append(f"{id}: {describe_strays(activity.strays)}")
-            elif id not in roster.confirmed and (reason := _doubt(id, activity)):
+            elif id not in roster.confirmed and (reason := _doubt(system, id, activity)):
                 refusals.append(f"{name}: {reason}")
     if strays:
         raise CannotAgree("\n  ".join((f"Enabling {few(names)} could run it twice:", *strays)))
     return refusals
 
 
-def _doubt(id: str, activity: SystemActivity | None) -> str | None:
-    """Return why a unit may run on a host that has reported no stray."""
+def _doubt(system: System, id: str, activity: SystemActivity | None) -> str | None:
+    """Return why a system may run on a host that has reported no stray."""
+    if activity is not None and activity.unreleased and activity.failure:
+        return (
+            f"the stop has failed on {id} ({activity.failure}); repair it, and run"
+            f" 'flip retry {system.name}' there"
+        )
+    if activity is not None and activity.unmanaged:
+        return f"{id} has {few(activity.unmanaged)}, which flip did not add; remove it there"
+    if not system.units:
+        return None
     if activity is None:
         return (
             f"{id} does not answer, so a unit may run there; start flip there, or run"

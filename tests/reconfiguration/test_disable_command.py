@@ -96,6 +96,7 @@ class DisableTests(DisableCase):
         self.service(PROVIDER)
         self.node("n2").parts.addresses.defects = lambda: Defects(stray=frozenset({("ip", VIP)}))
         assert_that(self.disable(), names("n2", "failed", "did not add"))
+        assert_that(self.refused(self.enable), contains_string(f"n2 has {VIP}, which flip did"))
 
     def test_cut_off_owner(self):
         self.service()
@@ -179,6 +180,12 @@ class EnableTests(DisableCase):
         self.follow(self.commit(True), limit=2)
         assert_that(self.refused(self.enable), contains_string("n0 has not stopped"))
         assert_that(self.enable(force=True), SERVED)
+
+    def test_failed_stop_of_a_hook_is_refused_with_its_error(self):
+        self.service({"alive": "start", "down": "stop"})
+        self.fault("fail-hook n0/down")
+        self.disable()
+        assert_that(self.refused(self.enable), contains_string(f"stop has failed on n0 ({VIP}: "))
 
     def test_dead_host_needs_a_confirmation(self):
         self.service()

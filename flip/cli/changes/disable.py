@@ -93,4 +93,5 @@ def _explain(args: argparse.Namespace, end: Progress) -> None:
     print(escape_line(f"flip {args.command}: {args.system} {verb} {goal}:"), file=sys.stderr)
     for reason in reasons or [end["text"]]:
         print(f"  {escape_line(reason)}", file=sys.stderr)
-    print("The change was committed. Run the command again to repeat the check.", file=sys.stderr)
+    if reasons:
+        print("It stays disabled. Run the command again to repeat the check.", file=sys.stderr)
