@@ -181,7 +181,8 @@ SYSTEM = (
         True,
         "Whether a starting node runs `down` for every data point that is assigned to a"
         " different node. If false, it does so only for those that it held before. It always"
-        " cleans up everything in an exclusive system, or if it has lost its state.",
+        " cleans up everything in an exclusive system, or if it has lost its state. See also"
+        " [`vip_first`](units.md#vip-first).",
     ),
     Setting(
         "on_isolation",

@@ -94,8 +94,9 @@ class VipFirst:
         :param may_run: whether an earlier hook may have started the service.
         :raises CancelledError: the data point needs a new decision.
         """
-        # Restarting units that are inactive costs little, and an operator may have started them.
-        in_doubt = not holding.intact and (may_run or bool(call.hook.units))
+        # A boot, a package upgrade or an operator may have started the service too.
+        stops_strays = bool(call.hook.units) or self.table.system.remove_on_start
+        in_doubt = not holding.intact and (may_run or stops_strays)
         if in_doubt and await self._check(call, "check") is not None:
             if not call.hook.units:
                 return await self._stop_for_restart(call.datum, holding)

@@ -26,7 +26,8 @@ alive)
     echo yes >"$running"
     ;;
 down)
-    if [ -e "$FLIP_NODE.slow-$FLIP_DATUM" ]; then
+    # With `vip_first`, a `down` also precedes the start; the delay is meant for the real stop.
+    if [ -s "$running" ] && [ -e "$FLIP_NODE.slow-$FLIP_DATUM" ]; then
         log + stopping
         sleep "$(<"$FLIP_NODE.slow-$FLIP_DATUM")"
         rm -f "$FLIP_NODE.slow-$FLIP_DATUM"

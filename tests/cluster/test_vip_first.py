@@ -73,10 +73,14 @@ class VipFirstCase(ServiceCase):
     def starting(self, settings, seconds=8, **top):
         """Let n1 begin a slow start."""
         self.agreed(settings, **top)
-        if "units" not in settings:
-            self.world["n1"].hook_time = Uniform(seconds, seconds)
         self.fault(f"slow-start n1/{DB}:{seconds}s", "drain n0")
+        if "units" not in settings:
+            self.slow_hooks_under_vip("n1", seconds)
         self.expect("n1", 1, *UP[: 2 if "units" in settings else 1])
+
+    def slow_hooks_under_vip(self, id, seconds):
+        self.world.run_until(lambda: self.world[id].addressed, 10)
+        self.world[id].hook_time = Uniform(seconds, seconds)
 
     def lapse(self, owner):
         """Let the lease of a node run out, although it keeps its quorum."""
@@ -319,9 +323,9 @@ class StartTests(VipFirstCase):
     def test_owner_that_returns_during_a_start_leaves_one_vip(self):
         for failback, owner in (("manual", "n1"), ("auto", "n0")):
             self.agreed(HOOKS | {"failback": failback})
-            self.world["n1"].hook_time = Uniform(40, 40)
             self.fault("cut n0")
-            self.expect("n1", 6, "+VIP")
+            self.slow_hooks_under_vip("n1", 40)
+            self.expect("n1", 4, "+VIP")
             self.lift("cut n0")
             self.world.run(5)
             hosts = [id for id, machine in self.world.machines.items() if machine.addressed]
@@ -347,6 +351,14 @@ class StartTests(VipFirstCase):
         self.fault("drain n0")
         self.await_owner("n1")
         assert_that(self.steps.seen[-2:], equal_to([f"n1 -{DB}", f"n1 +{DB}"]))
+
+    def test_stray_service_of_hooks_is_restarted(self):
+        self.agreed(HOOKS)
+        self.world.fault(f"start-unit n1/{VIP}")
+        self.world["n1"].services.systemctl(("start", "--", VIP), lambda _: None)
+        self.expect("n1", 1, f"+{VIP}")
+        self.fault("drain n0")
+        self.expect("n1", 2, f"-{VIP}", "+VIP", f"+{VIP}")
 
     def test_failure_of_a_new_hook_leaves_a_working_service_its_vip(self):
         self.agreed(HOOKS)
@@ -411,7 +423,7 @@ class StartTests(VipFirstCase):
         assert_that(self.world["n1"].addressed, empty())
 
     def test_service_does_not_start_if_a_release_is_due_once_the_vip_is_there(self):
-        self.agreed(HOOKS)
+        self.agreed(HOOKS | {"remove_on_start": False})
         self.fault("drain n0")
         self.world.run_until(lambda: self.world["n1"].beliefs.claim(POINT), 2)
         self.world.run_until(lambda: self.world["n1"].beliefs.is_running_hook(POINT), 2)
