@@ -52,7 +52,7 @@ VACANT = Cause("vacant", "no previous owner seen since this node started")
 RECOMPUTED = Cause("division", "the cause is unknown to this node")
 ISOLATED = Cause("isolated", "this node lost quorum")
 LAPSED = "lapsed"  # the reason for a lease that this node has lost
-STOPPED = "stopped"  # the reason for a graceful shutdown
+_STOPPED = "stopped"  # the reason for a graceful shutdown
 REANNOUNCED = Cause("reannounced", "it is still the owner")
 CONFIGURATION = Cause("configuration", "the configuration changed")
 DISABLED = Cause("disabled", "the system was disabled")
@@ -218,7 +218,7 @@ class MoveCauses:
             return Cause(LAPSED, lapse)
         if voters := self._departing_voters(system):
             text = f"the shutdown of {few(voters)} left no majority of the lease voters"
-            return Cause(STOPPED, text)
+            return Cause(_STOPPED, text)
         return self._of_handover(before, after, system)
 
     def _of_handover(self, before: Record | None, after: Record, system: str) -> Cause:
@@ -361,7 +361,7 @@ def restarted(member: str) -> Cause:
 
 
 def _stopped(member: str) -> Cause:
-    return Cause(STOPPED, f"{member} was stopped")
+    return Cause(_STOPPED, f"{member} was stopped")
 
 
 def _configuration(record: Record | None) -> object:

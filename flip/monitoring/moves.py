@@ -61,7 +61,6 @@ from flip.monitoring.move_causes import (
     DISABLED,
     ENABLED,
     REANNOUNCED,
-    STOPPED,
     Cause,
     FailbackWaits,
     MoveCauses,
@@ -556,7 +555,7 @@ class MoveTracker:
 
     def _is_part_of_shutdown(self, loss: OwnerLoss) -> bool:
         is_leaving = self._membership.own.record.status in (Status.LEAVING, Status.LEFT)
-        return is_leaving and loss.cause is not None and loss.cause.reason == STOPPED
+        return is_leaving and loss.cause is not None and loss.cause.reason in REQUESTED
 
     def _note_unserved(
         self, system: str, data: Sequence[str], loss: OwnerLoss, noticed: float

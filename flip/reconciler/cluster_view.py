@@ -398,12 +398,16 @@ class ClusterView:
 
     # Claims: which nodes do serve
 
+    def own_claims(self, system: str) -> Mapping[str, Phase]:
+        """Return the claims that this node has published in a system."""
+        return (self._roster[self._roster.me].claims or NO_CLAIMS).get(system, {})
+
     def unclaimed(self, system: str) -> Iterator[str]:
         """Yield the data points of a system on which no present node has a claim.
 
         The unsure claim of an outdated peer does not count, because that peer does not act on it.
         """
-        own_claims = (self._roster[self._roster.me].claims or NO_CLAIMS).get(system, {})
+        own_claims = self.own_claims(system)
         outdated = set(filter(self.ranks.is_outdated, self.ranks.differing()))
         for datum in self._config.systems[system].data:
             if datum not in own_claims:

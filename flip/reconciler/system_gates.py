@@ -132,4 +132,10 @@ class SystemGates:
         self.ending = isolated or is_requested or bool(exiting_voters)
 
     def _serves(self, name: str) -> bool:
-        return any(held.system == name and held.phase in SERVING for held in self._journal.held())
+        # The journal records the cleanup of a starting node as taking, although it is a release.
+        claims = self._cluster_view.own_claims(name)
+        records = (held for held in self._journal.held() if held.system == name)
+        return any(
+            held.phase in SERVING and claims.get(held.datum) is not Phase.RELEASING
+            for held in records
+        )

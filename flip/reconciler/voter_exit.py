@@ -39,9 +39,6 @@ class _Dependent(NamedTuple):
     id: str
     system: str
 
-    def __str__(self) -> str:
-        return f"{self.id}, which needs this node as a lease voter of {self.system}"
-
 
 class VoterExit:
     """The last stage of a shutdown. It does nothing on a node that votes in no fenced system."""
@@ -53,12 +50,18 @@ class VoterExit:
         self._tracker = membership.quorum_tracker
         self._voter = voter
         self._announced_at = math.inf
+        self._deadline = math.inf  # of `wait`
         self._dependents: list[_Dependent] = []
 
     @property
     def awaited(self) -> list[str]:
         """Descriptions of the peers for which `wait` is waiting."""
-        return [str(dependent) for dependent in self._dependents]
+        seconds_left = max(0.0, self._deadline - self._clock.seconds())
+        return [
+            f"{id}, which needs this node as a lease voter of {system}, and may be reset if that"
+            f" lasts another {seconds_left:.0f} s"
+            for id, system in self._dependents
+        ]
 
     def announce(self) -> None:
         """Tell the peers that this node is ready to exit, unless it has done so."""
@@ -71,9 +74,9 @@ class VoterExit:
 
     async def wait(self) -> None:
         """Return when no peer depends on this node, or after `LIMIT`."""
-        deadline = self._clock.seconds() + LIMIT
+        self._deadline = self._clock.seconds() + LIMIT
         self._review()
-        while self._dependents and self._clock.seconds() < deadline:
+        while self._dependents and self._clock.seconds() < self._deadline:
             await deferLater(self._clock, STEP)
             self._review()
         for dependent in self._dependents:

@@ -74,7 +74,10 @@ def _unanswered(roster: Roster, id: str) -> _NodeStop:
         return _NodeStop(UNKNOWN, "no answer over TCP. Check that its gossip port is reachable")
     condition = "it is down or cut off, and may still serve. Start or reconnect it"
     if id in roster.left:
-        condition = "it released everything and left, but its host cannot be checked. Start flip"
+        condition = (
+            "it released everything and left, but its host cannot be checked. Start flip, which"
+            " stops a service that was started by hand"
+        )
     return _NodeStop(UNVERIFIED, f"{condition}, or run 'flip confirm-down {id}' if the host is off")
 
 

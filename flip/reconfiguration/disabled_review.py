@@ -95,8 +95,8 @@ def _doubt(system: System, id: str, activity: SystemActivity | None) -> str | No
         return None
     if activity is None:
         return (
-            f"{id} does not answer, so a unit may run there; start flip there, or run"
-            f" 'flip confirm-down {id}' if its host is off"
+            f"{id} does not answer, so a unit may run there; start flip there, which stops it,"
+            f" or run 'flip confirm-down {id}' if its host is off"
         )
     if activity.strays is None:
         return f"systemd does not answer on {id}, so a unit may run there; see 'flip status' there"

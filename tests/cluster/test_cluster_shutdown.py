@@ -11,6 +11,7 @@ from hamcrest import (
     has_item,
     has_length,
     less_than,
+    matches_regexp,
 )
 from twisted.logger import capturedLogs, formatEvent
 
@@ -88,7 +89,7 @@ class OrderTests(ShutdownCase):
         self.leave("n1", then=3)
         self.leave("n2", then=1)
         awaited = status(self.world["n2"].running_node.parts)["awaited"]
-        assert_that(awaited, equal_to(["n0, which needs this node as a lease voter of ip"]))
+        assert_that(awaited, has_item(matches_regexp("n0, which needs this node .* ip, .* 599 s")))
         self.expect_logged("ip: stopping, because the shutdown of n2 leaves no majority")
         self.expect_wait_for_stop("n2")
 

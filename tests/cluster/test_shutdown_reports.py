@@ -2,6 +2,7 @@
 
 from hamcrest import assert_that, contains_exactly, contains_string, empty, has_item, is_not
 
+from flip.simulation.distributions import Uniform
 from tests.cluster.log_case import LogCase
 from tests.cluster.service_case import DB
 from tests.cluster.verdict_case import report
@@ -24,6 +25,19 @@ class ShutdownReportTests(LogCase):
             self.world.run(3)
             mails = [mail for id in self.world.machines for mail in self.mails(id)]
             assert_that([*self.warnings(), *mails], empty(), str(steps))
+
+    def test_shutdown_during_a_move_is_quiet(self):
+        self.shut_down()
+        self.inject("drain n0", then=6)
+        self.inject("leave n0,n1,n2", then=20)
+        assert_that(self.warnings(), empty())
+
+    def test_first_host_to_return_is_quiet_during_its_cleanup(self):
+        self.shut_down("n0,n1,n2", stop=0.1)
+        self.world["n1"].hook_time = Uniform(3, 3)
+        self.world.start("n1")
+        self.world.run(5)
+        assert_that(self.warnings(), empty())
 
     def test_owner_that_stays_reports_the_outage_and_names_the_voters(self):
         for stop in (15, 0.1):
