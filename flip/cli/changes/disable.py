@@ -95,3 +95,6 @@ def _explain(args: argparse.Namespace, end: Progress) -> None:
         print(f"  {escape_line(reason)}", file=sys.stderr)
     if reasons:
         print("It stays disabled. Run the command again to repeat the check.", file=sys.stderr)
+    elif not args.disabled:
+        advice = "flip retries an enabled system. Disable it before you work on its data."
+        print(advice, file=sys.stderr)
