@@ -191,8 +191,8 @@ def _recorded_when_held(self: ResourceTable, datum: str, phase: Phase) -> None:
 _leave = Shutdown.leave
 
 
-async def _leave_anyway(self: Shutdown, programs: Any) -> bool:
-    clean = await _leave(self, programs)
+async def _leave_anyway(self: Shutdown, *arguments: Any) -> bool:
+    clean = await _leave(self, *arguments)
     if not clean:
         self._membership.own.amend(status=Status.LEFT)
         self._membership.push_to_all()
