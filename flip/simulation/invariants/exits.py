@@ -19,7 +19,8 @@ class PromptExit(Invariant):
 
     It has `NOTICE` seconds beyond that. After a fault, a change, or the start or end of a process,
     it may also wait for its grants to expire. The time restarts during a partition or packet loss,
-    and while configurations differ.
+    and while configurations differ. With `vip_first`, a peer's `down` under a fenced claim counts
+    even before its device is armed, because a voter cannot tell it from a real stop.
     """
 
     def process_changed(self, machine: Machine) -> None:
@@ -46,7 +47,18 @@ class PromptExit(Invariant):
         differ = len({machine.config.digest for machine in self.truth.running()}) > 1
         if differ or self.truth.lossy or not self.world.network.whole:
             return True
-        return awaits_peer(self.world, voter)
+        peers = (peer for peer in self.truth.running() if peer is not voter)
+        return awaits_peer(self.world, voter) or any(map(self._stops_possible_stray, peers))
+
+    def _stops_possible_stray(self, machine: Machine) -> bool:
+        """Return whether a node runs `down` for a fenced claim in a system with `vip_first`."""
+        claims = machine.beliefs.claims
+        systems = (
+            self.truth.configs.system(machine, call.system)
+            for call in machine.current_hooks.values()
+            if call.event == "down" and call.datum in claims.get(call.system, {})
+        )
+        return any(system.fence and system.vip_first for system in systems if system)
 
     def _longest_grant(self) -> float:
         systems = (system for old in self.world.configurations for system in old.systems.values())
