@@ -208,7 +208,7 @@ class ServiceOrder(Invariant):
             raise self.violated(f"{machine.id} adds the VIP of {point[1]} without {missing[0]}")
 
     def _note_running_units(self, machine: Machine, point: Point, has: bool) -> None:
-        """Record the units that may miss a VIP that comes or goes, whoever has started them."""
+        """Record the units that may miss a VIP that comes or goes, even those started by hand."""
         system = self.truth.configs.system(machine, point[0])
         if system is None:
             return
