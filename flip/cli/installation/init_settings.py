@@ -8,21 +8,21 @@ subnets, and the witness from its default gateway.
 from __future__ import annotations
 
 import argparse
-import json
 import os
 import socket
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from copy import deepcopy
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any
 
 from flip.addresses.witness_routes import needs_vip_source
 from flip.config.locations import JsonPath, shown
+from flip.config.parsing.formatting import WIDTH as WIDTH
+from flip.config.parsing.formatting import format_value
 from flip.config.sections.exclusive import FENCED_LEASE
 from flip.config.settings import PORT
 from flip.container import Remedy
 from flip.errors import UnusableOption
-from flip.escaping import escape_line
 from flip.guard import device
 from flip.guard.fence import UnusableDevice, required_lease
 from flip.kernel.blocking import BlockingRequests
@@ -60,7 +60,6 @@ HEADER = """\
 // own entry by host name or address. After an edit, run 'flip check' and 'flip reload'.
 // All settings: flip.json(5), or docs/reference/configuration.md.
 """
-WIDTH = 100  # columns beyond which a list or object is written on several lines
 
 # The comment above each setting, by its path: a tuple of the keys that lead to it. The paths in
 # `SYSTEM_COMMENTS` and `SERVICE_COMMENTS` start at a system, and all others at the top of the file.
@@ -310,40 +309,8 @@ def commented(settings: Mapping[str, Any], comments: Comments | None = None) -> 
     """
     if comments is None:
         comments = _default_comments(settings)
-    # A value takes several lines if a setting inside it has a comment. So do the servers.
-    expanded = {path[:length] for path in comments for length in range(len(path))}
-    expanded.add(("servers",))
-
-    def lines(path: JsonPath, label: str, value: Any, comma: str) -> Iterator[str]:
-        """Yield the lines of the value at `path`, with its comment.
-
-        :param label: the quoted key and colon before the value; empty in a list and at the top.
-        :param comma: what follows the value; empty after the last one.
-        """
-        indent = "  " * len(path)
-        if path in comments:
-            yield f"{indent}// {escape_line(comments[path])}"
-        line = f"{indent}{label}{json.dumps(value, ensure_ascii=False)}{comma}"
-        stays_on_one_line = path not in expanded and len(line) <= WIDTH
-        if not isinstance(value, dict | list) or stays_on_one_line:
-            yield line
-            return
-        if isinstance(value, dict):
-            opening = "{"
-            closing = "}"
-            labels = {name: f"{json.dumps(name, ensure_ascii=False)}: " for name in value}
-        else:
-            opening = "["
-            closing = "]"
-            labels = dict.fromkeys(range(len(value)), "")
-        yield f"{indent}{label}{opening}"
-        for number, (key, child_label) in enumerate(labels.items(), 1):
-            separator = "," if number < len(value) else ""
-            yield from lines((*path, key), child_label, value[key], separator)
-        yield f"{indent}{closing}{comma}"
-
-    body = lines(path=(), label="", value=dict(settings), comma="")
-    return HEADER + "\n".join(body) + "\n"
+    body = format_value(dict(settings), comments=comments, expanded=[("servers",)])
+    return f"{HEADER}{body}\n"
 
 
 def interfaces_for(ip: str) -> list[str]:
