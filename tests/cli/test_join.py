@@ -152,7 +152,7 @@ class JoinTests(CommandCase):
         assert_that(line in self.err.getvalue(), equal_to(False))
 
 
-class InviteTests(CommandCase):
+class InviteCase(CommandCase):
     """`flip invite`, against a fake node of a three-node cluster."""
 
     def setUp(self) -> None:
@@ -164,13 +164,18 @@ class InviteTests(CommandCase):
 
     def answer(self, path: object, command: str, **request: Any) -> Any:
         if command == "config":
-            return {"revision": self.revision, "file": self.file, "former": None}
+            return {
+                "revision": self.revision,
+                "file": self.file,
+                "former": None,
+                "key_file": self.description.get("key_file"),
+            }
         if command == "first-revision":
             if not self.founded:
                 raise NoFirstRevision("flip1: unreachable")
             return 1
         if command == "status":
-            return {"witness": self.witness}
+            return {"id": "flip", "witness": self.witness, "config": {"path": str(self.path)}}
         outcome = "in force" if request["file"] == self.file else "not asked"
         if not request.get("dry"):
             self.file, outcome = request["file"], "decided"
@@ -186,6 +191,8 @@ class InviteTests(CommandCase):
         assert_that(self.out.getvalue().splitlines(), has_length(1))
         return invitation.read([self.out.getvalue().encode()])
 
+
+class InviteTests(InviteCase):
     def test_existing_server_is_invited_without_a_commit(self):
         """The second node of a pair can be invited again, although nothing can be committed."""
 

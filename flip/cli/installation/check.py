@@ -98,7 +98,7 @@ def _purpose(config: Config) -> str:
 def _warnings(config: Config, *, valid: bool) -> list[Problem]:
     """Return all warnings; only a `valid` file is also tested as the service would run it."""
     warnings = [*config.warnings, *(issue.problem for issue in _host_warnings(config))]
-    return [*warnings, *_service_warnings(config, warnings)] if valid else warnings
+    return [*warnings, *service_warnings(config, warnings)] if valid else warnings
 
 
 def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
@@ -209,7 +209,7 @@ def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
         yield ValidationIssue(("cluster", "system", name, "units"), f"on {config.id}, {text}")
 
 
-def _service_warnings(config: Config, reported: Collection[Problem]) -> Iterator[Problem]:
+def service_warnings(config: Config, reported: Collection[Problem]) -> Iterator[Problem]:
     """Yield what else the installed service would find, if it uses this file. Needs root."""
     from flip.units.rehearsal import rehearse, service_of
 

@@ -3,7 +3,8 @@
 It must survive email, chat and terminals. It is therefore case-insensitive base32, any other
 characters in it are ignored, and it carries its own length and checksum.
 After `MARK` come the header (four bytes each of payload length and CRC-32) and the payload
-(compressed JSON), which are encoded separately.
+(compressed JSON), which are encoded separately. The payload may continue with the *extension*, a
+second compressed object with more members, which 0.2.0 and earlier ignore.
 """
 
 from __future__ import annotations
@@ -27,9 +28,11 @@ LETTERS = b"abcdefghijklmnopqrstuvwxyz234567"  # the base32 alphabet
 _IGNORED_BYTES = bytes(set(range(256)) - {*LETTERS})
 
 
-def write(content: Any) -> str:
+def write(content: Any, extension: dict[str, Any] | None = None) -> str:
     """Encode a JSON value as an invitation."""
-    packed = zlib.compress(json.dumps(content, separators=(",", ":")).encode(), 9)
+    packed = _compressed(content)
+    if extension:
+        packed += _compressed(extension)
     head = len(packed).to_bytes(4) + zlib.crc32(packed).to_bytes(4)
     return (MARK + _to_base32(head) + _to_base32(packed)).decode()
 
@@ -95,7 +98,15 @@ def _decode_invitation(text: bytes) -> Any:
     content = _from_base32(packed)
     if zlib.crc32(content) != int.from_bytes(head[4:]):
         raise ValueError("the invitation is corrupted; copy it again")
-    return json.loads(zlib.decompress(content))
+    stream = zlib.decompressobj()
+    value = json.loads(stream.decompress(content))
+    if stream.unused_data:
+        value |= json.loads(zlib.decompress(stream.unused_data))
+    return value
+
+
+def _compressed(value: Any) -> bytes:
+    return zlib.compress(json.dumps(value, separators=(",", ":")).encode(), 9)
 
 
 def _base32_length(size: int) -> int:

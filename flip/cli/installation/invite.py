@@ -5,20 +5,25 @@ from __future__ import annotations
 import argparse
 import copy
 import sys
+import textwrap
 from contextlib import redirect_stdout, suppress
 from typing import Any
 
-from flip.cli.arguments import add_node, control_socket, invalid
+from flip.cli.arguments import add_node, control_socket, invalid, or_exit
 from flip.cli.changes.apply import REQUEST_TIMEOUT, propose
 from flip.cli.changes.edit_commands import add_server, with_server
 from flip.cli.help_text import add_command
 from flip.cli.installation import invitation
+from flip.cli.installation.local_settings import OPTIONAL, InheritedSettings
 from flip.cli.installation.private_files import warn_if_output_is_public
+from flip.config.loading import from_document, read_document
 from flip.config.locations import shown
+from flip.config.values import Config
 from flip.control import client
-from flip.errors import FlipError
+from flip.errors import ConfigError, FlipError
 
-MOST_SERVERS = 20  # peers listed in an invitation; terminals limit a line to 4,095 characters
+MOST_SERVERS = 20  # peers listed in an invitation, which should fit into one line
+LONGEST_LINE = 4000  # characters; terminals limit a line of input to 4,095
 
 
 def add(subparsers: Any) -> None:
@@ -29,10 +34,18 @@ def add(subparsers: Any) -> None:
         description="Add a server to the cluster, as 'flip server add' does, and print a one-line"
         " invitation for 'flip join' on the new host. The invitation contains the cluster key:"
         " keep it secret.",
-        examples=["flip invite web4 192.0.2.4 --systems ip | ssh web4 flip join"],
+        examples=[
+            "flip invite web4 192.0.2.4 --systems ip | ssh web4 flip join",
+            "flip invite web2 --local-settings | ssh web2 flip join",
+        ],
     )
     add_node(parser)
     add_server(parser, known=True)
+    parser.add_argument(
+        "--local-settings",
+        action="store_true",
+        help="include this node's node-local settings, such as notify, http and key_file",
+    )
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument("--force", action="store_true", help="commit even if the checks object")
     parser.set_defaults(run=run, dry_run=False, json=False)  # `propose` reads these options
@@ -49,6 +62,9 @@ def run(args: argparse.Namespace) -> int:
         problem = f"there is no server {shown(args.server)} yet; specify its IP address too"
     if problem:
         return invalid("invite", problem)
+    node = client.request(path, "status")
+    # An unusable file must stop the command before it commits anything.
+    own = or_exit(lambda: _own_file(node)) if args.local_settings else None
     # Inviting an existing server changes nothing, and must work while the quorum depends on it.
     if file != answer["file"]:
         with redirect_stdout(sys.stderr):  # stdout may be piped to `flip join`
@@ -66,12 +82,44 @@ def run(args: argparse.Namespace) -> int:
             " configuration file; copy that file and its key file to the new host instead, with"
             " their owner, group and mode",
         )
-    print(f"Invitation for 'flip join' on {args.server} (contains the key):", file=sys.stderr)
     file["key"] = answer["file"]["key"]
-    witness = client.request(path, "status")["witness"]
-    print(invitation.write(_minimal_settings(args.server, file, witness)))
-    warn_if_output_is_public()
+    settings = _minimal_settings(args.server, file, node["witness"])
+    if own is None:
+        _print(args.server, invitation.write(settings), _omissions(node))
+    else:
+        inherited = InheritedSettings(*own, args.server, file["servers"][args.server]["ip"])
+        # An older `flip join` would write both `key` and `key_file`, which is invalid.
+        extension = {"key_file": True} if answer.get("key_file") else None
+        line = invitation.write(settings | inherited.settings, extension)
+        _print(args.server, line, inherited.notes)
     return 0
+
+
+def _print(id: str, line: str, notes: list[str]) -> None:
+    for note in notes:
+        print(f"note: {note}.", file=sys.stderr)
+    print(f"Invitation for 'flip join' on {id} (contains the key):", file=sys.stderr)
+    print(textwrap.fill(line, LONGEST_LINE))
+    warn_if_output_is_public()
+
+
+def _own_file(node: dict[str, Any]) -> tuple[Config, dict[str, Any]]:
+    """Return the configuration and the JSON value in the file of the node with this status.
+
+    :raises ConfigError: the file is unreadable or invalid.
+    """
+    path = node["config"]["path"]
+    document = read_document(path)
+    return from_document(path, document, node["id"], needs_socket=False), document.value
+
+
+def _omissions(node: dict[str, Any]) -> list[str]:
+    """Return a note if the node with this status has settings that a plain invitation lacks."""
+    with suppress(ConfigError):  # a plain invitation does not need the file
+        own = read_document(node["config"]["path"]).value
+        if names := ", ".join(name for name in OPTIONAL if name in own):
+            return [f"without --local-settings, the invitation lacks this node's {names}"]
+    return []
 
 
 def _minimal_settings(

@@ -7,6 +7,7 @@ import json
 import os
 import shlex
 import sys
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -17,10 +18,12 @@ from flip.cli.installation.init import start_advice
 from flip.config import paths
 from flip.config.loading import load
 from flip.config.sections import key_file
+from flip.config.values import Problem
 from flip.container import Remedy
-from flip.errors import FlipError
+from flip.errors import ConfigError, FlipError
 
 FAILED = 1
+NAMING_FILES = ("notify", "http", "hook_dir")  # the settings that need files on this host
 
 
 def add(subparsers: Any) -> None:
@@ -57,15 +60,16 @@ def run(args: argparse.Namespace) -> int:
         settings = invitation.read(invitation.from_stdin())
         if "id" not in settings:
             raise ValueError("this invitation is for a new cluster; use 'flip init --from -'")
+        files = _files(path, settings)
     except ValueError as error:
         return invalid("join", error)
     try:
-        private_files.create({path: json.dumps(settings, indent=2, ensure_ascii=False) + "\n"})
-    except FileExistsError:
-        quoted = shlex.quote(str(path))
+        private_files.create(files)
+    except FileExistsError as error:
+        quoted = shlex.quote(error.filename)
         print(
-            f"flip join: {path} already exists with different content. Move it away, or choose"
-            f" another file with -c:\n  mv {quoted} {quoted}.old",
+            f"flip join: {error.filename} already exists with different content. Move it away, or"
+            f" choose another file with -c:\n  mv {quoted} {quoted}.old",
             file=sys.stderr,
         )
         return FAILED
@@ -78,9 +82,62 @@ def run(args: argparse.Namespace) -> int:
         return FAILED
     _set_aside_stale_state(path, settings)
     print(f"{path} configures this host as node {settings['id']}.")
+    if key_file.SETTING in settings:
+        print(f"The cluster key is in {_key_path(path)}.")
     _print_port_advice(settings)
+    if problems := _unmet_needs(path, settings):
+        sys.stdout.flush()
+        print(
+            f"\n{ConfigError(str(path), problems)}\nflip join: the file is written, but this host"
+            " lacks what these settings need. Install that, or delete the settings. Then run"
+            f" 'flip check -c {shlex.quote(str(path))}', and start the node.",
+            file=sys.stderr,
+        )
+        return FAILED
     print(f"\n{start_advice(path)}")
     return 0
+
+
+def _key_path(path: Path) -> Path:
+    return path.parent / f"{path.name.removesuffix('.json')}.key"
+
+
+def _files(path: Path, settings: dict[str, Any]) -> dict[Path, str]:
+    """Return the text of the configuration file, and of a key file if the invitation asks for one.
+
+    :raises ValueError: a key file cannot hold the key.
+    """
+    written = dict(settings)
+    files = {}
+    if key_file.SETTING in settings:
+        key_path = _key_path(path)
+        written[key_file.SETTING] = key_path.name
+        files[key_path] = key_file.text(key_file.listed(written.pop("key")))
+    return {path: json.dumps(written, indent=2, ensure_ascii=False) + "\n", **files}
+
+
+def _unmet_needs(path: Path, settings: dict[str, Any]) -> tuple[Problem, ...]:
+    """Return the problems with the programs and files that the node-local settings name."""
+    if settings.keys().isdisjoint(NAMING_FILES):
+        return ()
+    from flip.cli.installation.check import service_warnings
+    from flip.programs.hooks import search_hooks
+    from flip.service_check import tls_warnings
+
+    try:
+        config = load(path, id=settings["id"], environ=os.environ)
+        problems = [issue.problem for issue in tls_warnings(config, expiry=False)]
+    except ConfigError as error:
+        return tuple(error.problems)
+    _, missing = search_hooks(config, os.environ.get("PATH", os.defpath))
+    problems += chain.from_iterable(missing.values())
+    if config.hook_dir is not None and not os.path.isdir(config.hook_dir):
+        problems.append(Problem("hook_dir", "there is no such directory"))
+    if problems:
+        return tuple(problems)
+    # The service may be unable to read what root can.
+    as_service = service_warnings(config, config.warnings)
+    return tuple(problem for problem in as_service if problem.place.startswith(NAMING_FILES))
 
 
 def _print_port_advice(settings: dict[str, Any]) -> None:
