@@ -11,6 +11,7 @@ from runpy import run_path
 from tempfile import TemporaryDirectory
 
 from setuptools import find_packages, setup
+from setuptools.command.build_py import build_py
 
 ROOT = Path(__file__).parent
 # A build frontend leaves the sources off the path. This module needs only the standard library.
@@ -33,6 +34,18 @@ TEST = [
     "setuptools>=64",  # tests run setup.py; not in a new venv since Python 3.12
 ]
 CHECKERS = ["mypy==2.4.1", "mypy-zope==1.0.17", "ruff==0.17.7", "types-jsonschema==4.26.0.20261006"]
+
+
+class BuildWithManual(build_py):
+    """Also copies the manual's pages into the package, where `flip explain` reads them."""
+
+    def run(self):
+        super().run()
+        for page in ROOT.glob("docs/**/*.md"):
+            target = Path(self.build_lib, "flip", page.relative_to(ROOT))
+            self.mkpath(str(target.parent))
+            self.copy_file(str(page), str(target), preserve_mode=False)
+
 
 setup(
     name="flip",
@@ -76,6 +89,7 @@ setup(
         "dev": TEST + CHECKERS,
     },
     entry_points={"console_scripts": ["flip = flip.cli:main"]},
+    cmdclass={"build_py": BuildWithManual},
     zip_safe=False,
     options={"build": {"build_base": BUILD.name}},
 )

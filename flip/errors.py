@@ -321,6 +321,10 @@ class NoExitStatus(FlipError):
     """A command could not be started, or did not finish in time."""
 
 
+class ManualUnavailable(FlipError):
+    """The manual cannot be read."""
+
+
 class NeedsHost(FlipError):
     """This command is unavailable:"""
 

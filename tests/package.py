@@ -76,7 +76,7 @@ class PolicyTests(SynchronousTestCase):
 class WheelTests(SynchronousTestCase):
     """A wheel from the sources of the package."""
 
-    def test_manual_has_no_dead_link(self):
+    def test_manual_has_no_dead_link_and_explain_works_without_it(self):
         directory = Path(self.enterContext(TemporaryDirectory()))
         copy_sources(directory / "sources")
         command = [sys.executable, "-m", "pip", "wheel", "--no-deps", "./sources"]
@@ -86,6 +86,10 @@ class WheelTests(SynchronousTestCase):
         shutil.unpack_archive(wheel, directory, "zip")
         (manual,) = directory.glob("*.data/data/share/flip")
         assert_that(dead_links(manual, manual.rglob("*.md")), empty())
+        shutil.rmtree(manual)
+        program = "import flip.cli; print(flip.__file__); flip.cli.main(['explain', 'node-down'])"
+        text = run("env", "-C", directory, sys.executable, "-c", program)
+        assert_that(text, starts_with(f"{directory}/flip/__init__.py\nnode-down (alarm)"))
 
 
 class ContentTests(SynchronousTestCase):
@@ -183,6 +187,12 @@ class ContentTests(SynchronousTestCase):
     def test_manual_has_no_dead_link(self):
         manual = self.root / "usr/share/doc/flip-ha"
         assert_that(dead_links(manual, manual.rglob("*.md")), empty())
+
+    def test_explain_reads_the_runtime_because_hosts_may_exclude_documentation(self):
+        program = "from flip.cli.manual.pages import DIRECTORY; print(DIRECTORY.resolve())"
+        assert_that(run(self.python, "-IB", "-c", program), starts_with(f"{self.site}/"))
+        for name in ("node-down", "ping_timeout", "guides/two-nodes/witness"):
+            run(self.python, "-B", self.bin / "flip", "explain", name)
 
     def test_manual_pages_have_every_command_and_top_level_setting(self):
         require("man")

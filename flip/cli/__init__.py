@@ -28,6 +28,7 @@ GROUPS = {
         "status": "inspection.status",
         "health": "inspection.health",
         "events": "inspection.events",
+        "explain": "manual.explain",
         "config": "changes.apply",
     },
     "maintenance and recovery": {

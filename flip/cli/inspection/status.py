@@ -175,6 +175,9 @@ def _show_verdict(status: Status, page: Page, *, verbose: bool) -> None:
         page.paragraph(Cell(marker, "bold red" if critical else "bold yellow"), problem.line)
     for code, count in omitted.items():
         page.line(f"{count} more of [{code}]; --verbose shows all")
+    if problems:
+        others = ", or any other code in brackets" if len(counts) > 1 else ""
+        page.paragraph(Cell("help:", "dim"), f"'flip explain {problems[0].code}'{others}")
     page.line()
 
 
