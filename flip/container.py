@@ -57,6 +57,8 @@ class Remedy(enum.Enum):
 
     INVITED = "", " in a container like this one, after the image's name"
     PASS_INPUT = "", "; a container gets input only with 'docker run -i'"
+    NO_EDITOR = "No editor was found; install one, or set EDITOR", "flip's image has no editor"
+    APPLY_INPUT = "'flip apply - --yes'", "'docker exec -i flip flip apply - --yes'"
 
     # Privileges and limits
     CAPABILITIES = (

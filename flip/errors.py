@@ -282,6 +282,10 @@ class NotifyTestFailed(FlipError):
     """The test notification failed."""
 
 
+class CannotEdit(FlipError):
+    """Nothing was changed."""
+
+
 class CannotMove(FlipError):
     """Nothing was moved."""
 

@@ -49,7 +49,7 @@ REPLACE_HOST = Procedure(RECOVERY, "Replace a host", ("flip invite web2", START,
 LOSE_MAJORITY = Procedure(
     RECOVERY,
     "Two of three nodes are lost",
-    ("confirm-down web2 web3", "status", "config", "$EDITOR", "apply", "health"),
+    ("confirm-down web2 web3", "status", "flip edit", "health"),
 )
 RESTORE = Procedure(
     RECOVERY, "Backup and restore", ("flip config", "install", "--save", "flip allow", START)

@@ -149,6 +149,8 @@ USE_SUBPROCESS = {
     "flip.subprocesses",
     # The daemon that a command starts lives on with the command's output.
     "flip.cutover.host",
+    # An editor needs the terminal, and has no time limit.
+    "flip.cli.changes.editing.terminal",
 }
 
 

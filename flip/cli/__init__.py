@@ -45,6 +45,7 @@ GROUPS = {
         "confirm-down": "maintenance.confirm_down",
     },
     "change the configuration": {
+        "edit": "changes.editing.command",
         "diff": "changes.apply",
         "apply": "changes.apply",
         "reload": "maintenance.node_commands",

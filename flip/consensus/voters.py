@@ -55,7 +55,7 @@ def blockers(
             message = (
                 f"a majority of the current voters must be up ({', '.join(missing)} missing)."
                 " Start them. If they are permanently lost, replace their hosts; or confirm them"
-                " down, and in one 'flip apply' remove them and rename the system"
+                " down, and in one 'flip edit' remove them and rename the system"
             )
             yield ValidationIssue(path, message)
         elif len(behind) > spare:

@@ -208,14 +208,12 @@ class HostTests(ProcedureCase):
             self.lose(host)
         self.hosts = [self.web1]
         wait_until(lambda: "CRITICAL" in self.alarms(self.web1), "quorum is lost", interval=1)
-        confirm, status, config, edit, apply, health = manual.LOSE_MAJORITY.commands()
+        confirm, status, edit, health = manual.LOSE_MAJORITY.commands()
         self.type(self.web1, confirm, "web2 web3")
         self.wait_for_failover(None)
         with self.pinged("remove two lost nodes, and add two new ones"):
             self.type(self.web1, status)
-            self.type(self.web1, config)
-            self.edit(self.web1, edit, lambda file: [*map(file["servers"].pop, ("web2", "web3"))])
-            self.type(self.web1, apply)
+            self.type(self.web1, f"EDITOR='sed -i /web[23]/d' {edit}")
             assert_that(self.type(self.web1, health), contains_string("FLIP OK"))
             self.add(self.web2)
             self.add(self.web3)

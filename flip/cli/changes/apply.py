@@ -63,6 +63,7 @@ IGNORED = "warning: {} is node-local and is not applied; set it in each node's f
 AGAIN = "Run the same command again, on this node or another."
 # Repeating a revert that was committed would undo it.
 AGAIN_REVERTED = "Check 'flip config --history', on this node or another."
+AGAIN_EDITED = "Resume the edit to find out."
 WITHOUT_VOTE = (
     "{}: its state directory is new, so it cannot vote until a majority of the other nodes is"
     " online and has admitted it."
@@ -157,12 +158,13 @@ def run(args: argparse.Namespace) -> int:
     return propose(args, file)
 
 
-def add_answers(parser: argparse.ArgumentParser) -> None:
+def add_answers(parser: argparse.ArgumentParser, *, with_json: bool = True) -> None:
     """Add the options shared by all commands that change the configuration."""
     parser.add_argument("--dry-run", action="store_true", help="only show the changes")
     parser.add_argument("--yes", action="store_true", help="do not ask for confirmation")
     parser.add_argument("--force", action="store_true", help="commit even if the checks object")
-    parser.add_argument("--json", action="store_true", help="commit without asking; print JSON")
+    if with_json:
+        parser.add_argument("--json", action="store_true", help="commit without asking; print JSON")
 
 
 def propose(
@@ -259,7 +261,7 @@ def report_outcome(args: argparse.Namespace, answer: dict[str, Any]) -> int:
         print("Nothing was changed: no majority accepted the change in time. Try again.")
     elif answer["outcome"] in OUTCOMES:
         missing = ", ".join(answer.get("missing", ())) or "none"
-        again = AGAIN if args.command != "revert" else AGAIN_REVERTED
+        again = {"revert": AGAIN_REVERTED, "edit": AGAIN_EDITED}.get(args.command, AGAIN)
         fields = answer | {"missing": missing, "again": again}
         print(OUTCOMES[answer["outcome"]].format(**fields))
         _explain_missing_votes(answer)

@@ -245,8 +245,7 @@ def with_server(args: argparse.Namespace, file: File) -> str | None:
         return None
     return (
         f"server {shown(args.server)} already exists as {_described(configured)}, not"
-        f" {_described(wanted)}. To change it, run 'flip config > FILE', edit the file, and run"
-        " 'flip apply FILE'"
+        f" {_described(wanted)}. To change it, run 'flip edit'"
     )
 
 
