@@ -89,7 +89,11 @@ class AlarmCode(enum.StrEnum):
     NODE_REJECTED = "node-rejected", WARNING, "Run 'flip invite' on a peer, then 'flip join' here"
     KEY_REVOKED = "key-revoked", CRITICAL, "Run 'flip invite' on a peer, then 'flip join' here"
     KEY_OUTDATED = "key-outdated", WARNING, "Run 'flip key --save' on this host"
-    SERVER_ADDRESS_OUTDATED = "server-address-outdated", WARNING, "Write the new address there"
+    SERVER_ADDRESS_OUTDATED = (
+        "server-address-outdated",
+        WARNING,
+        "Run 'flip config --save', or update your template",
+    )
     JOIN_POSTPONED = "join-postponed", WARNING, "Follow the stop with 'flip status' on a member"
     JOIN_INCOMPLETE = "join-incomplete", WARNING, "Check that UDP and TCP reach the other nodes"
 

@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     from flip.guard.daemon import RemoteGuard
     from flip.reconfiguration.disable_command import DisableCommand
     from flip.reconfiguration.move_command import MoveCommand
+    from flip.reconfiguration.save_command import SaveCommand
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -178,6 +179,13 @@ class ReconfigurableNode(Node):
         from flip.reconfiguration.disable_command import DisableCommand  # most runs never need it
 
         return DisableCommand(self, self.config_commands)
+
+    @property
+    def save_command(self) -> SaveCommand:
+        """The node's side of ``flip config --save``."""
+        from flip.reconfiguration.save_command import SaveCommand  # most runs never need it
+
+        return SaveCommand(self, self._reload, self.config_commands, self.file_watch)
 
     def startService(self) -> None:
         """Start the node, and then watch its file."""

@@ -217,6 +217,8 @@ class Daemon(MultiService):
             "move-progress": lambda request: node.move_command.progress(request),
             "set-disabled": lambda request: node.disable_command.commit(request),
             "disabled-progress": lambda request: node.disable_command.progress(request),
+            "prepare-save": lambda request: node.save_command.prepare(request),
+            "accept-save": lambda request: node.save_command.accept(request),
             "restart": restart,
             "test-notify": lambda request: Deferred.fromCoroutine(
                 self.notifier.send_test(time.time())

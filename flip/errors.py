@@ -321,6 +321,10 @@ class NotWritten(FlipError):
     """No file was written."""
 
 
+class NotAccepted(FlipError):
+    """The node has not accepted the saved file."""
+
+
 class NoExitStatus(FlipError):
     """A command could not be started, or did not finish in time."""
 

@@ -97,8 +97,8 @@ def refuse_join_file(path: Path | str, config: Config) -> None:
     """Raise `ConfigError` if `config` comes from a file without a `cluster` section."""
     if config.joining:
         message = (
-            "missing, so this file can only be used to join a cluster; run 'flip config' on a"
-            " running node to print the committed configuration"
+            "missing, so this file can only be used to join a cluster; once its node has joined,"
+            " 'flip config --save' completes it"
         )
         raise ConfigError(str(path), (Problem("cluster", message),))
 

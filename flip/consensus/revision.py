@@ -201,6 +201,11 @@ def file_digest(file: Values) -> str:
     return digest(msgspec.json.encode(file, order="sorted"))
 
 
+def keyless_digest(file: Values) -> str:
+    """Return a digest of a file that does not depend on whether its key file could be read."""
+    return file_digest({name: value for name, value in file.items() if name != "key"})
+
+
 def fingerprint(file: Values) -> str:
     """Return a digest of a valid file that is the same for equivalent spellings."""
     return file_digest(canonical(file))

@@ -308,6 +308,15 @@ class ConsensusService:
             precedence=max(precedence, self.state.precedence),
         ).addErrback(log_write_failure)
 
+    def accept_saved(self, file: Values, number: int) -> Deferred[None]:
+        """Make the settings of revision `number` the base; fires when that is durable.
+
+        :raises OSError: it is not.
+        """
+        return self._acceptor_store.write(
+            base=encode(file), base_revision=number, reloaded=b"", own_file=""
+        )
+
     @property
     def without_vote(self) -> list[str]:
         """The members that have lost the storage that holds their vote."""

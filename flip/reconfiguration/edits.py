@@ -62,8 +62,8 @@ from flip.reconfiguration.summary import release_lines
 
 LISTED = 10  # differences or conflicts in one message
 RESOLVE = (
-    "Bring the file up to date with 'flip config', keeping node-local settings such as witness,"
-    " or make the cluster match it with 'flip apply FILE'."
+    "To make the file match the cluster, run 'flip config --save --force', or update your template"
+    " if a tool deploys the file. To make the cluster match the file, run 'flip apply FILE'."
 )
 
 _log = Logger()

@@ -28,6 +28,7 @@ The check of the key (`_check_key`) is independent of these states.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from pathlib import Path
 
 from twisted.internet.defer import Deferred, DeferredLock
@@ -50,6 +51,7 @@ from flip.errors import (
     LeasesPending,
     NoFirstRevision,
     NoMajority,
+    NotAccepted,
     StopInProgress,
 )
 from flip.exclusive.lease import majority
@@ -183,6 +185,26 @@ class FileWatch:
         if not report:
             _log.info("reloaded {path}: no changes", path=self._reloader.host.path)
         return [*report, behind] if behind else report
+
+    def accept_saved(self, number: int, verify: Callable[[Values], None]) -> Deferred[None]:
+        """Load a file that was saved from revision `number`, except for its node-local settings.
+
+        :param verify: raises an error unless a file has that revision's settings.
+        """
+        return self._lock.run(self._accept_saved, number, verify)
+
+    async def _accept_saved(self, number: int, verify: Callable[[Values], None]) -> None:
+        reloader = self._reloader
+        file = await reloader.read()
+        verify(file)
+        await reloader.take(shared(file) | local(reloader.loaded.file))
+        reloader.pending = ""
+        self._publish()
+        try:
+            await self._consensus.accept_saved(shared(file), number)
+        except OSError as error:
+            raise NotAccepted(f"It cannot write to its state directory: {error}.") from None
+        await self._check_file()
 
     def _schedule(self, delay: float) -> None:
         """Schedule the next check, in place of one that is already scheduled."""
@@ -509,7 +531,7 @@ class FileWatch:
         if behind:
             self._consensus.file_note = (
                 f"{self._reloader.host.path} is behind the cluster ({few(behind, LISTED)});"
-                " 'flip config' prints the committed settings"
+                " run 'flip config --save', or update your template if a tool deploys the file"
             )
 
 

@@ -5,6 +5,8 @@ import json
 
 from twisted.python.failure import Failure
 
+from flip.cli.changes.save import saved_settings
+from flip.config.parsing.rewriting import rewrite
 from flip.errors import FlipError
 from flip.simulation.world import World
 from tests.cluster.case import SETTLING, ClusterTestCase, larger
@@ -77,6 +79,22 @@ class Operator:
             machine.lose_disk()
         machine.start()
         self.world.run(5)
+
+    def prepare_save(self, id):
+        return self.result(self.node(id).save_command.prepare({}))
+
+    def finish_save(self, id, plan):
+        machine = self.world[id]
+        content = json.dumps(machine.file).encode()
+        saved = rewrite(content, saved_settings(machine.file, plan["file"]))
+        machine.file = json.loads(saved.content)
+        self.result(self.node(id).save_command.accept(plan))
+
+    def save(self, id):
+        """Do what `flip config --save --force` does, and return the node's plan."""
+        plan = self.prepare_save(id)
+        self.finish_save(id, plan)
+        return plan
 
     def drop_key(self, id="n0", *, force=False):
         return self.result(self.node(id).config_commands.drop_key({"force": force}))

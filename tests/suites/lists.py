@@ -46,6 +46,7 @@ SLOW = (
     "tests.laws.test_changes",
     "tests.laws.test_preview",
     "tests.laws.test_restart",
+    "tests.laws.test_save",
     "tests.monitoring.test_status_types",
     "tests.reconfiguration.test_broken_installation",
     "tests.reconfiguration.test_config_commands.EffectTests",
@@ -57,6 +58,7 @@ SLOW = (
     "tests.reconfiguration.test_missing_programs",
     "tests.reconfiguration.test_model",
     "tests.reconfiguration.test_prediction",
+    "tests.reconfiguration.test_save_command",
     "tests.simulation",
     "tests.web.test_history",
     # Searches through many states.

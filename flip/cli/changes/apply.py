@@ -119,16 +119,25 @@ def _add_config(subparsers: Any) -> None:
     parser = add_command(
         subparsers,
         "config",
-        help="show the committed configuration or its history",
+        help="show or save the committed configuration",
         description="Print the committed cluster-wide settings as JSON. The output can include"
         " the cluster key. It omits node-local settings, such as witness.",
-        examples=["flip config > changed.json", "flip config --history"],
+        examples=["flip config --save", "flip config --history"],
     )
     add_node(parser)
     selection = parser.add_mutually_exclusive_group()
     selection.add_argument("--revision", metavar="N", type=int, help="show revision N")
     selection.add_argument(
         "--history", action="store_true", help="list recent revisions and their changes"
+    )
+    selection.add_argument(
+        "--save",
+        action="store_true",
+        help="update this host's file, keeping its node-local settings, comments and a backup",
+    )
+    parser.add_argument("--dry-run", action="store_true", help="with --save: only show the changes")
+    parser.add_argument(
+        "--force", action="store_true", help="with --save: drop edits that are not committed"
     )
     parser.set_defaults(run=show)
 
@@ -293,6 +302,12 @@ def _explain_missing_votes(answer: dict[str, Any]) -> None:
 
 def show(args: argparse.Namespace) -> int:
     """Run ``flip config``."""
+    if getattr(args, "save", False):
+        from flip.cli.changes.save import save_config
+
+        return save_config(args)
+    if getattr(args, "force", False) or getattr(args, "dry_run", False):
+        return invalid("config", "--force and --dry-run can be used only with --save")
     if args.history:
         return _print_history(
             client.request(control_socket(args), "revisions", timeout=REQUEST_TIMEOUT)

@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import json
 import os
-import re
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
@@ -18,11 +17,10 @@ from flip.cli.installation import private_files
 from flip.cli.installation.private_files import Account
 from flip.config.loading import read_document
 from flip.config.parsing.encoding import plain
+from flip.config.parsing.rewriting import ItemSpan, items_at
 from flip.config.sections import key_file
 from flip.container import Remedy, in_container
 from flip.errors import NotWritten
-
-_SEPARATORS = re.compile(r"[\s:,]*")
 
 
 def save(file: Path, keys: Sequence[str], reader: Account | None, loaded: str | None) -> Path:
@@ -38,18 +36,18 @@ def save(file: Path, keys: Sequence[str], reader: Account | None, loaded: str | 
         if "servers" not in settings:
             raise ValueError('it has no "servers"; specify the node\'s file with -c')
         if key_file.SETTING in settings:
-            path = _key_file(file, settings[key_file.SETTING], loaded)
+            path = key_file_of(file, settings[key_file.SETTING], loaded)
             if key_file.is_misplaced_key(settings[key_file.SETTING], path, keys):
                 raise ValueError(f"key_file: {key_file.MISPLACED_KEY}")
             # A leftover "key" beside it would keep the node from starting.
             text, _ = _text(file)
-            if any(name == "key" for name, _, _ in _members(text)):
+            if _key_members(text):
                 raise ValueError('it has both "key" and "key_file"; remove one of the two')
             content = key_file.text(keys).encode()
         else:
             path = file
             content = _with_key(file, keys)
-        _check_redirections(file, path)
+        check_redirections(file, path)
         private_files.replace(path, content, reader)
     except ValueError as error:
         raise NotWritten(f"Cannot save the key for {file}: {error}.") from None
@@ -60,7 +58,7 @@ def save(file: Path, keys: Sequence[str], reader: Account | None, loaded: str | 
     return path
 
 
-def _key_file(file: Path, setting: Any, loaded: str | None) -> Path:
+def key_file_of(file: Path, setting: Any, loaded: str | None) -> Path:
     """Return the path that the `key_file` setting of a configuration file refers to."""
     if not isinstance(setting, str) or not setting:
         raise ValueError('"key_file" is not a path')
@@ -73,7 +71,7 @@ def _key_file(file: Path, setting: Any, loaded: str | None) -> Path:
     return Path(loaded)
 
 
-def _check_redirections(file: Path, path: Path) -> None:
+def check_redirections(file: Path, path: Path) -> None:
     """Refuse a write that an unprivileged user could have redirected to a different user's file.
 
     The configuration `file` names `path`, and symbolic links may lead on from there. Each of them
@@ -102,7 +100,7 @@ def _text(file: Path) -> tuple[str, str]:
 def _with_key(file: Path, keys: Sequence[str]) -> bytes:
     """Return the content of a configuration file with a different `key`, and all else as it is."""
     text, encoding = _text(file)
-    spans = [(start, end) for name, start, end in _members(text) if name == "key"]
+    spans = [(member.value_start, member.end) for member in _key_members(text)]
     if len(spans) != 1:
         raise ValueError('it needs exactly one "key" or "key_file"')
     ((start, end),) = spans
@@ -110,20 +108,8 @@ def _with_key(file: Path, keys: Sequence[str]) -> bytes:
     return f"{text[:start]}{value}{text[end:]}".encode(encoding)
 
 
-def _members(text: str) -> Iterator[tuple[str, int, int]]:
-    """Yield each top-level name of a valid document, with the start and end of its value."""
+def _key_members(text: str) -> list[ItemSpan]:
+    """Return the top-level members of a valid document that are called `key`."""
     # Comments become whitespace, so offsets in the result are valid in `text` too.
     bare = plain(text.replace("\r", "\n"))
-    decoder = json.JSONDecoder()
-
-    def skip(position: int) -> int:
-        """Return the first position from here on that is not whitespace or a separator."""
-        separators = _SEPARATORS.match(bare, position)
-        return separators.end() if separators else position
-
-    end = bare.index("{") + 1
-    while bare[skip(end)] != "}":
-        name, end = decoder.raw_decode(bare, skip(end))
-        start = skip(end)
-        _, end = decoder.raw_decode(bare, start)
-        yield name, start, end
+    return [member for member in items_at(bare, bare.index("{")) if member.name == "key"]

@@ -6,11 +6,12 @@ import errno
 import grp
 import os
 import pwd
+import re
 import stat
 import sys
 import tempfile
-from collections.abc import Mapping
-from contextlib import ExitStack, suppress
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
@@ -21,12 +22,23 @@ from flip.service_files import ACCOUNT as ACCOUNT
 FILE_MODE = 0o640
 DIRECTORY_MODE = 0o750
 
+_ACCESS_ATTRIBUTES = ("system.posix_acl_access", "security.selinux")
+
 
 class Account(NamedTuple):
     """The numeric user and group of a process."""
 
     user: int
     group: int
+
+
+class _Access(NamedTuple):
+    """Who may use a file; `attributes` has its `_ACCESS_ATTRIBUTES`."""
+
+    owner: int
+    group: int
+    mode: int
+    attributes: Mapping[str, bytes]
 
 
 def service_account() -> Account | None:
@@ -99,19 +111,83 @@ def replace(path: Path, content: bytes, reader: Account | None) -> None:
     if reader is not None and reader.user not in (0, owner):  # root and the owner can read it
         group = reader.group
         mode = FILE_MODE
-    descriptor, temporary = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+    with _staged(path, content, _Access(owner, group, mode, {})) as temporary:
+        os.replace(temporary, path)
+    _sync_directory(path)
+
+
+def update(contents: Mapping[Path, bytes]) -> dict[Path, Path]:
+    """Replace existing files, or the targets of links, each atomically and with a backup.
+
+    The files keep their owner, mode, ACL and SELinux label.
+
+    :returns: the path of each file's backup.
+    :raises OSError: a file cannot be written; those before it are restored.
+    """
+    backups = {}
+    with ExitStack() as undo:
+        for name, content in contents.items():
+            path = Path(os.path.realpath(name))
+            access = _access_to(path)
+            backup = _next_backup(path)
+            with _staged(path, path.read_bytes(), access) as temporary:
+                os.link(temporary, backup)  # unlike a rename, this never overwrites
+            try:
+                with _staged(path, content, access) as temporary:
+                    os.replace(temporary, path)
+            except OSError:
+                backup.unlink()
+                raise
+            undo.callback(os.replace, backup, path)
+            _sync_directory(path)
+            backups[name] = backup
+        undo.pop_all()
+    return backups
+
+
+def _next_backup(path: Path) -> Path:
+    """Return NAME.N.bak, with a higher number than that of any existing backup."""
+    pattern = re.compile(rf"{re.escape(path.name)}\.([0-9]+)\.bak")
+    matches = filter(None, map(pattern.fullmatch, os.listdir(path.parent)))
+    latest = max((int(match[1]) for match in matches), default=0)
+    return path.with_name(f"{path.name}.{latest + 1}.bak")
+
+
+def _access_to(path: Path) -> _Access:
+    existing = path.stat()
+    attributes = {}
+    for name in _ACCESS_ATTRIBUTES:
+        with suppress(OSError):  # the file, or its file system, has none
+            attributes[name] = os.getxattr(path, name)
+    return _Access(existing.st_uid, existing.st_gid, stat.S_IMODE(existing.st_mode), attributes)
+
+
+@contextmanager
+def _staged(path: Path, content: bytes, access: _Access) -> Iterator[Path]:
+    """Provide a durable temporary file beside `path`, which the caller may rename."""
+    try:
+        descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, str(path.parent)) from None
+    temporary = Path(name)
     try:
         with open(descriptor, "wb") as file:
-            os.fchown(descriptor, owner, group)
-            os.fchmod(descriptor, mode)
+            os.fchown(descriptor, access.owner, access.group)
+            inherited = _access_to(temporary).attributes
+            for attribute, value in access.attributes.items() - inherited.items():
+                os.setxattr(descriptor, attribute, value)
+            os.fchmod(descriptor, access.mode)
             file.write(content)
             file.flush()
             os.fsync(descriptor)
-        os.replace(temporary, path)
-    except BaseException:
-        os.unlink(temporary)
-        raise
-    directory = os.open(path.parent, os.O_RDONLY)  # syncing it makes the rename durable
+        yield temporary
+    finally:
+        temporary.unlink(missing_ok=True)
+
+
+def _sync_directory(path: Path) -> None:
+    """Make the renaming of a file durable."""
+    directory = os.open(path.parent, os.O_RDONLY)
     try:
         os.fsync(directory)
     finally:

@@ -107,6 +107,11 @@ def plain(text: str) -> str:
     return _COMMA.sub(_without_comma, _COMMENT.sub(_without_comment, text))
 
 
+def comment_spans(text: str) -> list[tuple[int, int]]:
+    """Return the start and end of each comment."""
+    return [match.span("comment") for match in _COMMENT.finditer(text) if match["comment"]]
+
+
 def _without_comment(match: re.Match[str]) -> str:
     before, comment = match.group("kept", "comment")
     if not comment or match["endless"] is not None:

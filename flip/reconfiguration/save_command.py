@@ -1,0 +1,179 @@
+"""The node's side of ``flip config --save``, which brings the host's file up to date.
+
+A node usually may not write its file, so the command does that between two requests:
+
+1. `prepare` returns the committed settings, and the file's edits that they would overwrite.
+2. `accept` makes the written file the base of the next reload (see `edits.py`). Otherwise the saved
+   changes would count as the operator's edits, and conflict with later commands.
+
+Neither commits anything, nor activates a node-local setting.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import deferLater
+
+from flip.abbreviation import few
+from flip.config.changes.rules import differences
+from flip.config.hosts import host
+from flip.config.parsing.document import Document
+from flip.config.sections.key_file import listed
+from flip.consensus.acceptor_store import AcceptorState
+from flip.consensus.proposer import Outcome
+from flip.consensus.revision import Revision, Values, file_digest, keyless_digest, local, shared
+from flip.errors import BadRequest, CannotAgree, ConfigError, NotAccepted, NotWritten
+from flip.monitoring.parts import RunningNode
+from flip.reconfiguration.config_commands import Answer, ConfigCommands
+from flip.reconfiguration.edits import compare
+from flip.reconfiguration.file_watch import FileWatch
+from flip.reconfiguration.reload import Reload
+
+PATIENCE = 20.0  # seconds for a node to join, or to activate the latest revision
+POLL = 0.1  # seconds between checks meanwhile
+
+
+class SaveCommand:
+    """Answers the requests "prepare-save" and "accept-save"."""
+
+    def __init__(
+        self,
+        running: RunningNode,
+        reloader: Reload,
+        config_commands: ConfigCommands,
+        file_watch: FileWatch,
+    ) -> None:
+        self._node = running
+        self._reloader = reloader
+        self._config_commands = config_commands
+        self._file_watch = file_watch
+
+    def prepare(self, request: Mapping[str, Any]) -> Deferred[Answer]:
+        """Compare the file with the latest revision.
+
+        :returns: the committed `file`, its `revision` and its digest `seen`; the `changes` that
+            saving it makes, and the `warnings` about the result; `edits`, which it would drop;
+            `has_base`, whether those are known to be edits; `inactive`, the file's node-local
+            settings that await a reload; `examined`, the `keyless_digest` of the file;
+            `key_outdated`; and the running node's `key_file`.
+        :raises NotWritten: this node is not known to run the latest revision.
+        :raises ConfigError: the file cannot be read, or would still be invalid.
+        """
+        return Deferred.fromCoroutine(self._prepare())
+
+    async def _prepare(self) -> Answer:
+        await self._catch_up()
+        await self._confirm()
+        await self._catch_up()
+        revision = self._config_commands.predecessor()
+        self._require_committed_address(revision)
+        state = self._config_commands.consensus.state
+        committed = self._config_commands.config({})
+        comparison: Answer = await self._reloader.in_thread(self._compare, committed["file"], state)
+        names = ("file", "revision", "seen", "key_file")
+        return comparison | {name: committed[name] for name in names}
+
+    async def _catch_up(self) -> None:
+        """Wait until this node has joined, and runs the latest revision that it knows."""
+        clock = self._node.parts.clock
+        deadline = clock.seconds() + PATIENCE
+        while lag := self._lag():
+            if clock.seconds() >= deadline:
+                raise NotWritten(f"This node {lag}; 'flip health' shows why.")
+            await deferLater(clock, POLL)
+
+    def _lag(self) -> str | None:
+        config = self._node.parts.config
+        revision = self._config_commands.consensus.revision
+        if revision is not None and config.id not in revision.wanted:
+            raise NotWritten("This node was removed from the cluster, and could not use the file.")
+        if config.joining or (revision is not None and config.id not in revision.members):
+            return "has not joined the cluster yet"
+        if revision is not None and config.revision != revision.number:
+            return f"has not activated revision {revision.number}"
+        if not self._node.parts.membership.ready:
+            return "has no quorum, and may have missed a change"
+        return None
+
+    async def _confirm(self) -> None:
+        try:
+            decision = await self._config_commands.consensus.confirm()
+        except CannotAgree as error:
+            raise NotWritten(f"This node knows no revision to save. {error.details}") from None
+        if decision.outcome is not Outcome.DECIDED:
+            raise NotWritten(
+                "No majority confirms that this node has the latest revision (missing:"
+                f" {few(decision.missing) or 'none'}). Try again when those nodes are running."
+            )
+
+    def _require_committed_address(self, revision: Revision) -> None:
+        """Refuse if the node can run only with the address in its file; see `renumbered`."""
+        me = self._node.parts.config.me
+        committed_ip = revision.wanted[me.id]["ip"]
+        if host(committed_ip) != host(me.ip):
+            raise NotWritten(
+                f"This node runs on {me.ip} from its file, and could not start with the committed"
+                f" address, {committed_ip}. Correct that with 'flip edit' first."
+            )
+
+    def _compare(self, committed: Values, state: AcceptorState) -> Answer:
+        """Return the fields of `prepare` that depend on the file; may block."""
+        loaded = self._reloader.loaded
+        access = self._reloader.host
+        document = access.read()
+        file = document.value
+        # The faults stay, because saving repairs neither a duplicate setting nor a lost key file.
+        saved = Document({**committed, **local(file)}, document.faults, document.mode)
+        warnings = access.configure(saved, loaded.config.id).warnings
+        try:
+            access.configure(document, loaded.config.id)
+        except ConfigError as error:
+            changes = []
+            edits = [str(problem) for problem in error.problems]
+        else:
+            changes = differences(shared(file), committed) if "cluster" in file else []
+            edits = _uncommitted_edits(shared(file), committed, state)
+        node_local = local(file) | local(loaded.file)
+        return {
+            "changes": changes,
+            "warnings": [str(warning) for warning in warnings],
+            "edits": edits,
+            "has_base": bool(state.base),
+            "inactive": [name for name in node_local if file.get(name) != loaded.file.get(name)],
+            "examined": keyless_digest(file),
+            "key_outdated": listed(file.get("key", [])) != listed(committed["key"]),
+        }
+
+    def accept(self, request: Mapping[str, Any]) -> Deferred[None]:
+        """Accept the file, given the `revision` and `seen` with which `prepare` has answered.
+
+        The cluster may have moved on since. The file is then merely behind it.
+        """
+        number = request.get("revision")
+        seen = request.get("seen")
+        if not isinstance(number, int) or not isinstance(seen, str):
+            raise BadRequest("'revision' and 'seen' must be those that 'prepare-save' returned.")
+
+        def verify(file: Values) -> None:
+            if seen not in _digests(file):
+                raise NotAccepted("It was changed in the meantime.")
+            if seen not in self._config_commands.predecessor().files:
+                raise NotAccepted("The cluster has discarded that revision in the meantime.")
+
+        return self._file_watch.accept_saved(number, verify)
+
+
+def _digests(file: Values) -> set[str]:
+    """Return the digests of the committed files from which this one may have been saved."""
+    # A key file cannot tell one key from a list of one.
+    return {file_digest(shared(file) | {"key": key}) for key in (file["key"], listed(file["key"]))}
+
+
+def _uncommitted_edits(file: Values, committed: Values, state: AcceptorState) -> list[str]:
+    if not state.number:
+        return differences(committed, file)
+    comparison = compare(file, state)
+    return [] if comparison.is_earlier else comparison.outstanding
