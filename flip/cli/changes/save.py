@@ -19,6 +19,7 @@ from flip.cli.arguments import control_socket, or_exit
 from flip.cli.changes import saved_key
 from flip.cli.installation import private_files
 from flip.config.loading import read_document
+from flip.config.ordering import ordered
 from flip.config.parsing.document import parse
 from flip.config.parsing.encoding import decode, plain
 from flip.config.parsing.rewriting import Rewritten, rewrite
@@ -85,16 +86,16 @@ def save_config(args: argparse.Namespace) -> int:
 
 def saved_settings(written: dict[str, Any], committed: dict[str, Any]) -> dict[str, Any]:
     """Return the JSON value that a file gets in place of `written`."""
-    settings = local(written) | committed
+    settings: dict[str, Any] = ordered(local(written) | committed)
     if key_file.SETTING in settings:
         del settings["key"]
     # A revision spells out the default port, which the file may go on omitting.
-    servers = {id: dict(server) for id, server in committed["servers"].items()}
+    servers = settings["servers"]
     for id, server in servers_of(written).items():
         omits_port = isinstance(server, dict) and "port" not in server
         if omits_port and servers.get(id, {}).get("port") == PORT:
             del servers[id]["port"]
-    return settings | {"servers": servers}
+    return settings
 
 
 @contextmanager

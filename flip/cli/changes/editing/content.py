@@ -8,17 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Any
 
 from flip.config.changes.canonical import Values
 from flip.config.changes.disabled import DISABLED, describe_kept, flags_of, with_flags
 from flip.config.loading import from_document, read_document
 from flip.config.locations import JsonPath, ValidationIssue, printable
+from flip.config.ordering import ordered
 from flip.config.parsing.document import Document
 from flip.config.parsing.encoding import decode, plain
 from flip.config.parsing.formatting import format_value
-from flip.config.settings import SERVER, TOP
-from flip.config.system_settings import POINT, SYSTEM
 from flip.config.unvalidated import servers_of
 from flip.consensus.revision import local, shared
 from flip.errors import ConfigError
@@ -54,7 +52,7 @@ def text_of(settings: Values, committed: Values, notes: Iterable[str] = ()) -> s
         if is_disabled
     }
     expanded = [("servers",), *(("cluster", "system", name) for name in flags_of(settings))]
-    body = format_value(_ordered((), dict(settings)), comments=comments, expanded=expanded)
+    body = format_value(ordered(dict(settings)), comments=comments, expanded=expanded)
     return f"{header}{body}\n"
 
 
@@ -97,26 +95,3 @@ def _switches(settings: Values, committed: Values) -> Iterator[ValidationIssue]:
             command = f"flip {'disable' if flag else 'enable'} {name}"
             message = f"is not edited here; remove it, and use '{command}'"
             yield ValidationIssue(("cluster", "system", name, DISABLED), message)
-
-
-def _ordered(path: JsonPath, value: Any) -> Any:
-    """Put settings into the order of the reference; a revision has them sorted by name."""
-    if isinstance(value, list):
-        return [_ordered((*path, index), item) for index, item in enumerate(value)]
-    if not isinstance(value, dict):
-        return value
-    names = dict.fromkeys((*_declared_names(path), *value))
-    return {name: _ordered((*path, name), value[name]) for name in names if name in value}
-
-
-def _declared_names(path: JsonPath) -> list[str]:
-    match path:
-        case ():
-            return [setting.name for setting in TOP]
-        case ("servers", _):
-            return [setting.name for setting in SERVER]
-        case ("cluster", "system", _):
-            return [setting.name for setting in SYSTEM]
-        case ("cluster", "system", _, "data", _):
-            return [setting.name for setting in POINT]
-    return []
