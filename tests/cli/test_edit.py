@@ -73,6 +73,8 @@ class EditCase(CommandCase, ReconfigurationCase):
         sys.stdin.isatty = self.out.isatty = lambda: True
         self.patch(client, "request", self.request)
         self.patch(builtins, "input", self.answer)
+        self.addCleanup(signal.signal, signal.SIGINT, signal.getsignal(signal.SIGINT))
+        signal.signal(signal.SIGINT, signal.default_int_handler)  # a reactor may have replaced it
         self.steps = []
 
     def request(self, path, command, timeout=None, on_progress=None, **request):
@@ -232,6 +234,10 @@ class DialogueTests(EditCase):
         self.edit(0, first, self.meanwhile("o", delay=8), "o", "y")
         self.assert_system(delay=5, hook_timeout=9000)
 
+    def test_decided_conflict_is_not_asked_again(self):
+        self.edit(1, self.meanwhile(system(delay=5), delay=7), "o")
+        self.resume(0, look, "y")
+
     def test_two_different_orders_conflict(self):
         self.edit(0, self.meanwhile(system(data=[*"cab"]), data=[*"bac"]), "k")
         self.assert_system(data=[*"bac"])
@@ -242,8 +248,6 @@ class DialogueTests(EditCase):
         self.assert_said("edit-2.jsonc", "exclusive")
 
     def test_interrupted_edit_resumes_without_undoing_later_changes(self):
-        self.addCleanup(signal.signal, signal.SIGINT, signal.getsignal(signal.SIGINT))
-        signal.signal(signal.SIGINT, signal.default_int_handler)
         self.edit(1, ADD, "n", "n")
         self.resume(1, look)  # the input ends
         for number in (signal.SIGINT, signal.SIGHUP, signal.SIGTERM):
@@ -304,6 +308,9 @@ class DialogueTests(EditCase):
         [directory] = self.drafts()
         with closing(kept_draft(directory)):
             refused(directory, "in use")
+        other_user = self.patch(os, "geteuid", lambda: directory.stat().st_uid + 1)
+        refused(directory, "must belong to this user")
+        other_user.restore()
         home = directory.rename(self.parent / "home")
         refused(directory, "No such file")
         refused(home, "is not a directory in which")
