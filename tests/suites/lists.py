@@ -41,6 +41,7 @@ LAN = ("tests.differential", "tests.interop", "tests.network")
 
 SLOW = (
     # Whole clusters, simulated or real.
+    "tests.cli.test_edit.DialogueTests",
     "tests.cluster",
     "tests.end_to_end",
     "tests.laws.test_changes",

@@ -15,7 +15,7 @@ from flip.config.loading import from_document, read_document
 from flip.config.locations import JsonPath, ValidationIssue, printable
 from flip.config.ordering import ordered
 from flip.config.parsing.document import Document
-from flip.config.parsing.encoding import decode, plain
+from flip.config.parsing.encoding import comment_spans, decode
 from flip.config.parsing.formatting import format_value
 from flip.config.unvalidated import servers_of
 from flip.consensus.revision import local, shared
@@ -78,13 +78,9 @@ def load_copy(path: Path, committed: Values) -> Values:
 
 
 def comments_in(content: bytes) -> set[str]:
-    """Return the lines of the comments in a parsable file, without spaces and commas."""
+    """Return the comments of a parsable file."""
     text = decode(content)
-    comments = set()
-    for line, bare in zip(text.split("\n"), plain(text).split("\n"), strict=True):
-        blanked = (char for char, kept in zip(line, bare, strict=True) if char not in (kept, ","))
-        comments.add("".join(blanked))
-    return comments - {""}
+    return {text[start:end].rstrip() for start, end in comment_spans(text)}
 
 
 def _switches(settings: Values, committed: Values) -> Iterator[ValidationIssue]:
