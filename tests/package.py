@@ -26,6 +26,7 @@ from hamcrest import (
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli import COMMANDS
+from flip.config.editor_schema import schema_text
 from flip.config.settings import TOP
 from flip.version import NEXT, RELEASED
 from tests.launcher import Process, node_command
@@ -193,6 +194,11 @@ class ContentTests(SynchronousTestCase):
         assert_that(run(self.python, "-IB", "-c", program), starts_with(f"{self.site}/"))
         for name in ("node-down", "ping_timeout", "guides/two-nodes/witness"):
             run(self.python, "-B", self.bin / "flip", "explain", name)
+
+    def test_schema_is_where_the_manual_points_editors(self):
+        page = self.root / "usr/share/doc/flip-ha/docs/start/install.md"
+        (path,) = re.findall(r'"\$schema": "file:///(.*?)"', page.read_text())
+        assert_that((self.root / path).read_text(), equal_to(schema_text() + "\n"))
 
     def test_manual_pages_have_every_command_and_top_level_setting(self):
         require("man")

@@ -9,7 +9,6 @@ import os
 import re
 import shlex
 import subprocess
-from collections.abc import Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest import mock
@@ -30,32 +29,12 @@ import flip.cli
 from flip.cli import COMMANDS
 from flip.config import Config, load
 from flip.config.loading import load_cluster
-from flip.config.parsing.document import parse
-from flip.config.settings import TOP
-from flip.config.system_settings import SYSTEM
 from flip.hooks.request import read_request
 from flip.programs.hooks import find_hooks
 from flip.simulation.faults import KINDS, read
 from tests.config.case import unsafe_settings
+from tests.documents import EXAMPLE, JSON_BLOCK, ROOT, completed, documents, printed
 from tests.links import LINK, dead_links
-
-ROOT = Path(__file__).parent.parent
-EXAMPLE = ROOT / "etc" / "flip.json"
-JSON_BLOCK = re.compile(r"^```json\n(.*?)^```$", re.M | re.S)
-
-
-def documents() -> Iterator[Path]:
-    """Yield every Markdown document."""
-    yield from sorted(ROOT.glob("*.md"))
-    yield from sorted((ROOT / "docs").rglob("*.md"))
-
-
-def printed(*argv: str) -> str:
-    """Return the output of a command on a wide terminal without colors."""
-    output = io.StringIO()
-    with mock.patch.dict(os.environ, {"COLUMNS": "120"}), contextlib.redirect_stdout(output):
-        flip.cli.main(argv)
-    return output.getvalue()
 
 
 def short_directory(case: SynchronousTestCase) -> Path:
@@ -131,21 +110,7 @@ class SampleTests(SynchronousTestCase):
 
     def config(self, text: str) -> Config:
         """Merge a sample into etc/flip.json and load the result."""
-        sample, _ = parse(text.encode() if text.startswith("{") else f"{{{text}}}".encode())
-        whole = json.loads(EXAMPLE.read_text())
-        systems = whole["cluster"]["system"]
-        if "config" in sample:  # such fragments have the settings of VIPs
-            systems["ip"] = {"provider": "address", "type": "failover", "data": ["192.0.2.10"]}
-        for name, value in sample.items():
-            if name in {setting.name for setting in TOP}:
-                whole[name] = value
-            elif name in {setting.name for setting in SYSTEM}:
-                systems["ip"][name] = value
-            else:
-                systems[name] = value
-        if "cluster" not in sample:
-            for server in [*whole["servers"].values()][:2]:
-                server["systems"] = [*systems]
+        whole = completed(text)
         path = short_directory(self) / "flip.json"
         if "key_file" in whole:
             path.with_name(whole["key_file"]).write_text(whole.pop("key"))

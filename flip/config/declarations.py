@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -139,6 +140,21 @@ class Setting:
     text: str
     shown: str = ""
 
+    @property
+    def stated_default(self) -> str:
+        """The default for readers, in Markdown."""
+        if self.default is REQUIRED:
+            return self.shown or "**required**"
+        return self.shown or f"`{json.dumps(self.default)}`"
+
+
+class Structure(dict[str, Any]):
+    """The JSON schema of an object, with the `settings` from which it was made."""
+
+    def __init__(self, keywords: Mapping[str, Any], settings: tuple[Setting, ...]) -> None:
+        super().__init__(keywords)
+        self.settings = settings
+
 
 _ACCOUNT = r"[A-Za-z0-9_][A-Za-z0-9_.@$-]{0,255}"
 SCRIPT_USER = Setting(
@@ -169,13 +185,14 @@ def value_of(settings: Iterable[Setting], section: Mapping[str, Any], name: str)
 def structure(description: str, settings: Iterable[Setting]) -> dict[str, Any]:
     """Return the JSON schema of an object that allows only the given settings."""
     settings = tuple(settings)
-    return {
+    keywords = {
         "type": "object",
         "additionalProperties": False,
         "required": [setting.name for setting in settings if setting.default is REQUIRED],
         "properties": {setting.name: setting.schema for setting in settings},
         "description": description,
     }
+    return Structure(keywords, settings)
 
 
 def program(section: Mapping[str, Any], name: str) -> Program | None:

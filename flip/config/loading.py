@@ -37,7 +37,7 @@ from flip.config.sections import (
     units,
     witness,
 )
-from flip.config.settings import PORT
+from flip.config.settings import PORT, SCHEMA_LINK
 from flip.config.unvalidated import servers_of
 from flip.config.validation import rules
 from flip.config.validation.partial import PartialDocument, usable
@@ -134,6 +134,7 @@ def read_document(path: Path | str, descriptor: int | None = None) -> Document:
     """Read a configuration file and its key file, without validating the settings.
 
     The default `port` is made explicit, so that it is part of any revision made from the file.
+    A valid `$schema` is dropped, so that it cannot reach an older node or a file that flip writes.
 
     :param descriptor: an open file to read instead, as if it were at `path`.
     :raises ConfigError: the file cannot be read, or is not a JSON object.
@@ -149,6 +150,8 @@ def read_document(path: Path | str, descriptor: int | None = None) -> Document:
             raise UnparsableDocument(Problem("", f"expected an object, {{...}}, not {description}"))
     except UnparsableDocument as error:
         raise InvalidDocument(str(path), (error.problem,)) from None
+    if isinstance(document.value.get(SCHEMA_LINK.name), str):
+        del document.value[SCHEMA_LINK.name]
     for server in servers_of(document.value).values():
         if isinstance(server, dict):
             server.setdefault("port", PORT)

@@ -2,22 +2,22 @@
 
     python -m flip.config.reference > docs/reference/configuration.md
 
-With ``--schema``, it prints the JSON schema instead, for use in editors.
+With ``--schema``, it prints the JSON schema instead, like ``flip config --schema``.
 """
 
 from __future__ import annotations
 
-import json
 import re
 import sys
 from collections.abc import Iterable, Sequence
 
-from flip.config.declarations import HOOK, ID, NAME, REQUIRED, Setting
+from flip.config.declarations import HOOK, ID, NAME, Setting
+from flip.config.editor_schema import schema_text
 from flip.config.sections.address_settings import CONFIG
 from flip.config.sections.checks import CHECK
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY
-from flip.config.settings import SERVER, TOP, WITNESS, schema
+from flip.config.settings import SERVER, TOP, WITNESS
 from flip.config.system_settings import POINT, SYSTEM
 
 HEAD = """\
@@ -221,7 +221,8 @@ def _table(settings: Iterable[Setting]) -> Iterable[str]:
     yield "| setting | default | value | description |"
     yield "|---|---|---|---|"
     for setting in settings:
-        yield f"| `{setting.name}` | {_default(setting)} | {_value(setting)} | {setting.text} |"
+        cells = (f"`{setting.name}`", setting.stated_default, _value(setting), setting.text)
+        yield f"| {' | '.join(cells)} |"
 
 
 def _value(setting: Setting) -> str:
@@ -231,14 +232,8 @@ def _value(setting: Setting) -> str:
     return text
 
 
-def _default(setting: Setting) -> str:
-    if setting.default is REQUIRED:
-        return setting.shown or "**required**"
-    return setting.shown or f"`{json.dumps(setting.default)}`"
-
-
 if __name__ == "__main__":
     if "--schema" in sys.argv[1:]:
-        print(json.dumps(schema(), indent=2))
+        print(schema_text())
     else:
         print(reference(), end="")

@@ -79,6 +79,15 @@ WITNESS = (
     ),
 )
 
+SCHEMA_LINK = Setting(
+    "$schema",
+    {"type": "string", "description": "a path or URL"},
+    None,
+    "Where an [editor](../start/install.md#editors) finds the output of `flip config --schema`."
+    " flip never opens it. Version 0.2.0 rejects this setting.",
+    "none",
+)
+
 TOP = (
     Setting(
         "id",
@@ -231,6 +240,29 @@ TOP = (
         " join a running cluster omits it.",
         "**required**, except to join",
     ),
+    SCHEMA_LINK,
+)
+
+CLUSTER = (
+    Setting(
+        "config",
+        OBJECT,
+        None,
+        "Defaults for the `config` of every system, which overrides them key by key.",
+        "`{}`",
+    ),
+    Setting(
+        "system",
+        {
+            "type": "object",
+            "propertyNames": NAME,
+            "additionalProperties": structure("an object with alive, down and data", SYSTEM),
+            "description": "an object with the systems, by name",
+        },
+        REQUIRED,
+        "The [systems](#cluster). Each is a set of data points, such as VIPs, with rules for which"
+        " node owns them.",
+    ),
 )
 
 SERVER = (
@@ -303,23 +335,10 @@ def schema() -> dict[str, Any]:
         "additionalProperties": structure("an object with ip and port", SERVER),
         "description": "an object with at least one server, by ID",
     }
-    top["properties"]["cluster"] = {
-        "type": "object",
-        "required": ["system"],
-        "additionalProperties": False,
-        "properties": {
-            "config": OBJECT,
-            "system": {
-                "type": "object",
-                "propertyNames": NAME,
-                "additionalProperties": structure("an object with alive, down and data", SYSTEM),
-                "description": "an object with the systems, by name",
-            },
-        },
-        "description": "an object with the systems",
-    }
+    top["properties"]["cluster"] = structure("an object with the systems", CLUSTER)
     top["required"].remove("key")  # `key_file` can replace it: see `rules.key_given`
-    return {"$schema": "https://json-schema.org/draft/2020-12/schema", **top}
+    top["$schema"] = "https://json-schema.org/draft/2020-12/schema"
+    return top
 
 
 def realtime(top: Mapping[str, Any]) -> int:

@@ -40,7 +40,7 @@ from flip.errors import CannotAgree
 # The node-local settings, which each node takes from its own file. All others are cluster-wide.
 OWN = (
     "id", "bind", "witness", "hook_dir", "state_dir", "control", "log_level", "log_format",
-    "realtime", "http", "notify", "key_file", "watchdog_device",
+    "realtime", "http", "notify", "key_file", "watchdog_device", "$schema",
 )  # fmt: skip
 LARGEST = 15 * 1024 * 1024  # maximum bytes of a revision, which must fit into one TCP exchange
 REMEMBERED = 100  # the number of ancestors, and of their files, that a revision lists

@@ -149,7 +149,8 @@ class ConfigCommands:
         dry = request.get("dry") is True
         force = request.get("force") is True
         own_file = self._reloader.loaded.file
-        compared = [name for name in OWN if name in file and name not in ("id", "key_file")]
+        may_differ = ("id", "key_file", "$schema")
+        compared = [name for name in OWN if name in file and name not in may_differ]
         ignored = [name for name in compared if file[name] != own_file.get(name)]
         wanted = shared(file)
         submitted = self.submit(lambda _: wanted, request.get("seen"), dry=dry, force=force)

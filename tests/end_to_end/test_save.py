@@ -24,6 +24,7 @@ TEMPLATE = Path(__file__).parents[2] / "etc/ansible/roles/flip/templates/flip.js
 FILE = """\
 // The jobs.
 {
+  "$schema": "flip.schema.json",
   "key_file": "flip.key",
   "state_dir": "state",  // node-local
   "control": "control.sock",

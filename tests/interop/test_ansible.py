@@ -88,6 +88,7 @@ class RoleTests(SynchronousTestCase):
         before = self.files()
         self.data.append("two")
         del self.config["key"]
+        self.config["$schema"] = "flip.schema.json"
         self.variables = {"flip_key": NEW_KEY, "flip_rotate_key": True}
         assert_that(self.play("--check").changed["web1"], greater_than(0))
         assert_that((self.files(), self.committed()), equal_to((before, ["one"])))

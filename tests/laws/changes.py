@@ -278,6 +278,7 @@ GENERATORS = {
         "http": one_of({}),
         "servers": servers,
         "cluster": cluster,
+        "$schema": one_of("flip.schema.json"),
     },
     "witness": {
         "ping": one_of(["10.0.0.253"], [states.WITNESS, "10.0.0.253"]),

@@ -25,7 +25,7 @@ class GeneratorTests(SynchronousTestCase):
         assert_that(generated, contains_inanyorder(*declared))
 
     def test_every_section_is_declared(self):
-        """Only the delay of `failback` has no declaration of its own."""
+        """Only the delay of `failback` is in no table of the reference."""
         declared = {setting.name for _, setting in changes.SETTINGS}
         assert_that({*property_names(schema())} - declared - {"after"}, empty())
 

@@ -142,6 +142,14 @@ class ReloadTests(ReconfigurationCase):
         self.reload("n1")
         assert_that(self.node("n1").config.log_level, equal_to("debug"))
 
+    def test_schema_link_is_neither_committed_nor_reported(self):
+        self.running()
+        linked = self.file | {"$schema": "flip.schema.json"}
+        assert_that(self.reload("n1"), equal_to(self.reload("n1", linked)))
+        answer = self.apply(linked | {"ping_timeout": 1600})
+        assert_that((answer["outcome"], answer["ignored"]), equal_to(("decided", [])))
+        self.assertNotIn("$schema", self.committed())
+
 
 class UndoneTests(ReconfigurationCase):
     """A host that reloads late does not commit an edit that was rolled back."""

@@ -131,6 +131,9 @@ def _add_config(subparsers: Any) -> None:
         "--history", action="store_true", help="list recent revisions and their changes"
     )
     selection.add_argument(
+        "--schema", action="store_true", help="print the JSON Schema for editors; needs no node"
+    )
+    selection.add_argument(
         "--save",
         action="store_true",
         help="update this host's file, keeping its node-local settings, comments and a backup",
@@ -308,6 +311,11 @@ def show(args: argparse.Namespace) -> int:
         return save_config(args)
     if getattr(args, "force", False) or getattr(args, "dry_run", False):
         return invalid("config", "--force and --dry-run can be used only with --save")
+    if getattr(args, "schema", False):
+        from flip.config.editor_schema import schema_text
+
+        print(schema_text())
+        return 0
     if args.history:
         return _print_history(
             client.request(control_socket(args), "revisions", timeout=REQUEST_TIMEOUT)

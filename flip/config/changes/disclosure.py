@@ -21,10 +21,10 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any
 
-from flip.config.declarations import HOOK, REQUIRED, Setting, milliseconds, whole
+from flip.config.declarations import HOOK, REQUIRED, Setting, whole
 from flip.config.locations import JsonPath, closest, printable, shown
 from flip.config.sections.address_settings import ANNOUNCE, CONFIG
-from flip.config.sections.checks import CHECK, VERIFY
+from flip.config.sections.checks import CHECK, DELAYED_FAILBACK, VERIFY
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY
 from flip.config.sections.route_syntax import unsupported
@@ -54,7 +54,6 @@ _WORD_OR_NUMBER = re.compile(
 _SETTING_NAME = re.compile(r"\s*+[\w.$/#-]{0,32}:?\s*")
 _SHORTEST_ECHO = 4  # characters of a word that count as an echo even without the rest of it
 
-_FAILBACK = (Setting("after", milliseconds(0), None, ""),)
 # The settings in each kind of object, by its path; "*" stands for a name that the user chooses.
 _SECTIONS: dict[str, Iterable[Setting]] = {
     "": TOP,
@@ -68,7 +67,7 @@ _SECTIONS: dict[str, Iterable[Setting]] = {
     "cluster.system.*": SYSTEM,
     "cluster.system.*.check": CHECK,
     "cluster.system.*.verify": CHECK,
-    "cluster.system.*.failback": _FAILBACK,
+    "cluster.system.*.failback": DELAYED_FAILBACK,
     "cluster.system.*.keepalived_notify": ENTRY,
     "cluster.system.*.keepalived_notify.priority": (),
     "cluster.system.*.data.*": POINT,
