@@ -4,8 +4,10 @@ The module is not named ``test_*``, so trial runs it only when asked to.
 """
 
 import json
+import os
 import re
 import shutil
+import socket
 import subprocess
 import sys
 from collections import defaultdict
@@ -33,6 +35,7 @@ from tests.launcher import Process, node_command
 from tests.links import dead_links
 from tests.ports import free_ports
 from tests.required import require
+from tests.shells import InteractiveShell
 from tests.waiting import wait_until
 from tools.bundle import PYTHONS
 from tools.deb import copy_sources
@@ -40,6 +43,12 @@ from tools.deb import copy_sources
 ROOT = Path(__file__).resolve().parent.parent
 HOME = "usr/lib/flip-ha"
 ENVIRONMENT = {"PATH": "/usr/bin:/bin", "LANG": "C.UTF-8"}  # nothing of the checkout
+# The command without the time limit of completion, which a busy machine may exceed.
+PATIENT_FLIP = """
+import flip.cli.completion.replies
+flip.cli.completion.replies.LIMIT = 100
+raise SystemExit(flip.cli.main())
+"""
 
 
 def built_package():
@@ -208,14 +217,50 @@ class ContentTests(SynchronousTestCase):
         settings = run("man", "-l", self.root / "usr/share/man/man5/flip.json.5.gz").split()
         assert_that([one.name for one in TOP if one.name not in settings], empty())
 
-    def test_bash_completes_commands_and_zsh_accepts_its_script(self):
-        require("bash", "zsh")
-        script = self.root / "usr/share/bash-completion/completions/flip"
-        complete = (
-            'source "$0"; COMP_WORDS=("$@"); COMP_CWORD=$(($# - 1));'
-            ' _shtab_flip; echo "${COMPREPLY[@]}"'
-        )
-        for words, expected in ((["sta"], "status"), (["status", "--w"], "--watch")):
-            offered = run("bash", "-c", complete, script, "flip", *words)
-            assert_that(offered.split(), has_item(expected))
-        run("zsh", "-n", self.root / "usr/share/zsh/vendor-completions/_flip")
+
+class CompletionTests(SynchronousTestCase):
+    """The Tab key in real shells."""
+
+    def press_tab(self, name, script):
+        require(name, "setsid")
+        root = Path(extracted().name)
+        directory = Path(self.enterContext(TemporaryDirectory()))
+        command = directory / "flip"
+        command.write_text(f"#!{root / HOME}/bin/python3 -B\n{PATIENT_FLIP}")
+        command.chmod(0o755)
+        odd = 'odd: $(touch ran) `touch ran` "é" *!x \\ it\'s'
+        settings = {"servers": {"web1": {}, "u@h:1": {}}, "cluster": {"system": {odd: {}}}}
+        (directory / "my.json").write_text(json.dumps(settings))
+        os.mkfifo(directory / "fifo")
+        silent = self.enterContext(socket.socket(socket.AF_UNIX))
+        silent.bind(str(directory / "silent"))
+        silent.listen(0)  # the first connection fills the backlog
+        environment = ENVIRONMENT | {"PATH": f"{directory}:/usr/bin:/bin", "FLIP_RUNTIME_DIR": ""}
+        shell = InteractiveShell(self, name, root / script, directory, environment)
+        for keys, word in {
+            "sta\t": "status",
+            "status --w\t": "--watch",
+            "status -c my\t": "my.json",
+            "explain split-b\t": "split-brain",
+            "drain -c my.json \t": odd,
+            "drain -c ~/my.json odd:\\ \t": odd,
+            "drain -c my.json 'o\t": odd,
+            'drain -c my.json "o\t': odd,
+            "drain -c my.json --id=w\t": "--id=web1",
+            "invite -c my.json u@h:\t": "u@h:1",
+            "invite -c my.json --socket silent w\t": "web1",
+            "server remove -c my.json --socket silent w\t": "web1",
+            "simulate -c my.json --kill w\t@5": "web1@5",
+            "drain -c fifo x\t": "x",
+            "drain -c - y\t": "y",
+        }.items():
+            assert_that(shell.words(f"flip {keys}"), has_item(word), shell.screen)
+        assert not (directory / "ran").exists()
+        shell.words("flip drain --id missing x\t")
+        assert_that(shell.screen, is_not(contains_string("running")))
+
+    def test_bash(self):
+        self.press_tab("bash", "usr/share/bash-completion/completions/flip")
+
+    def test_zsh(self):
+        self.press_tab("zsh", "usr/share/zsh/vendor-completions/_flip")

@@ -36,6 +36,8 @@ The state of a node.
 .I /run/flip/ID.sock
 The control socket of a node."""
 SEE_ALSO = f".BR flip.json (5),\n.BR systemctl (1),\nand the manual in\n.IR {MANUAL} ."
+# From here on, shtab's script registers its function. The files in completion/ replace that part.
+REGISTRATION = {"bash": "complete -o", "zsh": "typeset -A opt_args"}
 
 
 def parsers(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParser]:
@@ -65,8 +67,12 @@ def completion(shell: str) -> str:
         for action in parser._actions:
             if action.metavar in ("FILE", "PATH", "DIR", "DIRECTORY"):
                 vars(action)["complete"] = shtab.FILE
+            elif shell == "zsh" and not action.option_strings and not action.choices:
+                # In the place of an argument without an action, zsh would not offer options.
+                vars(action)["complete"] = {"zsh": "( )"}
     script: str = shtab.complete(root, shell)
-    return script
+    names = Path(__file__).with_name("completion") / f"names.{shell}"
+    return script[: script.rindex(REGISTRATION[shell])] + names.read_text(encoding="utf-8")
 
 
 def paragraphs(text: str) -> str:

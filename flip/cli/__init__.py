@@ -88,8 +88,9 @@ def main(argv: Sequence[str] | None = None) -> int:
     if isinstance(sys.stdout, io.TextIOWrapper):
         # Escape characters that the locale cannot encode instead of failing.
         sys.stdout.reconfigure(errors="backslashreplace")
+    words = sys.argv[1:] if argv is None else argv
     try:
-        code = _run(argv)
+        code = _complete(words[1:]) if "__complete" in words[:1] else _run(words)
         print(end="", flush=True)  # unlike sys.stdout.flush(), works if sys.stdout is None
     except KeyboardInterrupt:
         return INTERRUPTED
@@ -111,8 +112,13 @@ def _drop_output() -> None:
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
-def _run(argv: Sequence[str] | None) -> int:
-    words = sys.argv[1:] if argv is None else argv
+def _complete(words: Sequence[str]) -> int:
+    # Loaded like a command, because it imports this module.
+    code: int = importlib.import_module("flip.cli.completion.replies").main(*words)
+    return code
+
+
+def _run(words: Sequence[str]) -> int:
     if words and words[0] == "help":
         words = [*words[1:], "--help"]
     command = words[0] if words and words[0] in COMMANDS else None

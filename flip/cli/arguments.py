@@ -74,13 +74,13 @@ def control_socket(args: argparse.Namespace) -> Path:
         return socket
     if args.config is None:
         return find(args.id or os.environ.get("FLIP_ID"))
-    if located := _socket_in_file(args):
+    if located := socket_in_file(args):
         return located
     loaded = load_config(args)
     return socket_of(loaded.id, args.config, loaded.control) or loaded.control
 
 
-def _socket_in_file(args: argparse.Namespace) -> Path | None:
+def socket_in_file(args: argparse.Namespace) -> Path | None:
     """Return the socket of the node that ``-c`` selects, or None if the file must be validated.
 
     The validation is avoided because a node can run although its file is outdated, or has a key
@@ -90,7 +90,7 @@ def _socket_in_file(args: argparse.Namespace) -> Path | None:
     """
     from flip.config.unvalidated import locate
 
-    document = _unvalidated_document(args.config)
+    document = unvalidated_document(args.config)
     if document is None:
         return None
     located = locate(args.config, document, args.id)  # the node's ID and paths, or None
@@ -112,7 +112,7 @@ def _socket_in_file(args: argparse.Namespace) -> Path | None:
     return socket_of(id, args.config, paths.control)
 
 
-def _unvalidated_document(path: str) -> Document | None:
+def unvalidated_document(path: str) -> Document | None:
     """Parse a configuration file; return None unless it is a regular file with a JSON object."""
     from flip.config.parsing.document import UnparsableDocument, read
 
