@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from flip.config.locations import JsonPath
-from flip.config.settings import SERVER, TOP
+from flip.config.settings import SCHEMA_LINK, SERVER, TOP
 from flip.config.system_settings import POINT, SYSTEM
 
 
@@ -22,7 +22,7 @@ def ordered(value: Any, path: JsonPath = ()) -> Any:
 def _declared_names(path: JsonPath) -> list[str]:
     match path:
         case ():
-            return [setting.name for setting in TOP]
+            return [setting.name for setting in (SCHEMA_LINK, *TOP)]
         case ("servers", _):
             return [setting.name for setting in SERVER]
         case ("cluster", "system", _):

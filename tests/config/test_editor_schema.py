@@ -11,6 +11,7 @@ from jsonschema import Draft202012Validator
 from flip.cli.arguments import load_json
 from flip.config.declarations import ADDRESS
 from flip.config.editor_schema import _converted, editor_schema
+from flip.config.ordering import ordered
 from flip.config.validation.conformance import conforms
 from tests.cli.case import CommandCase
 from tests.config.case import ConfigurationCase
@@ -99,3 +100,6 @@ class SchemaLinkTests(ConfigurationCase):
     def test_link_must_be_a_string(self):
         self.description["$schema"] = {}
         assert_that(self.problems(), equal_to(['"$schema": expected a path or URL, not an object']))
+
+    def test_link_stays_first_in_a_file_that_is_laid_out_again(self):
+        assert_that([*ordered({"$schema": "a", "id": "b"})], equal_to(["$schema", "id"]))
