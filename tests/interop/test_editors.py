@@ -30,7 +30,7 @@ from tests.required import require
 FILE = json.dumps(
     {
         "key_file": "flip.key",
-        "ping_timeout": 900,
+        "ping_timeout": 2000,
         "witness": {"ping": ["fe80::1%eth0"], "interval": 500},
         "http": {"listen": "[::1]:2280"},
         "servers": {
