@@ -42,10 +42,13 @@ SECURITY, RECOVERY, CHANGES, MAINTENANCE = (
     for name in ("security", "disaster-recovery", "reconfiguration", "maintenance")
 )
 START = "systemctl enable --now flip"
+SAVE = "flip config --save"
 
 STORE_KEY = Procedure(SECURITY, "Store the key", ("flip keygen", "ssh root@web2"))
 ROTATE_KEY = Procedure(SECURITY, "Rotate the key", ("--rotate", "--save", "--drop"))
-REPLACE_HOST = Procedure(RECOVERY, "Replace a host", ("flip invite web2", START, "tar", START))
+REPLACE_HOST = Procedure(
+    RECOVERY, "Replace a host", ("flip invite web2", START, SAVE, "tar", START)
+)
 LOSE_MAJORITY = Procedure(
     RECOVERY,
     "Two of three nodes are lost",
@@ -54,9 +57,12 @@ LOSE_MAJORITY = Procedure(
 RESTORE = Procedure(
     RECOVERY, "Backup and restore", ("flip config", "install", "--save", "flip allow", START)
 )
-ADD_NODE = Procedure(CHANGES, "Add a node", ("flip invite web3", START))
-GROW_PAIR = Procedure(CHANGES, "Grow a pair", ("$EDITOR", "reload", "health"))
-REMOVE_NODE = Procedure(CHANGES, "Remove a node", ("server remove web3", "systemctl disable"))
+ADD_NODE = Procedure(CHANGES, "Add a node", ("flip invite web3", START, SAVE))
+CHANGE_ADDRESS = Procedure(CHANGES, "Change an address", ("flip edit", SAVE))
+RENAME_NODE = Procedure(
+    CHANGES, "Rename a node", (SAVE, "remove web2", "stop", "$EDITOR", "apply", "start", SAVE)
+)
+REMOVE_NODE = Procedure(CHANGES, "Remove a node", ("server remove web3", "systemctl disable", SAVE))
 PATCH_HOST = Procedure(
     MAINTENANCE,
     "Patch or reboot a host",

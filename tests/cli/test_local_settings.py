@@ -74,6 +74,13 @@ class InviteTests(LocalSettingsCase):
         for name in own:
             self.assert_says(f"{name} is left out")
 
+    def test_third_server_gets_no_witness_unless_it_is_invited_by_its_id(self):
+        del self.file["servers"]["flip2"]
+        self.witness = {"answered": {"192.0.2.254": 0.1}}
+        assert_that(self.inherit(witness={"ping": ["192.0.2.254"]}), is_not(has_key("witness")))
+        self.invite("flip1", "--local-settings")
+        assert_that(self.invited(), has_key("witness"))
+
     def test_http_listens_on_the_corresponding_address_or_on_loopback(self):
         for own, new in (
             ("192.0.2.1:80", "192.0.2.4:80"),

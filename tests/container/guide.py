@@ -1,6 +1,5 @@
 """docs/guides/containers.md, typed as it is printed, while a client pings the VIP."""
 
-import json
 import re
 import sys
 from contextlib import contextmanager
@@ -8,7 +7,6 @@ from pathlib import Path
 
 from hamcrest import assert_that, contains_string, equal_to, is_not, less_than
 
-from flip.config.parsing.document import read
 from tests.container.podman import (
     BASE_IMAGE,
     NEWER_VERSION,
@@ -207,22 +205,13 @@ class ArbiterTests(ContainerCase):
         web3.run(commands("/tmp --cap-drop"))
         self.assert_confined(web3, [])
         self.wait_for_success(web3, "docker logs flip | grep ready:")
-        for host in self.nodes:
-            self.replace_witness(host)
+        for host in reversed(self.nodes):
+            host.run("docker exec flip flip config --save")
         self.wait_until_settled()
         self.kill_owner()
         self.web2.run("docker kill flip")
         wait_until(lambda: web3.attempt(HEALTH).returncode == 2, "quorum is lost", interval=1)
         web3.run(HEALTH_CHECK)
-
-    def replace_witness(self, host):
-        edited = self.lan.shared / "edited.json"
-        edited.write_text(host.run("docker exec flip cat /etc/flip/flip.json"))
-        settings = read(str(edited)).value
-        settings.pop("witness", None)
-        settings["servers"].setdefault("web3", {"ip": "192.0.2.3"})
-        edited.write_text(json.dumps(settings))
-        host.run(f"EDITOR='cp {edited}'\n{commands('flip reload')}")
 
 
 class AdviceTests(ContainerCase):

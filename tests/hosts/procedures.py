@@ -73,6 +73,15 @@ class ProcedureCase(ClusterCase):
         report(f"{name}: {pings}")
         assert_that(pings.outage, less_than(limit))
 
+    def add(self, host):
+        *lines, save = manual.ADD_NODE.commands()
+        for line in lines:
+            line = line.replace("web3", host.name).replace("192.0.2.3", host.address)
+            self.type(self.web1, line)
+        self.hosts = [*self.hosts, host]
+        for member in reversed(self.hosts):
+            self.type(member, save)
+
     def alarms(self, host):
         return host.attempt("flip health").stdout
 
@@ -153,7 +162,7 @@ class KeyTests(ProcedureCase):
                 self.type(host, save)
             self.type(self.web1, drop.replace("--drop", "--drop --force"))
             self.web2.run(f"mv {FILE} {KEY} /srv")
-            for line in manual.REPLACE_HOST.commands()[:2]:
+            for line in manual.REPLACE_HOST.commands()[:3]:
                 self.type(self.web1, line)
         key = self.assert_private()
 
@@ -173,12 +182,6 @@ class KeyTests(ProcedureCase):
 
 
 class HostTests(ProcedureCase):
-    def add(self, host):
-        for line in manual.ADD_NODE.commands():
-            line = line.replace("web3", host.name).replace("192.0.2.3", host.address)
-            self.type(self.web1, line)
-        self.hosts = [*self.hosts, host]
-
     def test_patch_and_replace_a_host_and_recover_from_the_loss_of_two(self):
         self.set_up(3)
         self.start()
@@ -197,7 +200,7 @@ class HostTests(ProcedureCase):
         self.lose(self.web2)
         self.wait_for_failover(self.web2)
         with self.pinged("replace a host"):
-            for line in manual.REPLACE_HOST.commands()[:2]:
+            for line in manual.REPLACE_HOST.commands()[:3]:
                 self.type(self.web1, line)
         self.assert_private()
         self.assert_serves(self.web2)
@@ -225,7 +228,7 @@ class HostTests(ProcedureCase):
         self.start()
         self.lose(self.web2)
         self.wait_for_failover(self.web2)
-        invite, _, *copy = manual.REPLACE_HOST.commands()
+        invite, _, _, *copy = manual.REPLACE_HOST.commands()
         with self.pinged("replace a host of a new pair"):
             assert_that(self.web1.attempt(invite).stdout, contains_string("no revision"))
             for line in copy:
@@ -233,18 +236,12 @@ class HostTests(ProcedureCase):
         self.assert_private()
         self.assert_serves(self.web2)
 
-        edit, reload, health = manual.GROW_PAIR.commands()
-
-        def grown(file):
-            del file["witness"]
-            file["servers"].setdefault("web3", {"ip": self.web3.address, "systems": ["ip"]})
-
+        edit = f"$EDITOR {FILE}"
         with quiet_hosts(self.hosts), self.pinged("grow a pair"):
             self.add(self.web3)
-            for host in self.hosts:
-                self.edit(host, edit, grown)
-                self.type(host, reload)
-                self.type(host, health)
+            for host in self.hosts[:2]:
+                self.edit(host, edit, lambda file: file.pop("witness"))
+                host.run("flip reload")
         self.assert_private()
         with self.silent_witness():
             for host in self.hosts:
@@ -257,7 +254,7 @@ class HostTests(ProcedureCase):
                 self.wait_until_healthy()
             self.assert_rejoins_without_state(self.web1)
 
-        remove, disable = manual.REMOVE_NODE.commands()
+        remove, disable, save = manual.REMOVE_NODE.commands()
         self.hosts = self.hosts[:2]
         with quiet_hosts(self.hosts), self.pinged("remove a node"):
             for host in self.hosts:
@@ -265,6 +262,8 @@ class HostTests(ProcedureCase):
                 host.run("flip reload")
             self.type(self.web1, remove)
             self.type(self.web3, disable)
+            for host in self.hosts:
+                self.type(host, save)
         self.web1.cut_power()
         self.wait_for_failover(self.web1)
 

@@ -83,11 +83,15 @@ def run(args: argparse.Namespace) -> int:
             " their owner, group and mode",
         )
     file["key"] = answer["file"]["key"]
-    settings = _minimal_settings(args.server, file, node["witness"])
     if own is None:
+        settings = _minimal_settings(args.server, file, node["witness"])
         _print(args.server, invitation.write(settings), _omissions(node))
     else:
         inherited = InheritedSettings(*own, args.server, file["servers"][args.server]["ip"])
+        # A server that is invited by its ID alone may be half of a pair whose third has not joined.
+        if args.ip is not None and len(file["servers"]) % 2:
+            inherited.omit("witness", "an odd number of servers has no tie to break")
+        settings = _minimal_settings(args.server, file, witness=None)
         # An older `flip join` would write both `key` and `key_file`, which is invalid.
         extension = {"key_file": True} if answer.get("key_file") else None
         line = invitation.write(settings | inherited.settings, extension)

@@ -38,18 +38,19 @@ class InheritedSettings:
             self._adapt_http(inviter.http)
         self._note_mentions()
 
-    def _omit(self, name: str, reason: str) -> None:
+    def omit(self, name: str, reason: str) -> None:
+        """Leave a setting out, with a note if it was set."""
         if self.settings.pop(name, None) is not None:
             self.notes.append(f"{name} is left out, because {reason}")
 
     def _omit_host_specific(self) -> None:
         bind = self._inviter.bind
         if bind is not None and not ip_address(bind).is_unspecified:
-            self._omit("bind", "it is an address of this host")
-        self._omit("watchdog_device", "it depends on the hardware")
+            self.omit("bind", "it is an address of this host")
+        self.omit("watchdog_device", "it depends on the hardware")
         for name in ("state_dir", "control"):
             if "{id}" not in self.settings.get(name, ""):
-                self._omit(name, "a path without {id} belongs to one node")
+                self.omit(name, "a path without {id} belongs to one node")
 
     def _adapt_http(self, http: Http) -> None:
         current = ip_address(http.host)
@@ -66,7 +67,7 @@ class InheritedSettings:
             self.settings["http"] = self.settings["http"] | {"listen": listen}
             self.notes.append(f"http.listen becomes {listen}, because {current} is on this host")
         elif shares_host:
-            self._omit("http", "both nodes would listen on one port of this host")
+            self.omit("http", "both nodes would listen on one port of this host")
 
     def _note_mentions(self) -> None:
         """Point out values that name the inviter, since only the operator knows what they mean."""
