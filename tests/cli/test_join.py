@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import copy
 import io
 import json
 import os
@@ -21,7 +20,6 @@ from hamcrest import (
     empty,
     equal_to,
     has_entries,
-    has_length,
     raises,
 )
 from twisted.trial.unittest import SynchronousTestCase
@@ -30,8 +28,8 @@ import flip.control.client
 from flip.cli.installation import invitation
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.revision import encode, first
-from flip.errors import NoFirstRevision
 from tests.cli.case import CommandCase
+from tests.cli.invite_case import InviteCase
 from tests.config.case import GOOD
 
 CONTENT: dict[str, Any] = {
@@ -150,46 +148,6 @@ class JoinTests(CommandCase):
         assert_that(self.join("", line), equal_to(2))
         assert_that(self.err.getvalue(), contains_string("visible to all users"))
         assert_that(line in self.err.getvalue(), equal_to(False))
-
-
-class InviteCase(CommandCase):
-    """`flip invite`, against a fake node of a three-node cluster."""
-
-    def setUp(self) -> None:
-        super().setUp()
-        self.file = copy.deepcopy(GOOD)
-        self.revision, self.founded = 3, False
-        self.witness: Any = None
-        self.patch(flip.control.client, "request", self.answer)
-
-    def answer(self, path: object, command: str, **request: Any) -> Any:
-        if command == "config":
-            return {
-                "revision": self.revision,
-                "file": self.file,
-                "former": None,
-                "key_file": self.description.get("key_file"),
-            }
-        if command == "first-revision":
-            if not self.founded:
-                raise NoFirstRevision("flip1: unreachable")
-            return 1
-        if command == "status":
-            return {"id": "flip", "witness": self.witness, "config": {"path": str(self.path)}}
-        outcome = "in force" if request["file"] == self.file else "not asked"
-        if not request.get("dry"):
-            self.file, outcome = request["file"], "decided"
-        return {"changes": [], "moves": [], "revision": self.revision, "outcome": outcome}
-
-    def invite(self, *words: str) -> int:
-        self.out.truncate(0)
-        self.out.seek(0)
-        return self.flip("invite", "--socket", "/nowhere", "--yes", *words)
-
-    def invited(self) -> Any:
-        """Decode the invitation, which must be the only line of output."""
-        assert_that(self.out.getvalue().splitlines(), has_length(1))
-        return invitation.read([self.out.getvalue().encode()])
 
 
 class InviteTests(InviteCase):

@@ -22,7 +22,7 @@ from hamcrest import (
 from flip.cli.installation import check, invitation, local_settings
 from flip.config import Problem, load
 from flip.consensus.revision import OWN
-from tests.cli.test_join import InviteCase
+from tests.cli.invite_case import InviteCase
 
 MINIMAL = {"id", "key", "servers"}
 
