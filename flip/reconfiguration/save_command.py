@@ -18,13 +18,14 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from flip.abbreviation import few
+from flip.config.changes.disabled import flags_of, with_flags
 from flip.config.changes.rules import differences
 from flip.config.hosts import host
 from flip.config.parsing.document import Document
 from flip.config.sections.key_file import listed
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.proposer import Outcome
-from flip.consensus.revision import Revision, Values, file_digest, keyless_digest, local, shared
+from flip.consensus.revision import Revision, Values, fingerprint, keyless_digest, local, shared
 from flip.errors import BadRequest, CannotAgree, ConfigError, NotAccepted, NotWritten
 from flip.monitoring.parts import RunningNode
 from flip.reconfiguration.config_commands import Answer, ConfigCommands
@@ -54,11 +55,11 @@ class SaveCommand:
     def prepare(self, request: Mapping[str, Any]) -> Deferred[Answer]:
         """Compare the file with the latest revision.
 
-        :returns: the committed `file`, its `revision` and its digest `seen`; the `changes` that
-            saving it makes, and the `warnings` about the result; `edits`, which it would drop;
-            `has_base`, whether those are known to be edits; `inactive`, the file's node-local
-            settings that await a reload; `examined`, the `keyless_digest` of the file;
-            `key_outdated`; and the running node's `key_file`.
+        :returns: `file`, the settings to save, and their `fingerprint`; `revision`, `seen` and
+            `key_file`, as for "config"; the `changes` to the file, and `warnings` about the result;
+            the `errors` or `edits` that saving would drop; `has_base`, whether those are known to
+            be edits; `inactive`, the file's node-local settings that await a reload; `examined`,
+            the `keyless_digest` of the file; and `key_outdated`.
         :raises NotWritten: this node is not known to run the latest revision.
         :raises ConfigError: the file cannot be read, or would still be invalid.
         """
@@ -73,7 +74,7 @@ class SaveCommand:
         state = self._config_commands.consensus.state
         committed = self._config_commands.config({})
         comparison: Answer = await self._reloader.in_thread(self._compare, committed["file"], state)
-        names = ("file", "revision", "seen", "key_file")
+        names = ("revision", "seen", "key_file")
         return comparison | {name: committed[name] for name in names}
 
     async def _catch_up(self) -> None:
@@ -131,15 +132,22 @@ class SaveCommand:
         try:
             access.configure(document, loaded.config.id)
         except ConfigError as error:
+            errors = [str(problem) for problem in error.problems]
+            wanted = _without_new_flags(committed, {})
             changes = []
-            edits = [str(problem) for problem in error.problems]
+            edits = []
         else:
-            changes = differences(shared(file), committed) if "cluster" in file else []
+            errors = []
+            wanted = _without_new_flags(committed, file)
+            changes = differences(shared(file), wanted) if "cluster" in file else []
             edits = _uncommitted_edits(shared(file), committed, state)
         node_local = local(file) | local(loaded.file)
         return {
+            "file": wanted,
+            "fingerprint": fingerprint(wanted),
             "changes": changes,
             "warnings": [str(warning) for warning in warnings],
+            "errors": errors,
             "edits": edits,
             "has_base": bool(state.base),
             "inactive": [name for name in node_local if file.get(name) != loaded.file.get(name)],
@@ -148,7 +156,7 @@ class SaveCommand:
         }
 
     def accept(self, request: Mapping[str, Any]) -> Deferred[None]:
-        """Accept the file, given the `revision` and `seen` with which `prepare` has answered.
+        """Accept the file, given the `revision`, `seen` and `fingerprint` from `prepare`.
 
         The cluster may have moved on since. The file is then merely behind it.
         """
@@ -158,7 +166,7 @@ class SaveCommand:
             raise BadRequest("'revision' and 'seen' must be those that 'prepare-save' returned.")
 
         def verify(file: Values) -> None:
-            if seen not in _digests(file):
+            if fingerprint(shared(file)) != request.get("fingerprint"):
                 raise NotAccepted("It was changed in the meantime.")
             if seen not in self._config_commands.predecessor().files:
                 raise NotAccepted("The cluster has discarded that revision in the meantime.")
@@ -166,10 +174,11 @@ class SaveCommand:
         return self._file_watch.accept_saved(number, verify)
 
 
-def _digests(file: Values) -> set[str]:
-    """Return the digests of the committed files from which this one may have been saved."""
-    # A key file cannot tell one key from a list of one.
-    return {file_digest(shared(file) | {"key": key}) for key in (file["key"], listed(file["key"]))}
+def _without_new_flags(committed: Values, file: Values) -> Values:
+    """Omit `disabled` where the file does, so that ``flip enable`` does not outdate the file."""
+    written = flags_of(file)
+    disabled = [name for name, flag in flags_of(committed).items() if flag]
+    return with_flags(committed, {name: None for name in disabled if written.get(name) is None})
 
 
 def _uncommitted_edits(file: Values, committed: Values, state: AcceptorState) -> list[str]:

@@ -128,7 +128,10 @@ class SaveTests(CommandCase):
         assert_that(self.expect_untouched(1), contains_string("jobs.delay"))
         output = self.expect(0, "config --save --force")
         assert_that(output, contains_string("dropped from the file: cluster.system.jobs.delay"))
-        assert_that(output, contains_string("(line 9)"))
+        assert_that(output, contains_string("(line 10)"))
+        self.file.write_text(self.former.replace('"data"', '"dalay": 5, "data"'))
+        assert_that(self.expect_untouched(1), contains_string("dalay"))
+        assert_that(self.expect(0, "config --save --force"), contains_string("any other edit"))
 
     def test_rotated_key_goes_to_the_key_file_or_nothing_is_written(self):
         self.expect(0, "key --rotate --yes")

@@ -80,12 +80,12 @@ class Commands(Operator):
         self.reload(SAVER)
         assert_that(self.node().parts.consensus.number, equal_to(number))
 
-    def expect_quiet_restart(self, lose_state=False):
+    def expect_quiet_restart(self, lose_state=False, excused=frozenset()):
         committed = self.committed()
         self.restart(SAVER, lose_state=lose_state)
         self.world.run(10)
         parts = self.node(SAVER).parts
-        assert_that(self.alarms(SAVER), empty())
+        assert_that(self.alarms(SAVER).keys() - excused, empty())
         assert_that((parts.membership.ready, parts.consensus.without_vote), equal_to((True, [])))
         assert_that(self.committed(SAVER), equal_to(committed))
         assert_that(self.node(SAVER).config.revision, equal_to(self.node().config.revision))
@@ -105,13 +105,17 @@ class SaveLawTests(SynchronousTestCase):
                 cluster.run(before)
                 plan = cluster.save(SAVER)
                 assert_that(plan["edits"], empty())
+                # No revision may have had the file, which omits `disabled`. A node without state
+                # then rejoins, but cannot tell the later changes from edits.
+                is_unknown = plan["file"] != cluster.committed() and bool(after)
+                excused = {"config-uncommitted"} if is_unknown else set()
                 cluster.run(after)
                 checks = [cluster.expect_idle_reload, cluster.expect_quiet_restart]
                 for check in reversed(checks) if restarts_first else checks:
                     check()
                 committed = cluster.committed()
                 if all(committed[name] == plan["file"][name] for name in ("key", "servers")):
-                    cluster.expect_quiet_restart(lose_state=True)
+                    cluster.expect_quiet_restart(lose_state=True, excused=excused)
                     reached["without state"] += 1
             finally:
                 cluster.world.close()

@@ -65,11 +65,18 @@ class SaveTests(DisableCase):
         edits = self.prepare_save("n1")["edits"]
         assert_that(edits, contains_exactly(contains_string("max_packet")))
 
-    def test_invalid_setting_is_an_edit(self):
+    def test_invalid_setting_is_reported(self):
         self.behind()
         self.world["n1"].file = self.file | {"max_pakket": 1100}
-        edits = self.prepare_save("n1")["edits"]
-        assert_that(edits, contains_exactly(contains_string("max_pakket")))
+        errors = self.prepare_save("n1")["errors"]
+        assert_that(errors, contains_exactly(contains_string("max_pakket")))
+
+    def test_disabled_flag_stays_out_of_the_file(self):
+        self.behind()
+        self.disable()
+        self.save("n1")
+        assert_that(self.world["n1"].file, equal_to(self.added))
+        assert_that((self.reload("n1"), self.flag()), equal_to(("", True)))
 
     def test_edit_before_the_first_revision_is_found(self):
         self.running(founded=False)
@@ -143,8 +150,8 @@ class SaveTests(DisableCase):
         self.behind()
         plan = self.prepare_save("n1")
         edited = self.added | {"max_packet": 1100}
+        self.refused(self.finish_save, "n1", plan | {"seen": file_digest(edited)})
         self.refused(self.finish_save, "n1", plan | {"file": edited})
-        self.refused(self.finish_save, "n1", plan | {"file": edited, "seen": file_digest(edited)})
         self.reload("n1")
         assert_that(self.committed(), equal_to(edited))
 

@@ -7,6 +7,7 @@ A *plan* is the response to the first.
 from __future__ import annotations
 
 import argparse
+import errno
 import os
 import sys
 from collections.abc import Iterator
@@ -54,8 +55,8 @@ def save_config(args: argparse.Namespace) -> int:
         former = path.read_bytes()
     _refuse_managed(path, former)
     plan: Plan = client.request(socket, "prepare-save", timeout=REQUEST_TIMEOUT)
-    if plan["edits"] and not args.force:
-        raise NotWritten(_edits_refusal(path, plan))
+    if not args.force:
+        _refuse_edits(path, plan)
     with _explained(path):
         if plan["examined"] != keyless_digest(settings) or path.read_bytes() != former:
             raise ValueError("it has just changed, or the node sees a different file at this path")
@@ -108,6 +109,8 @@ def _explained(path: Path) -> Iterator[None]:
     except OSError as error:
         has_remedy = isinstance(error, PermissionError) or in_container()
         advice = f"; {Remedy.WRITE_FILE}" if has_remedy else ""
+        if error.errno == errno.EBUSY:
+            advice = "; mount its directory instead of the file"
         where = f" ({error.filename})" if error.filename not in (None, str(path)) else ""
         raise NotWritten(f"Cannot update {path}: {error.strerror}{where}{advice}.") from None
 
@@ -130,13 +133,22 @@ def _refuse_managed(path: Path, content: bytes) -> None:
         )
 
 
-def _edits_refusal(path: Path, plan: Plan) -> str:
-    heading = f"{path} has edits that are not committed:"
-    advice = "Commit them with 'flip reload', or add --force to keep them only in the backup."
-    if not plan["has_base"]:
+def _refuse_edits(path: Path, plan: Plan) -> None:
+    """Raise `NotWritten` if saving may drop something that the operator has typed."""
+    if plan["errors"]:
+        heading = f"{path} is invalid:"
+        advice = "Correct it, or add --force to drop these and any other cluster-wide edits."
+    elif not plan["edits"]:
+        return
+    elif plan["has_base"]:
+        key_may_be_edited = plan["key_file"] and plan["key_outdated"]
+        files = f"{path} or its key file" if key_may_be_edited else path
+        heading = f"{files} has edits that are not committed:"
+        advice = "Commit them with 'flip reload', or add --force to keep them only in the backup."
+    else:
         heading = f"This node's state is new, so it cannot tell whether these are edits of {path}:"
         advice = "If the file is merely outdated, add --force; the backup keeps it."
-    return "\n".join((heading, *_listed(plan["edits"], "  "), advice))
+    raise NotWritten("\n".join((heading, *_listed(plan["errors"] or plan["edits"], "  "), advice)))
 
 
 def _new_key_file(path: Path, settings: dict[str, Any], plan: Plan) -> dict[Path, bytes]:
@@ -149,7 +161,7 @@ def _new_key_file(path: Path, settings: dict[str, Any], plan: Plan) -> dict[Path
 
 def _have_accepted(socket: Path, plan: Plan) -> FlipError | None:
     """Ask the node to accept the file, and return the error if it does not confirm that."""
-    request = {"revision": plan["revision"], "seen": plan["seen"]}
+    request = {name: plan[name] for name in ("revision", "seen", "fingerprint")}
     try:
         client.request(socket, "accept-save", timeout=REQUEST_TIMEOUT, **request)
     except FlipError as error:
@@ -159,7 +171,9 @@ def _have_accepted(socket: Path, plan: Plan) -> FlipError | None:
 
 def _print_changes(plan: Plan, rewritten: Rewritten) -> None:
     lines = _listed(plan["changes"], "")
-    lines += _listed(plan["edits"], "dropped from the file: ")
+    lines += _listed(plan["errors"] or plan["edits"], "dropped from the file: ")
+    if plan["errors"]:
+        lines.append("warning: only the backup keeps any other edit of this invalid file")
     if lost := rewritten.lost_comments:
         where = "line" if len(lost) == 1 else "lines"
         lines.append(

@@ -87,7 +87,7 @@ def _http(http: Http) -> dict[str, Any]:
 
 def _server(server: Server) -> dict[str, Any]:
     values = _fields(server)
-    values["systems"] = [*server.systems]
+    values["systems"] = sorted(server.systems)  # their order has no effect
     values["config"] = server.config or None
     values["system_config"] = server.system_config or None
     return _section(SERVER, values)
