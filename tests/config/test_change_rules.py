@@ -192,6 +192,13 @@ class ChangeTests(ChangeCase):
             ),
         )
 
+    def test_order_of_the_systems_of_a_server_is_no_change(self) -> None:
+        """A merge sorts them."""
+        self.systems["job"] = self.systems["ip"] | {"data": ["job"]}
+        self.servers["flip2"]["systems"] = ["job", "ip"]
+        found = changes(*self.pair(lambda new: new["servers"]["flip2"]["systems"].sort()))
+        assert_that(found, empty())
+
     def test_reordered_data_is_a_change(self) -> None:
         """The order affects placement."""
         found = changes(*self.pair(lambda new: new["cluster"]["system"]["ip"]["data"].reverse()))
