@@ -115,15 +115,21 @@ class ServerTests(ServerCase):
         self.assert_rejoins_without_state(self.web2)
 
     def test_rename_a_node(self):
-        self.rename(3)
+        self.set_up_monitored(3)
+        self.add_settings(self.web2, id="web2")  # as on a host that has joined
+        self.web2.run("flip reload")
+        self.rename()
 
     def test_rename_half_of_a_pair(self):
-        self.rename(2)
+        self.set_up_monitored(2)
+        self.rename()
 
-    def rename(self, nodes):
-        self.set_up_monitored(nodes)
+    def local_settings(self):
+        return [local(self.settings(host)) | {"id": None} for host in self.hosts]
+
+    def rename(self):
         self.web1.run(f"flip move {VIPS[0]} web2")  # which no file has
-        own = [local(self.settings(host)) for host in self.hosts]
+        own = self.local_settings()
         save, remove, *lines, save_others = manual.RENAME_NODE.commands()
         with quiet_hosts(self.hosts), self.pinged("rename a node"):
             self.type(self.web2, save)
@@ -137,5 +143,5 @@ class ServerTests(ServerCase):
                     self.type(host, save_others)
         self.assert_complete()
         assert_that(self.web2.run("flip status"), contains_string("edge2 (me)"))
-        assert_that([local(self.settings(host)) for host in self.hosts], equal_to(own))
+        assert_that(self.local_settings(), equal_to(own))
         assert_that(self.holders(VIPS[0]), equal_to([self.web2]))
