@@ -18,18 +18,29 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from flip.abbreviation import few
+from flip.config import Config
 from flip.config.changes.disabled import flags_of, with_flags
 from flip.config.changes.rules import differences
 from flip.config.hosts import host
 from flip.config.parsing.document import Document
 from flip.config.sections.key_file import listed
 from flip.consensus.acceptor_store import AcceptorState
+from flip.consensus.base import base_of
 from flip.consensus.proposer import Outcome
-from flip.consensus.revision import Revision, Values, fingerprint, keyless_digest, local, shared
-from flip.errors import BadRequest, CannotAgree, ConfigError, NotAccepted, NotWritten
+from flip.consensus.revision import (
+    Revision,
+    Values,
+    decode,
+    file_digest,
+    fingerprint,
+    keyless_digest,
+    local,
+    shared,
+)
+from flip.errors import BadRequest, CannotAgree, ConfigError, EditConflict, NotAccepted, NotWritten
 from flip.monitoring.parts import RunningNode
 from flip.reconfiguration.config_commands import Answer, ConfigCommands
-from flip.reconfiguration.edits import compare
+from flip.reconfiguration.edits import edited
 from flip.reconfiguration.file_watch import FileWatch
 from flip.reconfiguration.reload import Reload
 
@@ -128,9 +139,10 @@ class SaveCommand:
         file = document.value
         # The faults stay, because saving repairs neither a duplicate setting nor a lost key file.
         saved = Document({**committed, **local(file)}, document.faults, document.mode)
-        warnings = access.configure(saved, loaded.config.id).warnings
+        after = access.configure(saved, loaded.config.id)
+        warnings = [str(warning) for warning in after.warnings]
         try:
-            access.configure(document, loaded.config.id)
+            before = access.configure(document, loaded.config.id)
         except ConfigError as error:
             errors = [str(problem) for problem in error.problems]
             wanted = _without_new_flags(committed, {})
@@ -138,15 +150,16 @@ class SaveCommand:
             edits = []
         else:
             errors = []
+            warnings += _former_address_warnings(before, after)
             wanted = _without_new_flags(committed, file)
             changes = differences(shared(file), wanted) if "cluster" in file else []
-            edits = _uncommitted_edits(shared(file), committed, state)
+            edits = _uncommitted_edits(shared(file), shared(loaded.file), committed, state)
         node_local = local(file) | local(loaded.file)
         return {
             "file": wanted,
             "fingerprint": fingerprint(wanted),
             "changes": changes,
-            "warnings": [str(warning) for warning in warnings],
+            "warnings": warnings,
             "errors": errors,
             "edits": edits,
             "has_base": bool(state.base),
@@ -174,6 +187,19 @@ class SaveCommand:
         return self._file_watch.accept_saved(number, verify)
 
 
+def _former_address_warnings(before: Config, after: Config) -> list[str]:
+    """Return a warning for each node-local setting with an address that the server has given up."""
+    former = host(before.me.ip)
+    if former == host(after.me.ip):
+        return []
+    addresses = {"bind": after.bind, "http.listen": after.http.host if after.http else None}
+    return [
+        f"{name}: {address} is this server's former address; change it, and run 'flip reload'"
+        for name, address in addresses.items()
+        if address is not None and host(address) == former
+    ]
+
+
 def _without_new_flags(committed: Values, file: Values) -> Values:
     """Omit `disabled` where the file does, so that ``flip enable`` does not outdate the file."""
     written = flags_of(file)
@@ -181,8 +207,19 @@ def _without_new_flags(committed: Values, file: Values) -> Values:
     return with_flags(committed, {name: None for name in disabled if written.get(name) is None})
 
 
-def _uncommitted_edits(file: Values, committed: Values, state: AcceptorState) -> list[str]:
+def _uncommitted_edits(
+    file: Values, loaded: Values, committed: Values, state: AcceptorState
+) -> list[str]:
+    """Describe what the operator may have changed in a file, and the cluster does not have.
+
+    :param loaded: the file's settings at the last start or reload.
+    """
     if not state.number:
         return differences(committed, file)
-    comparison = compare(file, state)
-    return [] if comparison.is_earlier else comparison.outstanding
+    base = base_of(state)
+    if base is None and file_digest(loaded) in decode(state.document).files:
+        base = loaded  # the node has lost its state, and started from an earlier revision's file
+    try:
+        return differences(committed, edited(base, file, committed, force=True))
+    except EditConflict as conflict:  # without a base, any difference may be an edit
+        return [*conflict.places]

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from hamcrest import assert_that, empty, equal_to, has_item
+from hamcrest import assert_that, empty, equal_to, has_item, starts_with
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.control import client
@@ -52,6 +52,13 @@ class ChangedAddressTests(SynchronousTestCase):
         assert_that(self.troubles(), has_item("server-address-outdated"))
         self.file.write_text(json.dumps(self.configuration(NEW)))
         wait_until(lambda: not self.troubles(), "the alarm has cleared")
+
+    def test_save_warns_of_a_node_local_setting_with_the_former_address(self):
+        self.start_and_change_address()
+        http = {"http": {"listen": f"{OLD}:2280"}}
+        self.file.write_text(json.dumps(self.configuration(OLD) | http))
+        warnings = self.request("prepare-save")["warnings"]
+        assert_that(warnings, has_item(starts_with(f"http.listen: {OLD} is")))
 
     def test_node_that_was_given_its_id_does_not_warn(self):
         self.start_and_change_address("--id", "only")

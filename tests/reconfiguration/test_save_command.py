@@ -1,6 +1,15 @@
 """A simulated node's side of ``flip config --save``."""
 
-from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, has_key, none
+from hamcrest import (
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_key,
+    has_length,
+    none,
+)
 
 from flip.consensus.revision import file_digest
 from flip.simulation.host import SimulatedHost
@@ -64,6 +73,20 @@ class SaveTests(DisableCase):
         self.world["n1"].file = self.file | {"max_packet": 1100}
         edits = self.prepare_save("n1")["edits"]
         assert_that(edits, contains_exactly(contains_string("max_packet")))
+
+    def test_conflict_does_not_hide_other_edits(self):
+        self.running()
+        self.apply(self.file | {"max_packet": 1000})
+        self.world["n1"].file = self.file | {"max_packet": 1100, "ping_timeout": 1600}
+        assert_that(self.prepare_save("n1")["edits"], has_length(2))
+
+    def test_edit_back_to_an_earlier_revision_is_found_without_state(self):
+        self.behind()
+        self.apply(self.added | {"max_packet": 1100})
+        self.restart("n1", self.added, lose_state=True)
+        self.world["n1"].file = self.file
+        edits = self.prepare_save("n1")["edits"]
+        assert_that(edits, contains_exactly(contains_string("x removed")))
 
     def test_invalid_setting_is_reported(self):
         self.behind()

@@ -95,11 +95,14 @@ class Draft:
 
     def _write(self, path: Path, text: str) -> None:
         descriptor, temporary = tempfile.mkstemp(dir=self.directory)
-        with open(descriptor, "w", encoding="utf-8") as file:
-            file.write(text)
-            file.flush()
-            os.fsync(descriptor)
-        os.replace(temporary, path)
+        try:
+            with open(descriptor, "w", encoding="utf-8") as file:
+                file.write(text)
+                file.flush()
+                os.fsync(descriptor)
+            os.replace(temporary, path)
+        finally:
+            Path(temporary).unlink(missing_ok=True)  # or it would pass for one of the editor's
 
 
 def new_draft() -> Draft:
