@@ -227,7 +227,7 @@ def run(check: Check) -> Result:
         _call(directory, "spin", *defines, "-a", f"{check.model}.pml")
         _call(
             directory,
-            *("gcc", "-w", "-O2", "-DSAFETY", f"-DMEMLIM={MEMORY}"),
+            *("gcc", "-w", *_tuning(check), "-DSAFETY", f"-DMEMLIM={MEMORY}"),
             *("-o", "pan", "pan.c"),
         )
         before = _cpu_time()
@@ -236,6 +236,15 @@ def run(check: Check) -> Result:
         except subprocess.TimeoutExpired:
             printed = ""
         return read(printed, _cpu_time() - before)
+
+
+def _tuning(check: Check) -> tuple[str, ...]:
+    """Return the compiler options with which a check ends soonest. They omit no state."""
+    if check.often and check.expected is Outcome.BROKEN:
+        # By default, spin tries the last processes first, which are the clock and the faults. In
+        # the opposite order, it finds most violations in less time than the optimizer would take.
+        return ("-Og", "-DP_REVERSE")
+    return ("-O2",)
 
 
 def read(printed: str, seconds: float) -> Result:
