@@ -122,6 +122,8 @@ class Network:
 
     def hinders_tcp(self, source: str, target: str, size: float = math.inf) -> bool:
         """Return whether a firewall or an MTU black hole stops a write of this size, or of any."""
+        if not self.largest_write:
+            return self.udp_only
         limit = min(self.largest_write.get(address, math.inf) for address in (source, target))
         return self.udp_only or size > limit
 

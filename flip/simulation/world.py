@@ -356,8 +356,9 @@ class World(Environment[Machine]):
         """Run the next event; return False if there is none up to `end`."""
         if not self.agenda.step(end):
             return False
+        now = self.agenda.now
         for stepped in self.observers.stepped:
-            stepped(self.agenda.now)
+            stepped(now)
         if self.broken is not None:
             raise self.broken  # a node may have swallowed it, for example as a hook failure
         return True

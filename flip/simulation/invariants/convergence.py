@@ -42,9 +42,14 @@ class Convergence:
         self._world = world
         self._neighbours = neighbours
         self._plans: dict[object, Plan] = {}  # a cache, by digest and unavailable servers
+        self._busy: str | None = None  # the ID of the last machine that had a pending action
 
     def reached(self) -> bool:
         """Return whether all conditions hold; stop early, because this runs after every step."""
+        busy = None if self._busy is None else self._world.machines[self._busy]
+        if busy is not None and busy.node is not None and any(_pending(busy)):
+            return False  # a long wait, such as a hold-down, lasts for many steps
+        self._busy = None
         return next(self.missing(), None) is None
 
     def lacks_only_gossip(self) -> bool:
@@ -72,12 +77,18 @@ class Convergence:
                     if not machines[id].whole((system, datum)):
                         yield f"{id} serves only part of {datum} of {system}"
         yield from self._misdirected(placement)
-        for machine in machines.values():
+        yield from self._unfinished_work()
+        yield from state_hook_mismatches(self._world)
+
+    def _unfinished_work(self) -> Iterator[str]:
+        """Describe what the running nodes have yet to do or to learn."""
+        for id, machine in self._world.machines.items():
             if machine.node is not None:
                 yield from _false_claims(machine)
                 yield from _suspicions(machine)
-                yield from _pending(machine)
-        yield from state_hook_mismatches(self._world)
+                for action in _pending(machine):
+                    self._busy = id
+                    yield action
 
     def _placement(self) -> Plan:
         """Return the expected placement, given the eligibility states that nodes advertise."""

@@ -45,6 +45,8 @@ class FormerLeases(WorldObserver):
 
     def stepped(self, now: float) -> None:
         """Forget the leases that have ended."""
+        if not self._former:
+            return
         for name, lease in list(self._former.items()):
             if self._calm() > kept(lease) / (1 - DRIFT) + STORING and self._is_renewed(name):
                 del self._former[name]

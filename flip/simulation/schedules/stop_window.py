@@ -73,6 +73,8 @@ class StopWindow(WorldObserver):
     def stepped(self, now: float) -> None:
         """Record that a stopping owner is cut off from a peer."""
         world = self._world
+        if world.network.whole or PARTITION in self.events:
+            return
         for owner, _ in self._stopping:
             peers = world.addresses(*world.others(owner.id))
             if not all(world.network.mutual(owner.address, peer) for peer in peers):
