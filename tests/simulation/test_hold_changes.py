@@ -22,7 +22,7 @@ class HoldScheduleTests(SynchronousTestCase):
     def test_early_removal_of_a_voter_is_found(self):
         self.patch(service, "is_awaited", lambda *arguments: False)
         with self.assertRaises(Violation) as raised:
-            for number in range(20):
+            for number in (*range(15, 20), *range(15)):  # begins with one that is known to fail
                 play(generate(HOLD_CHANGES + number))
         gc.collect()
         self.flushLoggedErrors(Violation)

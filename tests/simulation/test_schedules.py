@@ -50,6 +50,10 @@ FILES = sorted((Path(__file__).parent.parent / "schedules").glob("*.json"))
 class RegressionTests(SynchronousTestCase):
     """One generated test per file of tests/schedules, and per rule in `DIRECTED`."""
 
+    def setUp(self) -> None:
+        gc.freeze()  # so that a collection scans only the objects of this test
+        self.addCleanup(gc.unfreeze)
+
     def replay(self, path: Path) -> None:
         """Check that a schedule violates an invariant without its rule, or passes if it has none.
 
@@ -66,12 +70,19 @@ class RegressionTests(SynchronousTestCase):
         self.flushLoggedErrors(Violation)
 
     def direct(self, rule: str) -> None:
-        """Check that a rule's directed test fails without the rule and passes with it."""
+        """Check that a rule's directed test fails without the rule.
+
+        Its own suite runs it with the rule; `tests.test_suites` checks that it has one.
+        """
         with switched_off(rule):
             assert_that(_passes(DIRECTED[rule]), equal_to(False))
-        assert_that(_passes(DIRECTED[rule]), equal_to(True))
         gc.collect()
         self.flushLoggedErrors()
+
+    def test_directed_test_passes_once_its_rule_is_back(self) -> None:
+        for rule in ("M1", "K7"):  # a unit test and a cluster test
+            self.direct(rule)
+            assert_that(_passes(DIRECTED[rule]), equal_to(True))
 
     def test_every_rule_has_a_schedule_or_a_directed_test(self) -> None:
         rules = {Schedule.load(path).rule for path in FILES} - {None}
