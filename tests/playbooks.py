@@ -24,7 +24,10 @@ def run_playbook(directory, playbook, hosts, variables, *options, secrets=(), en
     """Run a playbook on the group "flip", and assert that its output has none of the secrets."""
     inventory = directory / "inventory.json"
     inventory.write_text(json.dumps({"flip": {"hosts": hosts, "vars": variables}}))
+    config = directory / "ansible.cfg"
+    config.write_text("[defaults]\ninternal_poll_interval = 0.02\n")  # 1 ms keeps a CPU busy
     settings = {
+        "ANSIBLE_CONFIG": str(config),
         "ANSIBLE_HOME": str(directory / "ansible"),
         "ANSIBLE_ROLES_PATH": str(EXAMPLES / "roles"),
         "ANSIBLE_PIPELINING": "1",

@@ -8,6 +8,7 @@ from twisted.internet.task import deferLater
 
 LIMIT = 100.0  # seconds; only a failing test waits this long
 INTERVAL = 0.02  # seconds between two polls
+SELDOM = 0.2  # the same if polls are expensive, and the state lasts once it is reached
 
 Condition = Callable[[], object]
 Description = str | Callable[[], str]  # a function is called only after a timeout

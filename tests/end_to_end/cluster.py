@@ -204,7 +204,11 @@ class Cluster:
 
     def await_ready(self, *ids: str) -> None:
         """Wait until these nodes are ready, in a cluster that need not settle."""
-        self.wait(lambda: all(is_ready(self.status(id)) for id in ids), 30, f"{ids} are ready")
+
+        def ready() -> bool:
+            return all(is_ready(self.status(id)) for id in ids)
+
+        self.wait(ready, 30, f"{ids} are ready", SETTLING_INTERVAL)
 
     def wait(
         self, condition: Condition, limit: float, what: Description, interval: float = INTERVAL

@@ -3,14 +3,13 @@
 import os
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from pathlib import Path
 
 
 def command_lines() -> Iterator[tuple[int, list[str]]]:
     """Yield the PID and command line of every process on this host."""
-    for directory in _directories():
+    for pid in _pids():
         with suppress(OSError):
-            yield int(directory.name), _strings(directory / "cmdline")
+            yield pid, _strings(pid, "cmdline")
 
 
 def running_hooks(parents: Collection[int]) -> list[str]:
@@ -20,11 +19,11 @@ def running_hooks(parents: Collection[int]) -> list[str]:
     running has the hook's environment, but a different parent.
     """
     hooks = []
-    for directory in _directories():
+    for pid in _pids():
         with suppress(OSError):
-            if _parent(directory) not in parents:
+            if _parent(pid) not in parents:
                 continue
-            variables = _environment(directory)
+            variables = _environment(pid)
             event = variables.get("FLIP_EVENT")
             datum = variables.get("FLIP_DATUM")  # a notify program has none
             if datum and event in ("alive", "down"):
@@ -32,20 +31,27 @@ def running_hooks(parents: Collection[int]) -> list[str]:
     return hooks
 
 
-def _directories() -> Iterator[Path]:
-    return Path("/proc").glob("[0-9]*")
+def _pids() -> list[int]:
+    names = os.listdir("/proc") if os.path.isdir("/proc") else []
+    return [int(name) for name in names if name.isdigit()]
 
 
-def _parent(directory: Path) -> int:
-    after_name = (directory / "stat").read_bytes().rpartition(b")")[2]
+def _read(pid: int, name: str) -> bytes:
+    # Tests poll these files of all processes, which takes far longer with pathlib.
+    with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:
+        return file.read()
+
+
+def _parent(pid: int) -> int:
+    after_name = _read(pid, "stat").rpartition(b")")[2]
     _state, parent, *_ = after_name.split()
     return int(parent)
 
 
-def _environment(directory: Path) -> dict[str, str]:
-    entries = (entry.partition("=") for entry in _strings(directory / "environ"))
+def _environment(pid: int) -> dict[str, str]:
+    entries = (entry.partition("=") for entry in _strings(pid, "environ"))
     return {name: value for name, _, value in entries}
 
 
-def _strings(path: Path) -> list[str]:
-    return [os.fsdecode(string) for string in path.read_bytes().split(b"\0")[:-1]]
+def _strings(pid: int, name: str) -> list[str]:
+    return [os.fsdecode(string) for string in _read(pid, name).split(b"\0")[:-1]]

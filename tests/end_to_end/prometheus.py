@@ -15,6 +15,7 @@ from urllib.request import urlopen
 
 from tests.end_to_end.cluster import LOOPBACK, Cluster
 from tests.ports import free_ports
+from tests.waiting import SELDOM
 
 PROGRAM = "prometheus"
 RULES = Path(__file__).parent.parent.parent / "etc" / "prometheus" / "flip.rules.yml"
@@ -56,7 +57,10 @@ class Prometheus:
     def await_start(self) -> None:
         """Wait until all nodes are scrape targets."""
         self._cluster.wait(
-            lambda: len(self._scrape_times()) == self._nodes, 20, "Prometheus scrapes all nodes"
+            lambda: len(self._scrape_times()) == self._nodes,
+            20,
+            "Prometheus scrapes all nodes",
+            SELDOM,
         )
 
     def firing(self) -> set[str]:

@@ -15,6 +15,7 @@ from flip.demo.scenario import IDS, SYSTEM
 from flip.demo.workspace import TRACEBACK
 from tests.network.addresses import AddressLan
 from tests.network.namespaces import unavailable
+from tests.waiting import SELDOM
 
 GUIDE = Path(__file__).parents[2] / "docs" / "guides" / "primary.md"
 A, B, ARBITER = IDS
@@ -127,7 +128,7 @@ class PrimaryLab(AddressLan):
         def reached():
             return all(self.problems(id) == [] for id in IDS) and self.owners() == [owner]
 
-        self.wait(reached, 10, self.describe)
+        self.wait(reached, 10, self.describe, SELDOM)
 
     def await_problem(self, code, *ids):
         def reported():
@@ -158,7 +159,7 @@ class PrimaryLab(AddressLan):
             lowest[:] = map(min, lowest, current)
             return all(now >= then + 3 for now, then in zip(current, lowest, strict=True))
 
-        self.wait(repeated, 10, f"{id} repeats its checks")
+        self.wait(repeated, 10, f"{id} repeats its checks", SELDOM)
 
     @contextmanager
     def acquired_by(self, *ids):

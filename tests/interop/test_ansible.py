@@ -15,7 +15,7 @@ from tests.launcher import BIN, Process, node_command
 from tests.playbooks import failures, run_playbook
 from tests.ports import free_ports
 from tests.required import require
-from tests.waiting import wait_until
+from tests.waiting import SELDOM, wait_until
 
 CONFIGURE = {"ansible.builtin.import_role": {"name": "flip", "tasks_from": "configure"}}
 
@@ -48,7 +48,9 @@ class RoleTests(SynchronousTestCase):
         self.file.write_text(json.dumps(self.config))
         node = Process(node_command(self.file), self.directory / "log", environ=self.environ)
         self.addCleanup(node.close)
-        wait_until(lambda: self.flip("health").returncode == 0, "the node is healthy")
+        wait_until(
+            lambda: self.flip("health").returncode == 0, "the node is healthy", interval=SELDOM
+        )
 
     def flip(self, *arguments):
         environ = os.environ | self.environ

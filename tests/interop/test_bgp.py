@@ -14,6 +14,7 @@ from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.lan import LanCluster
 from tests.network.namespaces import unavailable
 from tests.required import require
+from tests.waiting import SELDOM
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "etc" / "notify" / "bgp_route"
 BGPD = "/usr/lib/frr/bgpd"
@@ -106,10 +107,10 @@ class BgpTests(SynchronousTestCase):
                 and self.routes() == {(address, owner) for address in addresses}
             )
 
-        self.cluster.wait(converged, 30, lambda: f"routes of {owner}, but {self.routes()}")
+        self.cluster.wait(converged, 30, lambda: f"routes of {owner}, but {self.routes()}", SELDOM)
 
     def await_announcement(self, id):
-        self.cluster.wait(lambda: (VIP, id) in self.routes(), 30, f"{id} announces")
+        self.cluster.wait(lambda: (VIP, id) in self.routes(), 30, f"{id} announces", SELDOM)
 
     def flip(self, *args):
         done = self.cluster.flip(*args, "-c", str(self.cluster.write()), "--id", "flip1")
@@ -122,7 +123,9 @@ class BgpTests(SynchronousTestCase):
 
     def run_faults(self):
         cluster, unhealthy = self.cluster, self.cluster.root / "unhealthy-flip1"
-        cluster.wait(lambda: self.birdc("show protocols").count("Established") == 3, 30, "BGP")
+        cluster.wait(
+            lambda: self.birdc("show protocols").count("Established") == 3, 30, "BGP", SELDOM
+        )
         cluster.start()
         self.expect("flip1")
 

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from tests.network import echo
 from tests.network.cluster import NamespaceCluster
-from tests.waiting import LIMIT
+from tests.waiting import LIMIT, SELDOM
 
 # The VIP of which each node is the default owner.
 DEFAULT_VIP = {"flip": "10.77.0.101", "flip1": "10.77.0.102"}
@@ -111,6 +111,7 @@ class LanCluster(NamespaceCluster):
             lambda: self.client.run(*args).stdout.strip() == owner,
             20,
             lambda: f"{owner} answers, but {self.client.run(*args).stdout!r}",
+            SELDOM,
         )
 
     @contextmanager

@@ -10,6 +10,7 @@ from tests.end_to_end.exclusive import ExclusiveCluster
 from tests.network.addresses import AddressLan
 from tests.network.cluster import NamespaceCluster
 from tests.network.namespaces import Host
+from tests.waiting import SELDOM
 
 OLD, NEW, ARBITER = "flip1", "flip", "flip2"  # in the order of their priorities
 VIPS = ("10.77.0.101", "fd77::101")
@@ -48,7 +49,12 @@ class PassiveLan(AddressLan):
         return {one.partition(" expires")[0].split()[-1] for one in elements}
 
     def await_muted(self, id: str, ips: frozenset[str], name: str = "answers") -> None:
-        self.wait(lambda: self.muted(id, name) == ips, 60, lambda: f"muted: {self.muted(id, name)}")
+        self.wait(
+            lambda: self.muted(id, name) == ips,
+            60,
+            lambda: f"muted: {self.muted(id, name)}",
+            SELDOM,
+        )
 
     def count(self, id: str, **matches: str) -> Callable[[str], int]:
         """Count, by name, the frames that the switch receives from a host."""

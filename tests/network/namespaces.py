@@ -17,6 +17,9 @@ from types import TracebackType
 from typing import Any
 
 _counter = itertools.count(1)
+# These do not need the private /sys that `ip netns exec` mounts, which costs more than they do.
+_NETWORK_TOOLS = frozenset({"ip", "nft", "ping", "sysctl"})
+_NSENTER = shutil.which("nsenter")
 
 
 class _LanLock:
@@ -83,6 +86,8 @@ class Host:
 
     def command(self, *args: str) -> list[str]:
         """Return the command line that executes a program directly in this namespace."""
+        if args and args[0] in _NETWORK_TOOLS and _NSENTER:
+            return [_NSENTER, f"--net=/run/netns/{self.namespace}", *args]
         return ["ip", "netns", "exec", self.namespace, *args]
 
     def run(

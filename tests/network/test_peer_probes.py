@@ -8,6 +8,7 @@ from tests.network.address_case import AddressTestCase
 from tests.network.lans import PassiveLan, TwoLinkLan
 from tests.network.macvlans import MAC
 from tests.required import require
+from tests.waiting import SELDOM
 
 OWNER, PEER = "flip1", "flip"
 DEAD = ("10.77.0.101", "10.99.0.1", "fd77::101", "fe80::101")  # the second is in no host's subnet
@@ -48,13 +49,17 @@ class PeerProbeTests(AddressTestCase):
         cluster = FilteredLan((*DEAD, *ALIVE), **config)
         cluster.__enter__()
         self.addCleanup(cluster.close)
-        cluster.wait(lambda: cluster.findings("unanswered") == set(DEAD), 60, "the alarm")
+        cluster.wait(lambda: cluster.findings("unanswered") == set(DEAD), 60, "the alarm", SELDOM)
         assert_that(cluster.findings("verified"), equal_to(set(ALIVE)))
-        cluster.wait(lambda: all(map(cluster.alarm_texts, cluster.hosts)), 10, "every node knows")
+        cluster.wait(
+            lambda: all(map(cluster.alarm_texts, cluster.hosts)), 10, "every node knows", SELDOM
+        )
         assert_that(cluster.alarm_texts(OWNER)[0], contains_string(f"{OWNER} holds {DEAD[0]}"))
         cluster.hosts[OWNER].run("nft", "delete table arp fault; delete table ip6 fault")
-        cluster.wait(lambda: cluster.findings("verified") == cluster.data, 20, "all answer")
-        cluster.wait(lambda: not any(map(cluster.alarm_texts, cluster.hosts)), 10, "it is cleared")
+        cluster.wait(lambda: cluster.findings("verified") == cluster.data, 20, "all answer", SELDOM)
+        cluster.wait(
+            lambda: not any(map(cluster.alarm_texts, cluster.hosts)), 10, "it is cleared", SELDOM
+        )
         self.assert_no_traceback(cluster)
 
     def test_filtered_vips_raise_an_alarm_on_every_node(self) -> None:
