@@ -108,6 +108,11 @@ class ExplainTests(CommandCase):
             "servers.ID.port": ["servers.port", "servers.a.port", "servers.a.example.com.port"],
             "servers.ID.systems": ["servers.a.systems[0]"],
             "servers": ["servers.a"],
+            "cluster.system.NAME.data": ['cluster.system.ip.data."192.0.2.10"'],
+            "cluster.system.NAME.data.prefer": [
+                'cluster.system.ip.data."192.0.2.10".prefer',
+                "cluster.system.ip.data.192.0.2.10.prefer",
+            ],
             "cluster.system.NAME.config": ["cluster.system.web.config.own_parameter"],
         }.items():
             for spelling in spellings:

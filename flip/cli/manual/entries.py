@@ -10,9 +10,11 @@ import difflib
 import re
 from collections.abc import Iterator, Sequence
 from functools import cache
+from itertools import dropwhile
 from typing import NamedTuple
 
 from flip.cli.manual.pages import Passage, sections, table_rows, topics
+from flip.config.system_settings import POINT
 
 ALARM_PAGE = "operations/troubleshooting"
 SETTINGS_PAGE = "reference/configuration"
@@ -105,7 +107,7 @@ def names() -> list[str]:
 
 def look_up(name: str) -> list[Passage]:
     """Return every meaning of a code, setting, path or topic, however it is spelt."""
-    steps = _with_whole_name(_steps(name))
+    steps = _without_data_point(_with_whole_name(_steps(name)))
     scored = [(max(_score(steps, path) for path in entry.paths), entry) for entry in entries()]
     best = max(score for score, _ in scored)
     if best:
@@ -157,6 +159,14 @@ def _with_whole_name(steps: list[str]) -> list[str]:
                 if step in known:
                     return steps[:end] + steps[index:]
     return steps
+
+
+def _without_data_point(steps: list[str]) -> list[str]:
+    """Remove the ID that follows `data` in the preview of a change; it may have dots."""
+    if steps[:2] != ["cluster", "system"] or steps[3:4] != ["data"]:
+        return steps
+    settings = {_folded(setting.name) for setting in POINT}
+    return [*steps[:4], *dropwhile(lambda step: step not in settings, steps[4:])]
 
 
 def _score(steps: Sequence[str], path: str) -> int:
