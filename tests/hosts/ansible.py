@@ -9,7 +9,8 @@ from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
 
 from tests.hosts import packages
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
-from tests.hosts.machines import ROOT, output
+from tests.hosts.machines import GATEWAY, ROOT, output
+from tests.hosts.procedures import WIPE
 from tests.hosts.traffic import Pings
 from tests.package import built_package
 from tests.playbooks import EXAMPLES, failures, run_playbook
@@ -155,6 +156,33 @@ class PackageTests(PlaybookCase):
         assert_that(third.addresses(), equal_to([third.address]))
         states = self.everywhere("systemctl is-active worker || true")
         assert_that(states.count("active"), equal_to(1))
+
+    def test_role_grows_a_pair_and_replaces_renumbers_and_renames_a_node(self):
+        self.set_up_inventory(3, 2)
+        _, second, third = self.hosts
+        servers = self.config["servers"]
+        self.config["witness"] = {"ping": [GATEWAY]}
+        self.play("build")
+        del self.config["witness"]
+        self.enlist(third)
+        self.play("grown pair")
+
+        second.run(WIPE)
+        self.play("replaced host")
+        self.wait_until_healthy()
+
+        second.run("ip address add 192.0.2.22/24 dev eth0")
+        servers[second.name]["ip"] = "192.0.2.22"
+        self.play("new address")
+
+        member = self.members.pop(third.name)
+        server = servers.pop(third.name)
+        self.play("old name removed")
+        third.run("systemctl stop flip")
+        self.members["edge3"] = member
+        servers["edge3"] = server
+        self.play("new name added")
+        self.wait_until_healthy()
 
     def test_role_grants_and_revokes_script_users(self):
         self.set_up_inventory(3, 3)
