@@ -51,6 +51,7 @@ class MembershipLogger:
         self._had_quorum = False  # as last reported
         self._was_ready = False  # as last reported
         self._is_removed = is_removed
+        self._is_starting_with_witness = config.current.witness_counts  # until it is first ready
         membership.roster.subscribe(self._changed)
         membership.on_quorum_change(self._quorum_changed)
         active = config.current
@@ -224,6 +225,7 @@ class MembershipLogger:
         if membership.ready != self._was_ready:
             self._was_ready = membership.ready
             if self._was_ready:
+                self._is_starting_with_witness = False
                 synced = "all peers have responded, left or timed out"
                 self.note("settled", f"ready: {synced}; applying resource placement")
 
@@ -235,6 +237,9 @@ class MembershipLogger:
         if self._is_removed():
             level = LogLevel.info
             reason = "this node was removed from the cluster"
+        elif self._is_starting_with_witness and self._config.current.witness is None:
+            level = LogLevel.info
+            reason = "a node that is joining the cluster does not use its witness"
         elif reached >= needed:
             level = LogLevel.warn
             reason = "waiting for fresh responses from peers"

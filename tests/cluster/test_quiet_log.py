@@ -1,5 +1,7 @@
 """A procedure that goes well causes no warning, mail or critical verdict, in any kind of system."""
 
+from hamcrest import assert_that, has_item
+
 from tests.cluster.case import CHECK
 from tests.cluster.log_case import FILES
 from tests.cluster.quiet_case import PAUSE, QuietCase
@@ -67,6 +69,17 @@ class QuietLogTests(QuietCase):
         self.world.start("n3")
         self.world.run(2 * PAUSE)
 
+    def join_slowly(self):
+        first, last = self.world.machines
+        self.apply(self.file, last)
+        self.world[first].lose_disk()
+        self.world[first].retired = False
+        self.world.network.udp_only = True  # until the witness has answered
+        self.world.start(first)
+        self.world.run(0.3)
+        self.world.network.udp_only = False
+        self.world.run(2 * PAUSE)
+
     def remove(self):
         *_, last = self.world.machines
         first = min(self.world.machines)
@@ -130,6 +143,16 @@ class QuietLogTests(QuietCase):
 
     def test_pair_grows(self):
         self.perform(FILES["pair"], self.start_together, self.join)
+
+    def test_half_of_a_pair_joins_with_a_complete_file(self):
+        self.perform(FILES["pair"], self.start_together, self.remove, self.join_slowly)
+
+    def test_loss_of_quorum_is_mailed_after_a_pair_has_given_up_its_witness(self):
+        self.perform(FILES["pair"], self.start_together)
+        first, last = self.world.machines
+        self.reload(first, {name: self.file[name] for name in self.file.keys() - {"witness"}})
+        self.inject(f"kill {last}", then=PAUSE)
+        assert_that([mail["kind"] for mail in self.mails(first)], has_item("out-of-touch"))
 
     def test_pair_loses_a_member(self):
         self.perform(FILES["pair"], self.start_together, self.remove)

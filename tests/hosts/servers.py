@@ -118,20 +118,20 @@ class ServerTests(ServerCase):
         self.set_up_monitored(3)
         self.add_settings(self.web2, id="web2")  # as on a host that has joined
         self.web2.run("flip reload")
-        self.rename(quiet=self.hosts)
+        self.rename()
 
     def test_rename_half_of_a_pair(self):
         self.set_up_monitored(2)
-        self.rename(quiet=[self.web1])  # a joining node gives up the quorum from its witness
+        self.rename()
 
     def local_settings(self):
         return [local(self.settings(host)) | {"id": None} for host in self.hosts]
 
-    def rename(self, quiet):
+    def rename(self):
         self.web1.run(f"flip move {VIPS[0]} web2")  # which no file has
         own = self.local_settings()
         save, remove, *lines, save_others = manual.RENAME_NODE.commands()
-        with quiet_hosts(quiet), self.pinged("rename a node"):
+        with quiet_hosts(self.hosts), self.pinged("rename a node"):
             self.type(self.web2, save)
             self.type(self.web2, remove)
             self.wait_for_removal("web2")
