@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import faulthandler
 
-LIMIT = 1.0  # seconds
+LIMIT = 2.0  # seconds
 
 
 def main(shell: str = "", before: str = "", after: str = "", breaks: str = "", *_: str) -> int:
@@ -18,7 +18,8 @@ def main(shell: str = "", before: str = "", after: str = "", breaks: str = "", *
     # Unlike a timer in Python, this also ends a parser in C, or a read from a hung file system.
     faulthandler.dump_traceback_later(LIMIT, exit=True)
     lines = reply(shell, before, after, breaks)
-    print(*lines, sep="\n")
+    print(*lines, sep="\n", flush=True)
+    faulthandler.cancel_dump_traceback_later()
     return 0 if lines[1:] else 1
 
 
