@@ -17,6 +17,7 @@ from flip.container import Remedy
 SETTING = "key_file"
 MAX_SIZE = 64 * 1024  # bytes
 MISPLACED_KEY = 'the value is a key, not a path; write "key_file": "flip.key"'
+MISSING_REMEDY = "give its absolute path, or create it with 'flip key --save'"
 
 _GENERATED_KEY = re.compile(r"[A-Za-z0-9+/]{43}=")  # as `flip keygen` prints it
 
@@ -45,7 +46,10 @@ def with_key(document: Document, directory: Path) -> Document:
     try:
         keys, mode = _read(path)
     except OSError as error:
-        return _failed(document, f"{name}: {error.strerror} (user {os.geteuid()}){Remedy.READ_KEY}")
+        message = f"{name}: {error.strerror} (user {os.geteuid()}){Remedy.READ_KEY}"
+        if isinstance(error, FileNotFoundError):
+            message += f"; {MISSING_REMEDY}"
+        return _failed(document, message)
     except (UndecodableFile, ValueError) as error:
         return _failed(document, f"{name}: {error}")
     value = {**document.value, "key": keys[0] if len(keys) == 1 else keys}
