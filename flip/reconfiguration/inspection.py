@@ -74,6 +74,9 @@ def _listening(host: HostAccess, before: Config, after: Config) -> Iterator[Vali
         message = f"this host does not have the address {new.ip}; assign it first"
         yield ValidationIssue(("servers", after.id, "ip"), message)
         return
+    if new.ip != old.ip and (reason := unreachable_bind(after, host.has_address)):
+        yield ValidationIssue(("bind",), f"{reason}; first delete it from its file, and reload")
+        return
     was = before.bind or old.ip
     will_be = after.bind or new.ip
     # On the same port, a test could fail on the socket that this node still has open: if the

@@ -17,9 +17,10 @@ from flip.config.values import ERA
 from flip.errors import ConfigError
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.faults import read, schedule_faults
+from flip.simulation.host import SimulatedHost
 from tests import phrases
 from tests.cluster.case import confirm, holdings, larger
-from tests.reconfiguration.case import ReconfigurationCase, with_data, with_system
+from tests.reconfiguration.case import ReconfigurationCase, with_data, with_servers, with_system
 
 IDS = ("n0", "n1", "n2")
 
@@ -243,6 +244,16 @@ class SurvivorTests(FoundersCase):
         self.running()
         error = self.assertRaises(ConfigError, self.reload, "n0", self.file | {"bind": "10.9.0.1"})
         assert_that(str(error), string_contains_in_order(phrases.BIND_UNREACHABLE, "10.9.0.1"))
+
+    def test_new_address_is_refused_while_its_node_is_bound_to_the_old_one(self):
+        self.running()
+        self.reload("n1", self.file | {"bind": "10.0.0.2"})
+        self.patch(SimulatedHost, "has_address", lambda host, ip: True)
+        moved = with_servers(self.file, n1={"ip": "10.0.0.99"})
+        refusals = self.apply(moved, dry=True)["refusals"]
+        assert_that(str(refusals), string_contains_in_order("n1", phrases.BIND_UNREACHABLE))
+        self.reload("n1", self.file)
+        assert_that(self.apply(moved, dry=True)["refusals"], equal_to([]))
 
     def test_restart_cannot_make_a_system_exclusive_while_an_owner_is_away(self):
         """This includes n1, which holds nothing."""
