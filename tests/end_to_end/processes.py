@@ -37,7 +37,7 @@ def _pids() -> list[int]:
 
 
 def _read(pid: int, name: str) -> bytes:
-    # Tests poll these files of all processes, which takes far longer with pathlib.
+    # Tests poll these files of all processes, which takes longer with pathlib.
     with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:
         return file.read()
 
