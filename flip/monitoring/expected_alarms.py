@@ -39,7 +39,7 @@ def is_expected(node: NodeParts, alarm: Alarm) -> bool:
         case AlarmCode.NO_WATCHDOG | AlarmCode.UNIT_UNUSABLE:
             # On an invited host, `flip allow` can follow only once the node has joined.
             return node.invited and _uptime(node) < PLANNED_WORK
-        case AlarmCode.JOIN_INCOMPLETE | AlarmCode.CONFIG_MISMATCH:
+        case AlarmCode.JOIN_INCOMPLETE | AlarmCode.CONFIG_MISMATCH | AlarmCode.NODE_REJECTED:
             return _uptime(node) < JOINING
         case AlarmCode.VOTERS_UNREACHABLE if alarm.system is not None:
             return all(_is_excused(node, id) for id in unreachable_voters(node, alarm.system))

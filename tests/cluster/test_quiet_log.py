@@ -1,6 +1,6 @@
 """A procedure that goes well causes no warning, mail or critical verdict, in any kind of system."""
 
-from hamcrest import assert_that, has_item
+from hamcrest import assert_that, contains_string, has_item, has_key, not_
 
 from tests.cluster.case import CHECK
 from tests.cluster.log_case import FILES
@@ -146,6 +146,17 @@ class QuietLogTests(QuietCase):
 
     def test_half_of_a_pair_joins_with_a_complete_file(self):
         self.perform(FILES["pair"], self.start_together, self.remove, self.join_slowly)
+
+    def test_rejection_of_a_starting_node_is_mailed_only_if_it_lasts(self):
+        """Half of a pair that starts with a complete file is ignored until it has joined."""
+        self.perform(FILES["pair"], self.start_together)
+        first = min(self.world.machines)
+        self.world.fault("different key")
+        self.restart(first, self.file | {"key": "a different passphrase"}, lose_state=True)
+        assert_that(self.alarms(first), has_key("node-rejected"))
+        assert_that(str(self.mails(first)), not_(contains_string("node-rejected")))
+        self.world.run(2 * PAUSE)
+        assert_that(str(self.mails(first)), contains_string("node-rejected"))
 
     def test_loss_of_quorum_is_mailed_after_a_pair_has_given_up_its_witness(self):
         self.perform(FILES["pair"], self.start_together)
