@@ -42,6 +42,7 @@ from flip.monitoring.parts import RunningNode
 from flip.reconfiguration.config_commands import Answer, ConfigCommands
 from flip.reconfiguration.edits import edited
 from flip.reconfiguration.file_watch import FileWatch
+from flip.reconfiguration.inspection import unreachable_bind
 from flip.reconfiguration.reload import Reload
 
 PATIENCE = 20.0  # seconds for a node to join, or to activate the latest revision
@@ -140,6 +141,10 @@ class SaveCommand:
         # The faults stay, because saving repairs neither a duplicate setting nor a lost key file.
         saved = Document({**committed, **local(file)}, document.faults, document.mode)
         after = access.configure(saved, loaded.config.id)
+        if after.bind != loaded.config.bind and (
+            reason := unreachable_bind(after, access.has_address)
+        ):
+            raise NotWritten(f"With the committed address, {reason}. Correct or delete 'bind'.")
         warnings = [str(warning) for warning in after.warnings]
         try:
             before = access.configure(document, loaded.config.id)

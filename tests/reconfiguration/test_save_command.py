@@ -169,6 +169,12 @@ class SaveTests(DisableCase):
         self.apply(with_servers(self.file, n1={"ip": "10.0.0.99"}), "n1", force=True)
         assert_that(self.refused(self.prepare_save, "n1"), contains_string("could not start"))
 
+    def test_address_is_not_reverted_without_its_bind(self):
+        self.running()
+        moved = with_servers(self.file, n1={"ip": "10.0.0.99"})
+        self.world["n1"].file = moved | {"bind": "10.0.0.99"}
+        assert_that(self.refused(self.prepare_save, "n1"), contains_string("'bind'"))
+
     def test_edit_between_the_two_requests_is_not_taken_as_committed(self):
         self.behind()
         plan = self.prepare_save("n1")
