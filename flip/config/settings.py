@@ -84,7 +84,7 @@ SCHEMA_LINK = Setting(
     {"type": "string", "description": "a path or URL"},
     None,
     "Where an [editor](../start/install.md#editors) finds the output of `flip config --schema`."
-    " flip never opens it. Version 0.2.0 rejects this setting.",
+    " flip never opens it.",
     "none",
 )
 
