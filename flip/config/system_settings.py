@@ -181,8 +181,8 @@ SYSTEM = (
         True,
         "Whether a starting node runs `down` for every data point that is assigned to a"
         " different node. If false, it does so only for those that it held before. It always"
-        " cleans up everything in an exclusive system, or if it has lost its state. See also"
-        " [`vip_first`](units.md#vip-first).",
+        " cleans up everything in an exclusive system, or if it has lost its state. With hooks"
+        " and [`vip_first`](units.md#vip-first), true also runs `down` before each acquisition.",
     ),
     Setting(
         "on_isolation",
