@@ -57,7 +57,7 @@ class PrometheusTests(ClusterTestCase):
 
     def test_dashboard_sums_all_clusters_in_an_outage(self):
         """The top rows add up all clusters, with or without a quorum, and keep no old value."""
-        metrics = ("flip_in_touch", "flip_unserved", "flip_members", "flip_alarms", "up")
+        metrics = ("flip_in_touch", "flip_unserved", "flip_members", "flip_troubles", "up")
         metrics += ("flip_verdict", "flip_service_down", "flip_moving")
         nodes = {
             'job="no-quorum",instance="a"': (0, 2, 1, 1, 1, 2, 3, 4),
@@ -77,6 +77,27 @@ class PrometheusTests(ClusterTestCase):
             {"expr": target["expr"].replace("$job", ".+"), "eval_time": at, "exp_samples": samples}
             for target, value in zip(targets, (2, 3, 4, 5, 2, 2, 1, 1), strict=True)
             for at, samples in (("1m", [{"labels": "{}", "value": value}]), ("10m", []))
+        ]
+        self.evaluate(series, queries)
+
+    def test_alarms_tile_counts_what_the_graph_of_alarms_shows(self):
+        panels = json.loads((FOLDER / "grafana.json").read_text())["panels"]
+        shown = {one["title"]: one["targets"][0]["expr"].replace("$job", ".*") for one in panels}
+        world = self.example_cluster()
+        healthy = scrape(world, "flip")
+        world["flip1"].kill()
+        world.run(10)
+        degraded = scrape(world, "flip")
+        alarms = sum(name.startswith("flip_alarm{") for name in degraded)
+        assert_that(alarms, greater_than(0))
+        series = [
+            {"series": name, "values": f"{healthy.get(name, 0):f} {value:f}"}
+            for name, value in degraded.items()
+        ]
+        queries = [
+            {"expr": query, "eval_time": at, "exp_samples": [{"labels": "{}", "value": value}]}
+            for query in (shown["Alarms"], f"sum({shown['Alarms by code']})")
+            for at, value in (("0m", 0), ("1m", alarms))
         ]
         self.evaluate(series, queries)
 
