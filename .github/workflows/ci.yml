@@ -30,7 +30,7 @@ jobs:
           apt-get update
           apt-get install --yes --no-install-recommends ca-certificates git netbase python3
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0 # the upgrade tests run earlier releases
           persist-credentials: false
