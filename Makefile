@@ -8,6 +8,7 @@ STAMP := $(VENV)/.installed
 CHECKERS := $(VENV)/.checkers
 LOWEST := $(VENV)/lowest
 SPHINX := $(VENV)/docs
+ARM_TREE := build/arm64/.unpacked
 LAN_TEMP := _trial_temp_lan
 QUICK_TESTS ?= tests.suites.quick
 # A fixed order of sets, so that every run tries the same cases.
@@ -32,9 +33,15 @@ SEED ?= 0
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
-.PHONY: test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite restart-suite $(SEED_RANGES)
+.PHONY: test-arm test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite restart-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems draining pacemaker clean
 .PHONY: docs test-docs pin
+
+# Not a prerequisite, because other prerequisites could start to download beside it.
+ifneq ($(filter deb dist image test-deb test-hosts test-container pacemaker,$(MAKECMDGOALS)),)
+REFUSAL := $(shell $(PYTHON) tools/architecture.py)
+$(if $(REFUSAL),$(error $(REFUSAL)))
+endif
 
 help:            ## list the targets
 	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
@@ -118,6 +125,9 @@ test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topolo
 
 test-draining: $(STAMP)  ## either owner dies in each phase of connection draining (root; about 10 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.network.draining_deaths
+
+test-arm: $(STAMP) $(ARM_TREE)  ## failovers between this x86-64 host and an emulated arm64 node (root; Debian)
+	PYTHONPATH=. $(BIN)/trial tests.arm.failover
 
 test-managers: $(STAMP)  ## failures under real Patroni and Sentinel, with their outages (root; about 12 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.interop.manager_scenarios
@@ -210,6 +220,10 @@ $(STAMP): setup.py pyproject.toml
 $(SPHINX)/.installed: tools/website/requirements.txt
 	$(PYTHON) -m venv --clear $(SPHINX)
 	$(SPHINX)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+	@touch $@
+
+$(ARM_TREE): debian/requirements.txt tests/arm/tree.py | $(STAMP)
+	$(BIN)/python -m tests.arm.tree
 	@touch $@
 
 # Installed separately, so that a new user does not wait for them.

@@ -1,4 +1,4 @@
-"""``bundle.py DIRECTORY``: install the locked libraries for every Python that the package supports.
+"""``bundle.py DIRECTORY MACHINE``: install the locked libraries for every supported Python.
 
 Python selects an extension module by the version in its file name, so one directory serves all
 versions. This script needs only the standard library and pip.
@@ -6,7 +6,6 @@ versions. This script needs only the standard library and pip.
 
 from __future__ import annotations
 
-import platform
 import re
 import shutil
 import subprocess
@@ -28,9 +27,9 @@ def locked() -> dict[str, str]:
     return {line.partition("==")[0]: line for line in lines if not line.startswith("#")}
 
 
-def install(requirements: Iterable[str], python: str, target: Path) -> None:
-    """Install wheels for one version of Python."""
-    platforms = [f"--platform={name}_{platform.machine()}" for name in PLATFORMS]
+def install(requirements: Iterable[str], python: str, target: Path, machine: str) -> None:
+    """Install wheels for one version of Python and one architecture, such as aarch64."""
+    platforms = [f"--platform={name}_{machine}" for name in PLATFORMS]
     pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check", "install"]
     options = ["--no-deps", "--require-hashes", "--only-binary=:all:", "--no-compile"]
     selection = [f"--python-version={python}", *platforms, "--requirement=/dev/stdin"]
@@ -39,10 +38,10 @@ def install(requirements: Iterable[str], python: str, target: Path) -> None:
         sys.exit(f"pip cannot install the libraries of {LOCK.name} for Python {python}.")
 
 
-def main(target: Path) -> None:
+def main(target: Path, machine: str) -> None:
     """Install everything for the oldest Python, and add the extension modules of the others."""
     requirements = locked()
-    install(requirements.values(), PYTHONS[0], target)
+    install(requirements.values(), PYTHONS[0], target, machine)
     specific = [
         requirements[re.sub(r"[-_.]+", "-", library.name).lower()]
         for library in distributions(path=[str(target)])
@@ -50,10 +49,10 @@ def main(target: Path) -> None:
     ]
     for python in PYTHONS[1:]:
         with TemporaryDirectory() as directory:
-            install(specific, python, Path(directory))
+            install(specific, python, Path(directory), machine)
             for module in Path(directory).rglob("*.cpython-*.so"):
                 shutil.copy(module, target / module.relative_to(directory))
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    main(Path(sys.argv[1]), sys.argv[2])
