@@ -9,8 +9,11 @@ CHECKERS := $(VENV)/.checkers
 LOWEST := $(VENV)/lowest
 SPHINX := $(VENV)/docs
 ARM_TREE := build/arm64/.unpacked
+MEASURED := $(VENV)/coverage
 LAN_TEMP := _trial_temp_lan
 QUICK_TESTS ?= tests.suites.quick
+COVERAGE_TESTS ?= $(QUICK_TESTS)
+COVERAGE_PACKAGES ?= flip
 # A fixed order of sets, so that every run tries the same cases.
 TEST_ENV := PYTHONHASHSEED=0 PYTHONPATH=.
 TOP ?= 20
@@ -35,7 +38,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
 .PHONY: test-arm test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite restart-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems draining pacemaker clean
-.PHONY: docs test-docs pin
+.PHONY: docs test-docs pin coverage
 
 # Not a prerequisite, because other prerequisites could start to download beside it.
 ifneq ($(filter deb dist image test-deb test-hosts test-container pacemaker,$(MAKECMDGOALS)),)
@@ -75,6 +78,19 @@ test-all: $(STAMP)  ## all tests
 
 slowest: $(STAMP)  ## the TOP modules, classes and tests of `make test`, by CPU time
 	FLIP_TEST_SAMPLES=small $(TEST_ENV) $(BIN)/python -m tests.suites.slowest --top $(TOP) $(QUICK_TESTS)
+
+coverage: export COVERAGE_FILE = build/coverage/run
+coverage: $(MEASURED)/.installed  ## the lines and branches of COVERAGE_PACKAGES that COVERAGE_TESTS do not reach
+	rm -rf build/coverage
+	@$(MEASURED)/bin/python -m compileall -q flip tests > /dev/null || true
+	mkdir -p build/coverage/data
+	@echo $(COVERAGE_PACKAGES) > build/coverage/packages
+	@find $(COVERAGE_PACKAGES:%=%/) -name '*.py' > build/coverage/files  # also those that nothing imports
+	FLIP_TEST_SAMPLES=small $(TEST_ENV) $(MEASURED)/bin/trial --jobs=$(WORKERS) \
+		--temp-directory=_trial_temp_coverage $(COVERAGE_TESTS); status=$$?; \
+		mv build/coverage/data build/coverage/parts && \
+		$(MEASURED)/bin/coverage combine --quiet build/coverage/parts && \
+		$(MEASURED)/bin/coverage report $$(cat build/coverage/files) && exit $$status
 
 test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions that setup.py allows
 	$(PYTHON) -m venv --clear $(LOWEST)
@@ -224,6 +240,13 @@ $(SPHINX)/.installed: tools/website/requirements.txt
 
 $(ARM_TREE): debian/requirements.txt tests/arm/tree.py | $(STAMP)
 	$(BIN)/python -m tests.arm.tree
+# A separate environment, because each of its processes imports tests/coverage_startup.py.
+$(MEASURED)/.installed: setup.py
+	$(PYTHON) -m venv --clear $(MEASURED)
+	$(MEASURED)/bin/pip install --quiet --disable-pip-version-check -e '.[test]' coverage==7.18.1
+	@$(MEASURED)/bin/twistd --help > /dev/null  # creates Twisted's plugin cache
+	cd $(MEASURED)/lib/*/site-packages && ln -s '$(CURDIR)/tests/coverage_startup.py' . && \
+		echo 'import coverage_startup' > coverage_startup.pth
 	@touch $@
 
 # Installed separately, so that a new user does not wait for them.

@@ -459,6 +459,9 @@ class ReleaseTests(GuardTestCase):
 class SizeTests(GuardTestCase):
     """The guard's memory footprint."""
 
+    if "coverage_startup" in sys.modules:
+        skip = "`make coverage` loads coverage.py into the guard"
+
     def test_guard_uses_only_a_few_megabytes(self) -> None:
         self.send(GuardPing(1))
         self.until(GuardPong)
