@@ -19,7 +19,7 @@ from flip.config.sections.checks import CHECK
 from flip.config.sections.keepalived_notify import ENTRY, SETTING
 from flip.config.system_settings import SYSTEM
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
-from flip.consensus.active_config import read, start, stored
+from flip.consensus.active_config import read, start, stored, with_former_programs
 from flip.consensus.revision import Revision, encode, first, shared
 from flip.errors import CannotRestart, ConfigError
 from flip.process.predecessor import Predecessor
@@ -51,6 +51,17 @@ class ActiveConfigTests(SynchronousTestCase):
         loaded, _ = start(str(self.path), "flip1", str)
         assert_that(loaded.config.ping_timeout, equal_to(0.9))
 
+    def test_state_with_a_wrong_number_or_a_damaged_proposal_is_refused(self):
+        """The node would vote on the wrong revision, or have the proposal committed."""
+        document = encode(first(shared(self.description), {"flip1": "disk"}))
+        reading = calling(stored).with_args(str(self.path), self.directory, str)
+        for state in (
+            AcceptorState("disk", 2, document),
+            AcceptorState("disk", 1, document, proposal=document[:-1]),
+        ):
+            (self.directory / AGREEMENT).write_bytes(serialized(state))
+            assert_that(reading, raises(ConfigError, "is damaged"))
+
     def test_missing_program_prevents_a_first_start(self):
         """It may be a typo; the message also covers an outdated file."""
         self.write(cluster=system(alive="./gone", down="/bin/true")["cluster"])
@@ -70,6 +81,15 @@ class ActiveConfigTests(SynchronousTestCase):
             self.commit(first(file, dict.fromkeys(file["servers"], "disk")))
             loaded, _ = start(str(self.path), "flip1", str)
             assert_that(str(loaded.missing["ip"]), contains_string("gone"), str(settings))
+
+    def test_running_node_keeps_its_down_hook_if_the_new_one_is_missing(self):
+        self.write()
+        before, _ = start(str(self.path), "flip1", str)
+        file = copy.deepcopy(shared(self.description))
+        file["cluster"]["system"]["ip"]["down"] = "./gone"
+        self.commit(first(file, dict.fromkeys(file["servers"], "disk")))
+        loaded, _ = start(str(self.path), "flip1", str)
+        assert_that(with_former_programs(loaded, before).hooks, equal_to(before.hooks))
 
     def test_restart_is_refused_while_held_resources_need_a_missing_program(self):
         self.write()

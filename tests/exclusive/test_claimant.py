@@ -142,6 +142,15 @@ class ChangedVotersTests(ClaimantTestCase):
         self.answer("v1", self.nonces["v1"])
         assert_that(self.permitted(), equal_to(False))
 
+    def test_lease_ends_at_its_deadline_if_too_few_grants_remain(self) -> None:
+        """The watchdog device is fed according to that end."""
+        for voter in ("v1", "v2", "v4"):
+            self.answer(voter, self.nonces[voter])
+        deadline = self.deadline()
+        voters = (*VOTERS, "v5")
+        self.claimant.switch(LeaseTerms(voters, TERMS.lease, TERMS.margin), "a", PATIENCE)
+        assert_that(self.claimant.lease_end("a"), equal_to(deadline))
+
     def test_late_grant_counts_only_from_a_remaining_voter(self) -> None:
         self.claimant.switch(TERMS, "a", PATIENCE)
         for voter, permitted in (("v1", False), ("v4", False), ("v2", True)):

@@ -3,9 +3,9 @@
 from hamcrest import assert_that, empty, equal_to, none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.exclusive.lease import kept, voters_hash
+from flip.exclusive.lease import claims_hash, kept, voters_hash
 from flip.exclusive.voter import Voter
-from flip.wire.messages import GrantRequest
+from flip.wire.messages import GrantRenewal, GrantRequest
 from tests.configuration import config, system
 from tests.exclusive.voter_case import ONE, TWO, VOTERS, Disk
 
@@ -42,6 +42,12 @@ class OutgoingTests(SynchronousTestCase):
             assert_that(self.ask(now).granted, equal_to([("a", ONE)]))
         self.voter.release("flip1", "ip", [("a", ONE)], 31)
         assert_that(self.ask(32), none())
+
+    def test_holder_that_renews_by_hash_is_told_to_name_its_claim(self):
+        self.start()
+        claims = claims_hash({"a": ONE})
+        renewal = GrantRenewal(0, 0, 2, "ip", voters_hash(VOTERS), int(LEASE * 1000), claims)
+        assert_that(self.voter.renew("flip1", renewal, 1), equal_to(False))
 
     def test_expired_grant_is_not_revived(self):
         self.start()

@@ -17,6 +17,11 @@ KEPT = kept(LEASE)
 class GrantTests(VoterTestCase):
     """E1, E3: one claim at a time."""
 
+    def test_data_point_served_without_a_lease_is_granted_only_to_its_owner(self) -> None:
+        self.unleased = ["flip2"]
+        assert_that(self.granted("flip1", ONE), equal_to(False))
+        assert_that(self.granted("flip2", ONE), equal_to(True))
+
     def test_free_data_point_is_granted_and_stored(self) -> None:
         self.now += 1
         reply = self.request("flip1", ONE)

@@ -103,6 +103,26 @@ class RemoteGuardTests(RemoteGuardTestCase):
         self.guard.watch_expiry(1.0, 5.0)
         assert_that(flushed, equal_to([WatchExpiry(1.0, 5.0)]))
 
+    def test_kill_spares_the_hooks_of_other_data_points(self) -> None:
+        self.refuses = OSError("no memory")
+        self.guard.start()
+        killed = self.guard.run(call("alive"))
+        spared = self.guard.run(call("alive", "b"))
+        self.guard.kill(A)
+        self.failureResultOf(killed, HookFailed)
+        self.assertNoResult(spared)
+
+    def test_last_response_of_a_killed_guard_does_not_call_off_the_release(self) -> None:
+        link = self.start()
+        self.lock.free = False
+        self.guard.arm({A: self.deadline(1.0)})
+        self.wait(2)
+        assert_that(link.killed, equal_to(True))
+        link.pong()
+        self.lock.free = True
+        self.wait(0.2)
+        assert_that(self.local_hooks, has_length(1))
+
     def test_hook_result_fires_its_deferred(self) -> None:
         link = self.start()
         good, bad = self.guard.run(call("down")), self.guard.run(call("down", "b"))

@@ -98,6 +98,11 @@ class DeviceTests(SynchronousTestCase):
         file.write_text(json.dumps(["an earlier boot", *json.loads(file.read_text())[1:]]))
         assert_that(LinuxWatchdog(self.directory).recorded(), none())
 
+    def test_record_that_cannot_be_written_makes_the_device_unusable(self):
+        Path(self.directory, f"{RECORD}.new").mkdir()
+        recording = calling(LinuxWatchdog(self.directory).record)
+        assert_that(recording.with_args(Arming("/dev/dog", frozenset())), raises(UnusableDevice))
+
     def test_tests_cannot_reach_a_real_device(self):
         assert_that(os.path.exists(device_path(None, os.environ)), equal_to(False))
         assert_that(os.open.__name__, equal_to("guarded_open"))

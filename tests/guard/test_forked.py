@@ -6,11 +6,12 @@ import os
 import selectors
 import signal
 import time
+from unittest.mock import Mock
 
 from hamcrest import assert_that, contains_string, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.guard.forked import ForkedHooks
+from flip.guard.forked import CANNOT_EXEC, ForkedHooks
 from flip.guard.messages import OutputLine
 from flip.programs.call import Hook, HookCall
 
@@ -34,6 +35,32 @@ class ForkedTests(SynchronousTestCase):
         failures: list[str | None] = []
         self.hooks.reap(lambda number, failure, output: failures.append(failure))
         return failures
+
+    def test_hook_without_a_process_group_yet_is_signalled_directly(self) -> None:
+        self.addCleanup(self.end)
+        kill = Mock()
+        self.patch(os, "killpg", Mock(side_effect=ProcessLookupError))
+        self.patch(os, "kill", kill)
+        self.hooks.signal(1, signal.SIGKILL)
+        kill.assert_called_once_with(self.pid, signal.SIGKILL)
+
+    def test_alive_does_not_run_if_the_guard_dies_during_the_fork(self) -> None:
+        self.end()
+        self.patch(os, "getppid", lambda: -1)
+        call = HookCall(Hook("up", ("/bin/true",)), "alive", "ip", "a", "{}", "me", 60.0, ("a",))
+        self.pid = self.hooks.start(2, call, time.monotonic() + 60)
+        self.addCleanup(self.end)
+        result = os.waitid(os.P_PID, self.pid, os.WEXITED | os.WNOWAIT)
+        assert_that(result.si_status, equal_to(CANNOT_EXEC))
+
+    def test_failed_fork_leaks_no_descriptors(self) -> None:
+        """The retries of a `down` would use them up."""
+        self.end()
+        self.patch(os, "fork", Mock(side_effect=BlockingIOError))
+        call = HookCall(Hook("down", ("/bin/true",)), "down", "ip", "a", "{}", "me", 60.0, ("a",))
+        before = set(os.listdir("/dev/fd"))
+        self.assertRaises(BlockingIOError, self.hooks.start, 2, call, time.monotonic() + 60)
+        assert_that(set(os.listdir("/dev/fd")) - before, equal_to(set()))
 
     def test_refused_signal_is_reported_and_the_hook_is_still_reaped(self) -> None:
         """A hook can become a different user's process."""

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import errno
+import fcntl
 import os
 import signal
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 from hamcrest import assert_that, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.guard.lock import GuardLock
+from flip.guard.lock import MOST_LINES, GuardLock
 from flip.journal.disk import DirectoryLock
 
 POINT = ("ip", "a\nb")
@@ -36,6 +39,41 @@ class GuardLockTests(SynchronousTestCase):
         one.give_up()
         assert_that(two.take(), equal_to({}))
         two.give_up()
+
+    def test_file_system_without_locks_does_not_prevent_a_release(self) -> None:
+        self.patch(fcntl, "flock", Mock(side_effect=OSError(errno.ENOLCK, "No locks available")))
+        assert_that(self.lock().take(), equal_to({}))
+        assert_that(self.notes, has_length(1))
+
+    def test_unusable_record_does_not_prevent_a_release(self) -> None:
+        self.patch(GuardLock, "_open_record", Mock(side_effect=OSError(errno.EIO, "I/O error")))
+        lock = self.lock()
+        self.addCleanup(lock.give_up)
+        assert_that(lock.take(), equal_to({}))
+        assert_that(self.lock().take(), equal_to(None))
+
+    def test_hook_of_a_different_user_is_still_awaited(self) -> None:
+        self.patch(os, "killpg", Mock(side_effect=PermissionError))
+        assert_that(self.lock().remains(1234), equal_to(True))
+
+    def test_successor_of_a_dead_guard_finds_its_hooks_in_a_compacted_record(self) -> None:
+        one, two = self.lock(), self.lock()
+        self.addCleanup(two.give_up)
+        one.take()
+        one.extend(POINT, 5.0, 1234)
+        for _ in range(2 * MOST_LINES):
+            one.extend(("ip", "b"), 6.0, 1235)
+        one.extend(("ip", "b"), 7.0, 1236)
+        os.close(one._fd)  # as the kernel does
+        assert_that(two.take(), equal_to({POINT: (5.0, 1234), ("ip", "b"): (7.0, 1236)}))
+
+    def test_dying_daemon_does_not_supersede_its_own_guard(self) -> None:
+        daemon = DirectoryLock(self.path.parent)
+        daemon.acquire()
+        self.addCleanup(daemon.release)
+        lock = GuardLock(str(self.path), self.notes.append, os.getpid())
+        self.addCleanup(lock.give_up)
+        assert_that(lock.take(), equal_to({}))
 
     def test_orphaned_guard_is_refused_while_a_new_daemon_runs(self) -> None:
         lock, next_daemon = self.lock(), DirectoryLock(self.path.parent)

@@ -20,6 +20,7 @@ from flip.guard.interface import ForcedRelease, Point, ReleaseStage
 from flip.guard.messages import (
     Arm,
     Begin,
+    Disarm,
     Ended,
     GuardPing,
     GuardPong,
@@ -446,6 +447,13 @@ class ReleaseTests(GuardTestCase):
         assert_that(
             notes, equal_to(["<6>waiting for the previous instance to finish releasing resources"])
         )
+
+    def test_order_after_a_malformed_one_does_not_call_off_the_release(self) -> None:
+        self.hold(DONE, DONE)
+        self.until(Ended)
+        self.connection.sendall(b"nonsense\n" + encode(Disarm((POINT,))) + b"\n")
+        self.process.wait(LIMIT)
+        assert_that(self.ran(), equal_to(["alive", "down"]))
 
     def test_malformed_order_makes_the_guard_release_and_exit(self) -> None:
         self.hold(DONE, DONE)
