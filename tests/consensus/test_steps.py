@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 from hamcrest import assert_that, equal_to, none
 from msgspec.structs import replace
 from twisted.internet.defer import succeed
@@ -117,6 +119,21 @@ class LostStorageTests(SynchronousTestCase):
     def test_new_storage_has_no_say_in_that_revision(self):
         assert_that(self.acceptors("a").deciding(self.document).disks, equal_to({"a": "disk"}))
         assert_that(self.step(self.acceptors("b")), none())
+
+    def test_all_new_storage_must_agree_once_every_vote_is_lost(self):
+        acceptor_set = self.acceptors("b")
+        acceptor_set.disks["a"] = "new a"
+        members = acceptor_set.deciding(self.document)
+        assert_that(members.disks, equal_to({id: f"new {id}" for id in "abc"}))
+        assert_that(members.needed, equal_to(3))
+
+    def test_node_that_is_no_member_cannot_force_a_revision_alone(self):
+        document = encode(first(FILE, dict.fromkeys("abc", "disk")))
+        state = AcceptorState("new d", 1, document)
+        store = AcceptorStore(state, lambda content: None, lambda work: succeed(work()), lambda: 0)
+        roster = SimpleNamespace(confirmed={*"abc"})
+        members = AcceptorSet("d", store, roster).deciding(document)
+        assert_that((members.needed, members.base), equal_to((2, document)))
 
     def test_leaving_member_does_not_regain_its_vote(self):
         servers = {id: FILE["servers"][id] for id in "abd"}

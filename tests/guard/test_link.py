@@ -93,6 +93,20 @@ class ProcessLinkTests(SynchronousTestCase):
             self.link.dataReceived(data[n : n + 1])
         assert_that(self.reports, equal_to([GuardPong(7)]))
 
+    def test_flush_sends_orders_without_the_reactor(self) -> None:
+        self.reactor.transport.doWrite = self.forward
+        self.link.send(GuardPing(7))
+        self.link.flush()
+        assert_that(self.reactor.transport.value(), equal_to(b""))
+
+    def test_guard_that_other_code_has_reaped_is_not_killed(self) -> None:
+        """Its PID may belong to a different process by now."""
+        self.link.kill()
+        os.waitpid(self.link.pid, 0)
+        self.link.reapProcess()
+        self.patch(os, "kill", lambda pid, number: self.fail("a signal was sent"))
+        self.link.kill()
+
     def test_guard_writes_no_bytecode(self) -> None:
         """It must also start while the disk is frozen."""
         arguments = Path(f"/proc/{self.link.pid}/cmdline")
