@@ -4,10 +4,10 @@
 ARG BASE=docker.io/library/debian:12-slim
 
 FROM ${BASE} AS runtime
-# The bundled hooks need ip, and health checks often run ping.
+# The bundled hooks need ip, and health checks often run ping or host.
 RUN apt-get update \
     && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends \
-        ca-certificates iproute2 iputils-ping python3 \
+        bind9-host ca-certificates iproute2 iputils-ping python3 \
     && apt-get clean \
     && rm -r /var/lib/apt/lists/*
 

@@ -24,6 +24,7 @@ HOSTS_TESTS ?= tests.hosts.scenarios tests.hosts.foreground tests.hosts.installa
 # A command that runs its arguments in a virtual machine with the kernel to test.
 KERNEL_WRAPPER ?=
 ENGINE ?= $(if $(shell command -v docker),docker,podman)
+TEST_ENGINES ?= docker podman
 IMAGE ?= flip
 IMAGE_VERSION ?= $(shell $(PYTHON) -c 'from flip.version import version; print(version())')
 COUNT ?= 10000
@@ -133,8 +134,10 @@ test-deb: $(STAMP) deb  ## lintian, and a node started from the extracted packag
 test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt install systemd-container debootstrap)
 	PYTHONPATH=. $(BIN)/trial $(HOSTS_TESTS)
 
-test-container: $(STAMP) deb  ## the container guide (as test-hosts; apt install podman docker-compose runc)
-	PYTHONPATH=. $(BIN)/trial tests.container.guide
+test-container: $(STAMP) deb  ## the image under Docker and Podman (as test-hosts; apt install podman docker-compose runc iptables dnsmasq-base)
+	set -e; for engine in $(TEST_ENGINES); do \
+		FLIP_TEST_ENGINE=$$engine PYTHONPATH=. $(BIN)/trial tests.container.guide tests.container.dns; \
+	done
 
 test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 8 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios tests.interop.cutover_gateways

@@ -1,4 +1,4 @@
-# This host's node: docker compose up -d
+# This host's node: docker compose up -d (on Debian 12: docker-compose up -d)
 # First run `flip init` in the image, as docs/guides/containers.md describes.
 services:
   flip:
@@ -7,6 +7,9 @@ services:
     container_name: flip
     restart: always
     network_mode: host
+    logging:
+      driver: json-file
+      options: {max-size: 10m, max-file: "3"}
     read_only: true
     tmpfs: [/run, /tmp]
     cap_drop: [ALL]

@@ -21,8 +21,10 @@ OWN_FILES = "omit --user, and on the host, make root the owner of the volume and
 
 # The command of docs/guides/containers.md.
 START_ADVICE = """\
-Start the node with 'docker compose up -d', or as follows, with your image and volumes:
+Start the node with 'docker compose up -d' (on Debian 12: 'docker-compose up -d'),
+or as follows, with your image and volumes:
   docker run -d --name flip --restart always --network host \\
+    --log-driver json-file --log-opt max-size=10m --log-opt max-file=3 \\
     --read-only --tmpfs /run --tmpfs /tmp \\
     --cap-drop ALL --cap-add NET_ADMIN --cap-add NET_RAW \\
     -v flip-config:/etc/flip -v flip-state:/var/lib/flip flip
@@ -43,7 +45,7 @@ class Remedy(enum.Enum):
     # The service
     ENABLE = (
         "systemctl enable --now flip, or twistd -n flip -c FILE",
-        "docker compose up -d, on the host",
+        "docker compose up -d or docker-compose up -d, on the host",
     )
     START = "'systemctl start flip'", "'docker start flip' on the host"
     STOP = "'systemctl stop flip'", "'docker stop flip' on the host"

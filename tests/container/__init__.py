@@ -1,1 +1,1 @@
-"""The container image under Podman: `make test-container`."""
+"""The container image under Docker and Podman: `make test-container`."""

@@ -3,23 +3,18 @@
 import re
 import sys
 from contextlib import contextmanager
+from functools import cached_property
 from pathlib import Path
+from unittest import SkipTest
 
 from hamcrest import assert_that, contains_string, equal_to, is_not, less_than
 
-from tests.container.podman import (
-    BASE_IMAGE,
-    NEWER_VERSION,
-    PodmanHost,
-    built_image,
-    newer_image,
-    offer,
-    on_builder,
-)
+from tests.container.engines import ContainerHost
+from tests.container.images import BASE_IMAGE, NEWER_VERSION, newer_image, on_builder
 from tests.hosts import connections
 from tests.hosts.cluster import ENABLE, INSTALL, ClusterCase, report
 from tests.hosts.draining import assert_connections_survive, with_draining
-from tests.hosts.machines import Network
+from tests.hosts.machines import ROOT, Network, output
 from tests.hosts.traffic import Pings
 from tests.manual import DOCS
 from tests.proxy_guide import step
@@ -32,7 +27,7 @@ FAILOVER = 8.0
 ROUNDS = 3
 NETWORK_CAPABILITIES = (12, 13)  # CAP_NET_ADMIN and CAP_NET_RAW
 HEALTH = "docker exec flip flip health"
-HEALTH_CHECK = "podman healthcheck run flip"
+LOG_LIMIT = 10  # megabytes
 
 
 def commands(words):
@@ -55,18 +50,26 @@ def process_status(pid):
 
 
 class ContainerCase(ClusterCase):
-    """The empty hosts web1 and web2, which have the image."""
+    """The empty hosts web1 and, from its first use, web2."""
 
     def setUp(self):
         require("podman", "docker-compose", "runc")
-        offer(built_image("flip:current"))
         self.lan = Network(self)
-        self.web1 = PodmanHost(self.lan, 1)
-        self.web2 = PodmanHost(self.lan, 2)
-        self.nodes = [self.web1, self.web2]
+        self.web1 = ContainerHost(self.lan, 1)
+
+    @cached_property
+    def web2(self):
+        return ContainerHost(self.lan, 2)
+
+    @cached_property
+    def nodes(self):
+        return [self.web1, self.web2]
 
     def set_up_pair(self, start=START):
         self.web2.run(commands("init --from"), invitation(self.web1.run(INIT)))
+        self.start_pair(start)
+
+    def start_pair(self, start=START):
         for host in self.nodes:
             host.run(start)
         self.wait_until_settled()
@@ -108,6 +111,7 @@ class ContainerCase(ClusterCase):
         assert_that(int(granted, 16), equal_to(sum(1 << number for number in capabilities)))
         written = host.attempt("docker exec flip touch /file")
         assert_that(written.stdout, contains_string("Read-only"))
+        assert_that(host.log_limit(), equal_to(LOG_LIMIT))
 
 
 class PairTests(ContainerCase):
@@ -146,27 +150,41 @@ class PairTests(ContainerCase):
             self.web1.run("docker start flip")
             self.wait_until_settled()
 
-    def test_compose_file_starts_the_same_node(self):
-        for host in self.nodes:
-            host.serve_api()
-        self.set_up_pair(commands("compose up"))
+    def test_readme_starts_the_same_node_with_compose(self):
+        readme = (ROOT / "README.md").read_text()
+        init, start, status = re.findall(r"^    (docker.*)$", readme, re.M)
+        assert_that(start, contains_string(commands("docker-compose up").strip()))
+        printed = self.web1.run(init.replace("flip init ...", INIT.splitlines()[-1]))
+        self.web2.run(init.replace("flip init ...", invitation(printed)))
+        self.start_pair(start)
+        assert_that(self.web1.run(status), contains_string(VIP))
         self.assert_confined(self.web1, NETWORK_CAPABILITIES)
-        self.web1.run(HEALTH_CHECK)
+        assert_that(self.web1.passes_health_check())
+        self.kill_owner()
+
+    def test_compose_plugin_starts_the_same_node(self):
+        if self.web1.attempt("docker compose version").returncode != 0:
+            raise SkipTest("needs Docker, and $DOCKER_CONFIG/cli-plugins/docker-compose")
+        self.set_up_pair(commands("docker compose up"))
+        self.assert_confined(self.web1, NETWORK_CAPABILITIES)
         self.kill_owner()
 
     def test_health_check_fails_for_a_frozen_daemon_but_not_for_a_dead_peer(self):
         self.set_up_pair()
         self.kill_owner()
         assert_that(self.web2.attempt(HEALTH).returncode, is_not(0))
-        self.web2.run(HEALTH_CHECK)
+        assert_that(self.web2.passes_health_check())
         self.web2.run(f"kill -STOP {self.web2.inspect('State.Pid')}")
-        assert_that(self.web2.attempt(HEALTH_CHECK).stdout, contains_string("unhealthy"))
+        assert_that(not self.web2.passes_health_check())
+        self.web1.run("docker start flip")
+        self.web2.run("docker restart flip")
+        self.wait_until_settled()
 
     def test_newer_image_replaces_both_nodes(self):
         newer = newer_image()
         self.set_up_pair()
-        offer(newer)
         for host in self.nodes:
+            host.install(newer)
             with self.outage(f"replacement on {host}", HANDOVER):
                 host.run(commands("docker rm"))
                 host.run(START)
@@ -198,7 +216,7 @@ class ArbiterTests(ContainerCase):
 
     def test_arbiter_votes_without_capabilities(self):
         self.set_up_pair()
-        web3 = PodmanHost(self.lan, 3)
+        web3 = ContainerHost(self.lan, 3)
         self.nodes.append(web3)
         printed = self.web1.run(commands("flip invite"))
         web3.run(commands("flip join"), max(printed.split(), key=len) + "\n")
@@ -211,7 +229,7 @@ class ArbiterTests(ContainerCase):
         self.kill_owner()
         self.web2.run("docker kill flip")
         wait_until(lambda: web3.attempt(HEALTH).returncode == 2, "quorum is lost", interval=1)
-        web3.run(HEALTH_CHECK)
+        assert_that(web3.passes_health_check())
 
 
 class AdviceTests(ContainerCase):
@@ -230,7 +248,7 @@ class AdviceTests(ContainerCase):
         self.web1.run(start.replace("--restart always", ""))
         wait_until(lambda: advice in log(), log, interval=1)
         assert_that(log(), is_not(contains_string("Traceback")))
-        self.web1.run("podman rm --force --time 0 flip")
+        self.web1.remove_containers()
 
     def test_init_prints_the_start_command_of_the_guide(self):
         printed = self.web1.run(INIT)
@@ -269,9 +287,10 @@ class SizeTests(ContainerCase):
         for contained, packaged in zip(self.nodes, self.hosts, strict=True):
             (processes,) = packaged.cgroup.glob("**/flip.service/cgroup.procs")
             expected = self.memory(f"{packaged}, package", processes.read_text().split())
-            _heading, *pids = contained.run("podman top flip hpid").split()
+            daemon = contained.inspect("State.Pid")
+            pids = output("ps", "-opid=", "--pid", daemon, "--ppid", daemon).split()
             assert_that(self.memory(f"{contained}, image", pids), less_than(1.1 * expected))
-            self.memory(f"{contained}, Podman's monitor", [contained.inspect("State.ConmonPid")])
+            self.memory(f"{contained}, the engine's monitor", [process_status(daemon)["PPid"]])
 
     def set_up_packaged_pair(self):
         self.boot(2)

@@ -29,6 +29,24 @@ FAILOVER = 8.0  # seconds of outage
 UPSTREAM_FAILOVER = 20.0  # seconds of outage
 
 
+def start_upstream(network):
+    """Serve one name with a TTL of 0, so that no cache hides a failure."""
+    network.ip(f"address add {UPSTREAM}/24 dev bridge0")
+    command = "dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts"
+    options = f"--listen-address={UPSTREAM} --host-record={FORWARDED_NAME},192.0.2.80"
+    return network.spawn(*command.split(), *options.split(), stderr=DEVNULL)
+
+
+def with_checks(text):
+    """Return a file after the guide's two edits, which must result in the system that it shows."""
+    shown = proxy_guide.settings("ip", PAGE)["ip"]
+    settings, _ = parse(text.encode())
+    system = settings["cluster"]["system"]["ip"]
+    system.update(type=shown["type"], check=shown["check"])
+    assert_that(system, equal_to(shown))
+    return json.dumps(settings)
+
+
 class GuideCase(ClusterCase):
     """The hosts dns1 and dns2, a client host, and an upstream that forwards nothing.
 
@@ -49,7 +67,7 @@ class GuideCase(ClusterCase):
         self.client.run("apt install -y bind9-host")
         self.dns1, self.dns2 = self.hosts
         self.network.ip("address add 2001:db8::fe/64 dev bridge0 nodad")
-        self.start_upstream()
+        self.upstream = start_upstream(self.network)
         with ThreadPoolExecutor() as pool:
             list(pool.map(self.prepare, self.hosts))
         printed = self.type(self.dns1, "flip init")
@@ -64,13 +82,6 @@ class GuideCase(ClusterCase):
         host.write("/etc/systemd/network/eth0.network.d/ipv6.conf", settings)
         host.run("systemctl restart systemd-networkd")
 
-    def start_upstream(self):
-        """Serve one name with a TTL of 0, so that no cache hides a failure."""
-        self.network.ip(f"address add {UPSTREAM}/24 dev bridge0")
-        command = "dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts"
-        options = f"--listen-address={UPSTREAM} --host-record={FORWARDED_NAME},192.0.2.80"
-        self.upstream = self.network.spawn(*command.split(), *options.split(), stderr=DEVNULL)
-
     def prepare(self, host):
         host.run("cp /mnt/flip-ha.deb /root/flip-ha_0_all.deb")
         self.type(host, "./flip-ha_")
@@ -78,13 +89,7 @@ class GuideCase(ClusterCase):
         self.type(host, "host -t A health")
 
     def add_checks(self, host):
-        """Make the guide's two edits, which must result in the system that it shows."""
-        shown = proxy_guide.settings("ip", PAGE)["ip"]
-        settings, _ = parse(host.run(f"cat {FILE}").encode())
-        system = settings["cluster"]["system"]["ip"]
-        system.update(type=shown["type"], check=shown["check"])
-        assert_that(system, equal_to(shown))
-        host.write("/root/edited", json.dumps(settings))
+        host.write("/root/edited", with_checks(host.run(f"cat {FILE}")))
         host.run(f"cp /root/edited {FILE}")
 
     def type(self, host, words, status=0):

@@ -1,7 +1,6 @@
 """Connection draining beside real Docker and firewalld."""
 
 import json
-import subprocess
 import time
 from pathlib import Path
 
@@ -10,22 +9,15 @@ from hamcrest import assert_that, contains_string, equal_to
 from flip.config.parsing.document import parse
 from tests.hosts import connections
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase
-from tests.hosts.machines import ENVIRONMENT, build_tree, output
+from tests.hosts.docker import start_docker
+from tests.hosts.machines import output
 from tests.hosts.traffic import Connections
 from tests.quiet import quiet_hosts
-from tests.required import require
 from tests.waiting import wait_until
 
 VIP = VIPS[0]
 FILE = "/etc/flip/flip.json"
 OBSERVED = 6  # seconds after a move; a drain that overlooks its connections ends sooner
-# Runs in private namespaces, in the engine's directory.
-ENGINE = """
-mount -t tmpfs none /run
-mount -t tmpfs none /opt
-printf '{"deprecated-key-path": "%s/key.json"}' "$PWD" > daemon.json
-exec dockerd --config-file daemon.json --data-root "$PWD/data" -H "$DOCKER_HOST" > log 2>&1
-"""
 # The image has only links into /usr, which the container reads from the hosts' tree.
 PUBLISH = f"""
 tar -C "$TREE" -c bin lib $(ls "$TREE" | grep lib64) | docker import - empty
@@ -83,24 +75,12 @@ class CoexistenceTests(ClusterCase):
 
     def publish_with_docker(self, host):
         """Run Docker in only the network namespace of a host, because nspawn cannot nest it."""
-        tree = build_tree(["docker.io"])
-        directory = host.disk / "docker"
-        directory.mkdir()
-        environment = {
-            "PATH": f"{ENVIRONMENT['PATH']}:{tree}/usr/sbin:{tree}/usr/bin",
-            "DOCKER_HOST": f"unix://{directory}/socket",
-            "TREE": tree,
-        }
-        enter = ["nsenter", f"--net=/run/netns/{host.namespace}", "unshare", "--mount"]
-        engine = subprocess.Popen([*enter, "sh", "-ec", ENGINE], env=environment, cwd=directory)
-        self.addCleanup(engine.wait)
-        self.addCleanup(engine.terminate)
-        wait_until((directory / "socket").exists, (directory / "log").read_text)
-        output("sh", "-ec", PUBLISH, env=environment)
+        environment = start_docker(self, host.namespace, host.disk / "docker")
+        output("sh", "-ec", PUBLISH, env=environment | {"TREE": host.tree})
+        enter = ["nsenter", f"--net=/run/netns/{host.namespace}"]
         assert_that(output(*enter, "iptables-save"), contains_string("DNAT"))
 
     def test_connections_to_a_published_port_of_docker_survive(self):
-        require("iptables")
         self.boot(2)
         for host in self.hosts:
             self.publish_with_docker(host)
