@@ -72,6 +72,7 @@ class DnsGuideTests(SynchronousTestCase):
     def test_scenario_types_every_block_of_commands(self):
         page = manual.DOCS / "guides" / "dns.md"
         phrases = re.findall(r'self\.type\([\w.]+, f?"(.*?)"', _source("dns.py"))
+        phrases += re.findall(r'step\("(.*?)"', _source("../container/dns.py"))
         typed = {
             proxy_guide.step(phrase.replace("{self.resolver}", resolver), page)
             for phrase in phrases

@@ -8,6 +8,9 @@ import os
 import subprocess
 from abc import ABC, abstractmethod
 from datetime import UTC, datetime
+from pathlib import Path
+from shutil import copytree, ignore_patterns
+from tempfile import TemporaryDirectory
 
 from tests.container.images import IMAGES, built_image, configure, on_builder, saved_image
 from tests.hosts.docker import start_docker
@@ -99,12 +102,29 @@ class EngineHost(ABC):
 class DockerHost(EngineHost):
     """Debian 12's docker.io. DOCKER_CONFIG can name a directory with the Compose plugin."""
 
+    loaded = None  # a temporary directory with the first host's images
+
     def start_engine(self):
+        if self.loaded:
+            self.link_images(Path(self.loaded.name))
         self.environment = start_docker(self.case, self.namespace, self.directory)
         self.environment["DOCKER_CONFIG"] = os.environ.get("DOCKER_CONFIG", str(self.directory))
 
+    def link_images(self, source):
+        """Share the files of the layers, because loading them takes longer than most tests."""
+        data = self.directory / "data"
+        copytree(source / "image", data / "image")
+        copytree(source / "overlay2", data / "overlay2", symlinks=True, ignore=ignore_patterns("diff"))
+        for layer in source.glob("overlay2/*/diff"):
+            (data / layer.relative_to(source)).symlink_to(layer)
+
     def install(self, image):
-        self.run(f"docker load < {saved_image(image).name}; docker tag localhost/{image} flip")
+        tag = f"docker tag localhost/{image} flip"
+        if self.attempt(tag).returncode != 0:
+            self.run(f"docker load < {saved_image(image).name}; {tag}")
+        if not self.loaded:
+            DockerHost.loaded = TemporaryDirectory(prefix="flip-images-")
+            output("cp", "-a", "image", "overlay2", self.loaded.name, cwd=self.directory / "data")
 
     def remove_containers(self):
         self.run("docker ps --all --quiet | xargs --no-run-if-empty docker rm --force")
