@@ -18,7 +18,7 @@ from tests.required import require
 
 RESOLVER = step("my-resolver", dns.PAGE).script
 IMPORT = """
-tar -C {directory} -ch vip.conf {files} |
+tar -C {lan.shared} -ch vip.conf {files} -C {lan.tree} etc/passwd etc/group |
   docker import --change 'CMD ["{program}", "--no-daemon", "--conf-file=/vip.conf"]' - my-resolver
 """
 
@@ -40,12 +40,13 @@ class ResolverTests(ContainerCase):
         (self.lan.shared / "vip.conf").write_text(step("bind-dynamic", dns.PAGE).file)
         program = shutil.which("dnsmasq")
         files = " ".join([program, *re.findall(r"/\S+", output("ldd", program))])
-        host.run(IMPORT.format(directory=self.lan.shared, files=files, program=program))
+        host.run(IMPORT.format(lan=self.lan, files=files, program=program))
 
     def follow_the_guide(self, resolver):
         check = step("host -t A health", dns.PAGE)
         for host in self.nodes:
             host.run(resolver)
+            self.wait_for_success(host, "docker logs resolver; ss -Hlun sport = 53 | grep .")
             printed = host.run(step("flip sh", dns.PAGE).script, check.script)
             assert_that(check.matches(printed), printed)
         init = INIT.replace(INIT.splitlines()[-1], step("flip init", dns.PAGE).script)

@@ -114,7 +114,9 @@ class DockerHost(EngineHost):
         """Share the files of the layers, because loading them takes longer than most tests."""
         data = self.directory / "data"
         copytree(source / "image", data / "image")
-        copytree(source / "overlay2", data / "overlay2", symlinks=True, ignore=ignore_patterns("diff"))
+        copytree(
+            source / "overlay2", data / "overlay2", symlinks=True, ignore=ignore_patterns("diff")
+        )
         for layer in source.glob("overlay2/*/diff"):
             (data / layer.relative_to(source)).symlink_to(layer)
 

@@ -1,8 +1,9 @@
 """Debian 12's Docker in the network namespace of a test host."""
 
 import subprocess
+from pathlib import Path
 
-from tests.hosts.machines import ENVIRONMENT, build_tree
+from tests.hosts.machines import ENVIRONMENT, build_tree, output
 from tests.required import require
 from tests.waiting import wait_until
 
@@ -12,8 +13,16 @@ ENGINE = """
 mount -t tmpfs none /run
 mount -t tmpfs none /opt
 printf '{"deprecated-key-path": "%s/key.json"}' "$PWD" > daemon.json
-exec dockerd --config-file daemon.json --data-root "$PWD/data" -H "$DOCKER_HOST"
+exec dockerd --config-file daemon.json --data-root "$PWD/data" -H "$DOCKER_HOST" \
+    --cgroup-parent "$0"
 """
+
+
+def remove_cgroup(name):
+    """Remove an empty control group from every hierarchy that has it."""
+    for hierarchy in output("findmnt", "-nl", "-oTARGET", "-tcgroup,cgroup2").splitlines():
+        if (cgroup := Path(hierarchy, name)).exists():
+            cgroup.rmdir()
 
 
 def start_docker(case, namespace, directory):
@@ -31,10 +40,11 @@ def start_docker(case, namespace, directory):
         "DOCKER_HOST": f"unix://{socket}",
     }
     enter = ["nsenter", f"--net=/run/netns/{namespace}", "unshare", "--mount"]
+    cgroup = f"{namespace}-docker"
+    case.addCleanup(remove_cgroup, cgroup)
+    command = [*enter, "sh", "-ec", ENGINE, f"/{cgroup}"]
     with log.open("w") as file:
-        engine = subprocess.Popen(
-            [*enter, "sh", "-ec", ENGINE], env=environment, cwd=directory, stdout=file, stderr=file
-        )
+        engine = subprocess.Popen(command, env=environment, cwd=directory, stdout=file, stderr=file)
     case.addCleanup(engine.wait)
     case.addCleanup(engine.terminate)
     wait_until(socket.exists, log.read_text)
