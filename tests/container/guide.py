@@ -185,6 +185,8 @@ class PairTests(ContainerCase):
         self.set_up_pair()
         for host in self.nodes:
             host.install(newer)
+        self.wait_until_settled()  # loading an image can make a node slow
+        for host in self.nodes:
             with self.outage(f"replacement on {host}", HANDOVER):
                 host.run(commands("docker rm"))
                 host.run(START)
