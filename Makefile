@@ -243,6 +243,8 @@ $(SPHINX)/.installed: tools/website/requirements.txt
 
 $(ARM_TREE): debian/requirements.txt tests/arm/tree.py | $(STAMP)
 	$(BIN)/python -m tests.arm.tree
+	@touch $@
+
 # A separate environment, because each of its processes imports tests/coverage_startup.py.
 $(MEASURED)/.installed: setup.py
 	$(PYTHON) -m venv --clear $(MEASURED)
