@@ -73,6 +73,12 @@ SHUT_DOWN = Procedure(
     "Shut down the whole cluster",
     ("poweroff", "flip disable service", "poweroff", "flip enable service"),
 )
+UPGRADE = Procedure(MAINTENANCE, "Upgrade flip", ("apt install", "health"))
+DOWNGRADE = Procedure(
+    "operations/upgrading.md",
+    "Downgrade to 0.2.0",
+    ("flip enable service", "flip edit", SAVE, "$EDITOR", "apt install", "health"),
+)
 
 MIGRATION = "guides/migration.md"
 IMPORT = Procedure(MIGRATION, "Import", ("flip import",))

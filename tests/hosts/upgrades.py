@@ -1,13 +1,18 @@
-"""Upgrades from the first packages and to the next Debian release, and the package's scripts."""
+"""Upgrades from earlier packages and to the next Debian release, and the package's scripts."""
 
 import json
 import shutil
 
 from hamcrest import assert_that, contains_string, equal_to, is_not
 
+from flip.config.parsing.document import parse
+from flip.version import NEXT
+from tests import manual
+from tests.config import pins
 from tests.hosts import packages
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import NEXT_RELEASE, build_base, build_upgradable_tree
+from tests.hosts.procedures import FILE, ProcedureCase
 from tests.hosts.traffic import Pings
 from tests.waiting import wait_until
 
@@ -26,6 +31,27 @@ FORMER_FILES = (
 # Code to append to the daemon's module: the start takes longer than `flip restart` waits.
 SLOW = "import os, time\nif os.getppid() == 1:\n    time.sleep(45)"
 IDLE = "[Service]\nExecStart=sleep infinity\n"
+
+HOOKS = {"type": "failover", "alive": "/bin/true", "down": "/bin/true"}
+MORE_SYSTEMS = {
+    "web": {**HOOKS, "provider": "address", "data": ["192.0.2.20"]},
+    "service": {**HOOKS, "exclusive": True, "data": ["job"]},
+}
+# What 0.2.0 lacks: each setting's place below `cluster.system`, and a value.
+NEW_SETTINGS = {
+    "connection_draining": (("ip", "config"), 5000),
+    "vip_first": (("web",), True),
+    "disabled": (("service",), True),
+}
+SCHEMA = {"$schema": "file:///usr/share/flip-ha/flip.schema.json"}
+
+
+def section_of(file, setting):
+    """Return the object of a file into which one of the `NEW_SETTINGS` goes."""
+    section = file["cluster"]["system"]
+    for name in NEW_SETTINGS[setting][0]:
+        section = section.setdefault(name, {})
+    return section
 
 
 def python_of(host):
@@ -188,6 +214,128 @@ class EarlierPackageTests(PackageCase):
         for text in self.everywhere(f"{FORBID}; {INSTALL}"):
             assert_that(text, contains_string("forbids restarting"))
         self.add_late_imports(systems)
+
+
+class RoundTripTests(ProcedureCase):
+    """From 0.2.0 to this version and back, with the commands of the manual."""
+
+    def setUp(self):
+        assert_that({*NEW_SETTINGS}, equal_to(pins.added_since("0.2.0")))
+        self.boot(3)
+        self.first = self.hosts[0]
+        shutil.copy(packages.earlier("2358fcfe"), self.network.shared)
+        self.everywhere("cd; cp /mnt/flip-ha_* .; cp /mnt/flip-ha.deb flip-ha_VERSION_amd64.deb")
+
+    def serve_with(self, package):
+        def add_systems(file):
+            file["cluster"]["system"] |= MORE_SYSTEMS
+            for server in file["servers"].values():
+                server["systems"] += MORE_SYSTEMS
+
+        self.everywhere(f"dpkg --install {package}")
+        self.initialize()
+        for host in self.hosts:
+            self.edit(host, f"$EDITOR {FILE}", add_systems)
+        self.start()
+        wait_until(lambda: all({*VIPS} & {*host.addresses()} for host in self.hosts), "a VIP each")
+
+    def committed(self):
+        return parse(self.first.run("flip config 2>/dev/null").encode())[0]
+
+    def apply_command(self, **settings):
+        """Write the committed configuration with new settings, and return how to commit it."""
+        file = self.committed()
+        for name, value in settings.items():
+            section_of(file, name)[name] = value
+        self.first.write("/root/new.json", json.dumps(file))
+        return "flip apply --yes /root/new.json"
+
+    def assert_new_settings_are_refused(self, old):
+        def assert_refused(command):
+            for line in (command, f"{command} --force"):
+                result = self.first.attempt(line)
+                assert_that(result.stdout, contains_string(f"on {old} does not support"), line)
+                assert_that(result.returncode, equal_to(1), line)
+
+        before = self.committed()
+        for name, (_, value) in NEW_SETTINGS.items():
+            assert_refused(self.apply_command(**{name: value}))
+        assert_refused("flip disable service --yes")
+        assert_that(self.committed(), equal_to(before))
+
+    def install(self, host, commands, version):
+        install, health = commands
+        text = self.type(host, install)
+        assert_that(text, contains_string(f"{host} was restarted, and runs flip {version}"))
+        self.type(host, health)
+
+    def upgrade(self):
+        for host in self.hosts:
+            if host is self.hosts[-1]:
+                self.assert_new_settings_are_refused(host)
+            self.install(host, manual.UPGRADE.commands(), NEXT)
+
+    def save_with_schema(self):
+        for host in self.hosts:
+            self.edit(host, f"$EDITOR {FILE}", lambda file: file.update(SCHEMA))
+            host.run(f"flip reload; flip config --save; grep vip_first {FILE}")
+
+    def downgrade(self):
+        enable, edit, save, edit_file, *installation = manual.DOWNGRADE.commands()
+        self.type(self.first, enable)
+        file = self.committed()
+        del file["key_file"]
+        for name in NEW_SETTINGS.keys() - {"disabled"}:
+            del section_of(file, name)[name]
+        self.first.write("/root/old.json", json.dumps(file))
+        self.type(self.first, f"EDITOR='cp /root/old.json' {edit}")
+        for host in self.hosts:
+            self.type(host, save)
+            self.edit(host, edit_file, lambda file: file.pop("$schema"))
+        for host in reversed(self.hosts):
+            self.install(host, installation, "0.2.0")
+            if host is self.hosts[-1]:
+                self.assert_new_settings_are_refused(host)
+
+    def assert_cluster_works(self):
+        """Assert that 0.2.0 can change, fail over and boot with the state that it has inherited."""
+        self.first.run("flip config --history; flip events; flip data add ip 192.0.2.13 --yes")
+        wait_until(lambda: self.holders("192.0.2.13"), "the new VIP is served")
+        self.first.cut_power()
+        self.wait_for_failover(self.first)
+        self.first.power_on()
+        self.first.wait_until_booted()
+        self.wait_until_healthy()
+        for journal in self.everywhere("flip reload; journalctl -u flip"):
+            assert_that(journal, is_not(contains_string("Traceback")))
+
+    def test_clients_notice_neither_the_upgrade_nor_the_new_settings_nor_the_downgrade(self):
+        def round_trip():
+            self.upgrade()
+            for name, (_, value) in NEW_SETTINGS.items():
+                self.first.run(self.apply_command(**{name: value}))
+                assert_that(section_of(self.committed(), name)[name], equal_to(value))
+            self.first.run("flip enable service --yes; flip disable service --yes")
+            self.save_with_schema()
+            self.downgrade()
+
+        self.serve_with("/mnt/flip-ha_0.2.0_*.deb")
+        self.assert_undisturbed(round_trip)
+        self.assert_cluster_works()
+
+    def test_downgrade_is_refused_until_even_false_settings_are_removed(self):
+        def downgrade_twice():
+            self.first.run(self.apply_command(**dict.fromkeys(NEW_SETTINGS, False)))
+            # Only the revision has the settings so far.
+            result = self.hosts[-1].attempt("dpkg --install /mnt/flip-ha_0.2.0_*.deb")
+            assert_that(result.stdout, contains_string("keeps running, also after a reboot"))
+            assert_that(result.returncode, equal_to(1))
+            self.save_with_schema()
+            self.downgrade()
+
+        self.serve_with("/mnt/flip-ha.deb")
+        self.assert_undisturbed(downgrade_twice)
+        self.assert_cluster_works()
 
 
 class ScriptTests(PackageCase):
