@@ -1,5 +1,6 @@
 """The images of the tests. Podman builds them, because a test host reaches no package mirror."""
 
+import atexit
 import os
 from functools import cache
 from pathlib import Path
@@ -74,5 +75,6 @@ def newer_image():
 def saved_image(name):
     """Return a file for ``docker load``, which is removed at exit."""
     archive = NamedTemporaryFile(prefix="flip-image-")  # noqa: SIM115
+    atexit.register(archive.close)
     on_builder("podman", "save", "--quiet", f"--output={archive.name}", name)
     return archive
