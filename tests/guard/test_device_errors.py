@@ -9,8 +9,8 @@ from flip.guard.fence import DeviceState, UnusableDevice
 from flip.guard.fencing import DeviceAccess, Fencing
 from flip.simulation.watchdog import DEVICE, WatchdogHandle
 from tests.guard.fakes import FakeLink
+from tests.guard.fenced_host import LEASE, TIMEOUT, Host
 from tests.guard.harness import A, FakeLock
-from tests.guard.test_fence import LEASE, TIMEOUT, Host
 
 
 def refuse(*arguments):
