@@ -29,6 +29,7 @@ DRAINED, RETURNED = ExclusionCause.DRAINED, ExclusionCause.RETURNED
 QUARANTINED = ExclusionCause.ALIVE_FAILED
 # The history names these, or a simulated host cannot start with a different value.
 FIXED = ("servers", "cluster", "systems", "system", "check", "name", "ip", "bind")
+LINK_USERS = ("_addresses", "service", "_links", "_users")
 # Quarantine ends early if one of these changes, because the next attempt may then succeed.
 ATTEMPT = (
     "alive",
@@ -145,7 +146,10 @@ def at_start(file, seed, id):
     with closing(World(file, seed)) as world:
         world.agree(file)
         world.start(id)
-        return derived.snapshot(world[id].node)
+        values = derived.snapshot(world[id].node)
+        world.run(1)  # it detects the interfaces that the file omits
+        later = derived.snapshot(world[id].node)
+        return values | {path: later[path] for path in later if path[:4] == LINK_USERS}
 
 
 def end_waits(world, excluded):
