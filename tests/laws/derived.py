@@ -25,6 +25,7 @@ HISTORY = {
     "_timeout_set_for",
     "_owned",  # the routes that flip removes if it finds them
     "_interfaces",  # detected after the start
+    "_is_starting_with_witness",  # until the node is first ready
     "_held_down",
     "_undecided",
     "_abandoned",  # by the previous run, under its names
