@@ -81,6 +81,11 @@ class ShowTests(SynchronousTestCase):
         )
         assert_that(shown, has_item("192.168.0.1 flip, flip2 4.6 s in 3.3 s, unless renewed"))
 
+    def test_voter_whose_grant_has_expired_is_omitted(self) -> None:
+        ages = {"flip": 0.2, "flip1": 33.0, "flip2": 0.4}
+        shown = self.shown({"192.168.0.1": POINT | {"granted": ages}})
+        assert_that(shown, has_item("192.168.0.1 flip, flip2 4.6 s in 3.3 s, unless renewed"))
+
     def test_pending_overdue_and_expired_leases_are_marked(self) -> None:
         shown = self.shown(
             {

@@ -567,7 +567,8 @@ def _show_leases(name: str, grants: Mapping[str, Any], page: Page) -> None:
         return
     rows: list[Row] = [["DATA POINT", "GRANTED BY", "LEASE LEFT", "RELEASE"]]
     for datum, point in points[:MOST_POINTS]:
-        granted = ", ".join(point["granted"]) or "none"
+        granting = [id for id, age in point["granted"].items() if age < grants["lease"]]
+        granted = ", ".join(granting) or "none"
         rows.append([datum, granted, _lease_left(point["left"]), _release_time(point)])
     page.table(rows)
     _show_omitted_count(len(points), page)
