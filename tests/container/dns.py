@@ -56,6 +56,7 @@ class ResolverTests(ContainerCase):
         for host in self.nodes:
             edited.write_text(dns.with_checks(host.run(f"EDITOR=cat\n{edit}")))
             host.run(f"EDITOR='cp {edited}'\n{edit}")
+            assert_that(host.run(commands("flip check")), contains_string("is valid for node"))
         self.start_pair()
 
     @contextmanager

@@ -36,7 +36,7 @@ def commands(words):
 
 
 INIT = commands("init --node")
-START = commands("--cap-add")
+START = commands("ALL --cap-add")
 
 
 def invitation(printed):
