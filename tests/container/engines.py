@@ -12,7 +12,14 @@ from pathlib import Path
 from shutil import copytree, ignore_patterns
 from tempfile import TemporaryDirectory
 
-from tests.container.images import IMAGES, built_image, configure, on_builder, saved_image
+from tests.container.images import (
+    CURRENT_IMAGE,
+    IMAGES,
+    built_image,
+    configure,
+    on_builder,
+    saved_image,
+)
 from tests.hosts.docker import start_docker
 from tests.hosts.machines import COMMAND_LIMIT, ENVIRONMENT, GATEWAY, ROOT, output
 from tests.waiting import wait_until
@@ -42,7 +49,7 @@ class EngineHost(ABC):
         self.case.addCleanup(self.remove_containers)
         log = os.path.abspath(f"{self.case.id()}.{self}.log")
         self.case.addCleanup(self.attempt, f"docker logs flip > '{log}' 2>&1")
-        self.install(built_image("flip:current"))
+        self.install(built_image(CURRENT_IMAGE))
 
     def __repr__(self):
         return self.name

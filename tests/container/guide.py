@@ -10,7 +10,7 @@ from unittest import SkipTest
 from hamcrest import assert_that, contains_string, equal_to, is_not, less_than
 
 from tests.container.engines import ContainerHost
-from tests.container.images import BASE_IMAGE, NEWER_VERSION, newer_image, on_builder
+from tests.container.images import BASE_IMAGE, CURRENT_IMAGE, NEWER_VERSION, newer_image, on_builder
 from tests.hosts import connections
 from tests.hosts.cluster import ENABLE, INSTALL, ClusterCase, report
 from tests.hosts.draining import assert_connections_survive, with_draining
@@ -281,7 +281,7 @@ class SizeTests(ContainerCase):
     """The image against the package."""
 
     def test_node_needs_at_most_a_tenth_more_memory_than_a_packaged_one(self):
-        for image in (BASE_IMAGE, "flip"):
+        for image in (BASE_IMAGE, CURRENT_IMAGE):
             size = on_builder("podman", "image", "inspect", "--format={{.Size}}", image)
             report(f"{image}: {int(size) / 1e6:.0f} MB")
         self.set_up_packaged_pair()

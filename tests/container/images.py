@@ -13,6 +13,7 @@ from tests.versions import state_version
 
 IMAGES = (ROOT / "build" / "images").resolve()  # the store that all hosts read
 BASE_IMAGE = "localhost/flip-test-base"
+CURRENT_IMAGE = "flip:current"
 NEWER_VERSION = "99.0"
 # These work without systemd, and where this machine is itself a container.
 SETTINGS = """\
