@@ -28,9 +28,18 @@ def released(pin):
 
 
 def accepted(generation):
-    """Return what a generation accepts; nothing can change at a place that the gate ignores."""
+    """Return what a generation accepts; nothing can change at a place that the gate ignores.
+
+    A generation that lacks a setting accepts none of its values.
+    """
     *_, latest = pins.read().values()
-    return released(latest) | {place: getattr(generation, field) for place, field in GATED.items()}
+    places = released(latest)
+    for place, field in GATED.items():
+        names = getattr(generation, field)
+        for name in places[place] - names:
+            places.pop(f"{place}.{name}", None)
+        places[place] = names
+    return places
 
 
 def differences(first, second):
