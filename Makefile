@@ -139,7 +139,7 @@ test-container: $(STAMP) deb  ## the image under Docker and Podman (as test-host
 		FLIP_TEST_ENGINE=$$engine PYTHONPATH=. $(BIN)/trial tests.container.guide tests.container.dns; \
 	done
 
-test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 8 minutes)
+test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 10 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios tests.interop.cutover_gateways
 
 test-draining: $(STAMP)  ## either owner dies in each phase of connection draining (root; about 10 minutes)

@@ -10,8 +10,10 @@ from collections.abc import Collection, Iterable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 
+from flip.cutover.vrrp import HEADER, VRRP
 from flip.errors import CutoverFailed, NoExitStatus
 from flip.kernel.interface import Link
+from flip.kernel.netlink.rtnetlink import pack
 from flip.subprocesses import run_command
 
 NFT_TIMEOUT = 60.0  # seconds; a large ruleset takes several
@@ -36,23 +38,34 @@ def bypass(macvlans: Iterable[tuple[Link, Link]], cleanup: ExitStack) -> None:
     _install("flip_cutover", chains, "Keeping a virtual MAC", cleanup)
 
 
-def mute(ips: Collection[str], links: Iterable[Link], cleanup: ExitStack) -> None:
+def mute(
+    ips: Collection[str], links: Iterable[Link], cleanup: ExitStack, macs: Collection[str] = ()
+) -> None:
     """Drop what this host announces or answers for other hosts' VIPs; this needs Linux 5.16.
 
-    A daemon takes over the VIPs of a peer that stops a moment earlier. As long as the neighbours do
-    not learn of that, they keep sending to the peer, where the VIPs still work.
+    A daemon takes over the VIPs of a peer that stops earlier or starts later. As long as the
+    neighbours do not learn of that, they keep sending to the peer, where the VIPs still work. The
+    peer's keepalived must not learn of it either, because with `nopreempt` it would stay a backup.
 
+    :param macs: the VIPs' virtual MACs. Any frame from one would redirect the switch.
     :raises CutoverFailed: nft is missing or fails.
     """
+    ipv4 = [ip for ip in ips if ":" not in ip]
+    ipv6 = [ip for ip in ips if ":" in ip]
+    # Matches the first address of a VRRP advertisement, once its length in bits is appended.
+    advertised = f"meta l4proto {VRRP} @th,{8 * HEADER}"
     by_match = {
-        "arp saddr ip": [ip for ip in ips if ":" not in ip],
-        "meta l4proto icmpv6 ip6 saddr": [ip for ip in ips if ":" in ip],
+        "arp saddr ip": ipv4,
+        "meta l4proto icmpv6 ip6 saddr": ipv6,
+        f"meta protocol ip {advertised},32": [f"0x{pack(ip).hex()}" for ip in ipv4],
+        f"meta protocol ip6 {advertised},128": [f"0x{pack(ip).hex()}" for ip in ipv6],
+        "ether saddr": macs,
     }
     rules = [
         f"{match} {{ {', '.join(listed)} }} drop" for match, listed in by_match.items() if listed
     ]
     chains = "".join(_chain(link, f'egress device "{link.name}"', *rules) for link in links)
-    _install("flip_cutover_mute", chains, "Stopping several owners at once", cleanup)
+    _install("flip_cutover_mute", chains, "A cutover with several owners", cleanup)
 
 
 def may_masquerade() -> bool:

@@ -131,6 +131,18 @@ def _responder(
         raise CutoverFailed(f"Cannot listen to ARP and neighbour discovery: {error}.") from error
 
 
+def announce_present(ips: Collection[str]) -> None:
+    """Announce those of these IP addresses that are on this host.
+
+    :raises CutoverFailed: a socket cannot be opened.
+    :raises AddressError: netlink fails.
+    """
+    table = listed()
+    if present := [address for address in table.addresses if address.ip in ips]:
+        with ExitStack() as cleanup:
+            _responder(table, present, table.links, cleanup).announce()
+
+
 def remove(addresses: Collection[Address]) -> None:
     """Remove the addresses that a daemon has left behind.
 

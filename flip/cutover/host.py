@@ -21,7 +21,7 @@ from tempfile import TemporaryFile
 from typing import Protocol, TypeVar
 
 from flip.cutover.firewall import may_masquerade, mute
-from flip.cutover.hold import Hold, hold, remove
+from flip.cutover.hold import Hold, announce_present, hold, remove
 from flip.cutover.masquerade import keep_masqueraded
 from flip.cutover.routes import keepalived_routes, lasting_routes
 from flip.cutover.vrrp import Advertisers, VrrpListener
@@ -58,8 +58,11 @@ class CutoverHost(Protocol):
     def announce(self) -> None:
         """Announce the held addresses."""
 
-    def mute(self, ips: Collection[str], cleanup: ExitStack) -> None:
-        """Drop what this host announces or answers for these IP addresses."""
+    def mute(self, ips: Collection[str], cleanup: ExitStack, macs: Collection[str] = ()) -> None:
+        """Drop what this host announces or answers for these VIPs, and their virtual MACs.
+
+        Afterwards, announce those that its daemon has kept, for example from an owner that failed.
+        """
 
     def may_masquerade(self) -> bool:
         """Return False if the host is known to have no masquerading rule."""
@@ -160,9 +163,10 @@ class LinuxHost:
         if self._held is not None:
             self._held.responder.announce()
 
-    def mute(self, ips: Collection[str], cleanup: ExitStack) -> None:
+    def mute(self, ips: Collection[str], cleanup: ExitStack, macs: Collection[str] = ()) -> None:
         links = [link for link in listed().links.values() if link.announces and link.port is None]
-        mute(ips, links, cleanup)
+        cleanup.callback(announce_present, ips)  # runs after the rules have been deleted
+        mute(ips, links, cleanup, macs)
 
     def permanent_ips(self) -> set[str]:
         addresses = listed().addresses

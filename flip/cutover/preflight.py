@@ -79,6 +79,15 @@ class CutoverScope:
         links = listed().links
         return {point for address in addresses if (point := self._point(address, links))}
 
+    def virtual_macs(self, ips: Iterable[str]) -> set[str]:
+        """Return the virtual MACs that are configured for these VIPs."""
+        configs = (
+            self.cluster.config_on(self.me, system.name, datum)
+            for ip in ips
+            for system, datum, _ in self._listings[ip]
+        )
+        return {str(mac).lower() for config in configs if (mac := config.get("virtual_mac"))}
+
     def _point(self, address: Address, links: Mapping[str, Link]) -> Point | None:
         """Return the data point of a VIP; a link-local IP on another link is not that VIP."""
         # `_listings` has each place where the configuration lists an IP. Only a link-local one can

@@ -7,11 +7,14 @@ VIPs working without a daemon. A rollback is the same procedure with the daemons
 
     step              an owner                               a standby
     HELD              puts the hold in place                 prepares likewise, without VIPs
-    STANDBYS_STOPPED  mutes the VIPs of any other owners     stops the outgoing daemon
-    STOPPED           stops the outgoing daemon, unmutes
+    STANDBYS_STOPPED                                         stops the outgoing daemon
+    STOPPED           stops the outgoing daemon
     OWNERS_STARTED    announces, starts the incoming daemon
     STARTED           waits until that serves                starts it, and waits likewise
     DONE              pauses, and checks again               the same
+
+Several owners cannot stop or start at exactly the same time, so a daemon may take over the VIPs of
+another owner for a while. Each owner therefore *mutes* those VIPs for as long as its hold lasts.
 
 A rollback begins at STANDBYS_STOPPED, and skips a daemon that is already stopped or running.
 
@@ -140,6 +143,7 @@ class Cutover:
     :param confirm: raises `CutoverFailed` if this host's checks are outdated once all have met.
     :param clock: returns monotonic seconds.
     :ivar interrupted: set this, for example in a signal handler, to request a rollback.
+    :ivar cleanup_failed: whether a part of the hold, such as an nftables table, has remained.
     """
 
     def __init__(
@@ -158,6 +162,7 @@ class Cutover:
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
         self.interrupted = False
+        self.cleanup_failed = False
         self._scope = scope
         self._peers = peers
         self._old = old
@@ -223,6 +228,7 @@ class Cutover:
         try:
             self._attended(cleanup.close)
         except FlipError as error:
+            self.cleanup_failed = True
             self._say(f"{error.details} Remove it yourself.")
 
     def _meet(self) -> None:
@@ -282,6 +288,8 @@ class Cutover:
         self._attended(partial(self._host.hold, self._addresses, cleanup))
         if self._addresses:
             self._say(f"Keeping {few([address.ip for address in self._addresses])} up.")
+            if any(state.owner for state in self._peers.states.values()):
+                self._mute(cleanup)
         self._complete(HELD)
 
     def _stop_in_turn(self, outgoing: ManagedDaemon) -> None:
@@ -289,16 +297,9 @@ class Cutover:
         owner = bool(self._addresses)
         if not owner:
             self._stop(outgoing)
-        muted = ExitStack()
-        try:
-            # Of several owners, the last to stop would take over the VIPs of the others.
-            if owner and any(state.owner for state in self._peers.states.values()):
-                self._mute(muted)
-            self._complete(STANDBYS_STOPPED)
-            if owner:
-                self._stop(outgoing)
-        finally:
-            self._attended(muted.close)  # before the barrier, so that the owners start together
+        self._complete(STANDBYS_STOPPED)
+        if owner:
+            self._stop(outgoing)
         self._complete(STOPPED)
 
     def _start_in_turn(self, incoming: ManagedDaemon) -> None:
@@ -338,9 +339,11 @@ class Cutover:
 
     def _mute(self, cleanup: ExitStack) -> None:
         """Keep this host from attracting the traffic of the other owners, if it is able to."""
-        ips = self._scope.vips.keys() - {address.ip for address in self._addresses}
+        own_ips = {address.ip for address in self._addresses}
+        ips = self._scope.vips.keys() - own_ips
+        macs = self._scope.virtual_macs(ips) - self._scope.virtual_macs(own_ips)
         try:
-            self._attended(partial(self._host.mute, ips, cleanup))
+            self._attended(partial(self._host.mute, ips, cleanup, macs))
         except CutoverFailed as error:
             self._say(f"{error.details} The other hosts' VIPs may be interrupted briefly.")
 

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import msgspec
 from hamcrest import assert_that, contains_string, empty, equal_to
 
-from flip.config import Problem
+from flip.config import Problem, load
 from flip.config.loading import read_document
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.revision import shared
@@ -221,6 +221,20 @@ class RefusalTests(CutoverCase):
             words = "cutover", "--from=keepalived", *COMMANDS, "-c", self.write()
             assert_that(self.flip(*words), equal_to(1))
             assert_that(self.err.getvalue(), contains_string(f"{file} changed after it was"))
+
+    def test_cutover_that_leaves_a_table_behind_does_not_exit_with_0(self):
+        self.patch(procedure.Cutover, "run", lambda one: setattr(one, "cleanup_failed", True))
+        self.patch(signal, "signal", lambda *_: None)
+        self.patch(select, "select", lambda *_: None)
+        words = "cutover", "--from=keepalived", *COMMANDS, "-c", self.write()
+        assert_that(self.flip(*words), equal_to(4))
+
+    def test_virtual_macs_are_those_of_the_given_vips(self):
+        second = "10.0.0.101"
+        self.system["data"].append({"id": second, "config": {"virtual_mac": "00:00:5E:00:01:34"}})
+        scope = preflight.CutoverScope(load(self.write()), "a", ())
+        assert_that(scope.virtual_macs([second]), equal_to({"00:00:5e:00:01:34"}))
+        assert_that(scope.virtual_macs([VIP]), empty())
 
     def test_script_that_keepalived_is_running_must_end(self):
         def refuse(*_):

@@ -124,6 +124,7 @@ class FakeHost:
         self.lan, self.id = lan, id
         self.running, self.added, self.held, self.muted = {lan.old}, set(ips), set(), set()
         self.served = set(lan.homes)
+        self.macs, self.muted_macs = {}, set()
         self.vips = {ip: (ip, ip) for ip in lan.homes}
         self.plan, self.refusal, self.delay, self.takeover = "plan", None, 0.0, TAKEOVER
         self.omitted, self.preempts, self.deaf_to = False, True, lambda datagram: False
@@ -237,8 +238,9 @@ class FakeHost:
     def announce(self):
         pass
 
-    def mute(self, ips, cleanup):
+    def mute(self, ips, cleanup, macs=()):
         self.muted = set(ips)
+        self.muted_macs = set(macs)
         cleanup.callback(self._do, "unmute")
         cleanup.callback(self.muted.clear)
         self._step("mute")
@@ -272,6 +274,9 @@ class FakeHost:
 
     def points(self, addresses):
         return {self.vips[one.ip] for one in addresses}
+
+    def virtual_macs(self, ips):
+        return {self.macs[ip] for ip in ips if ip in self.macs}
 
     # socket
 

@@ -28,8 +28,6 @@ LAYOUTS = (
     {"old": NEW, "a": [], "b": [VIP]},
 )
 FAULTS = ("failure", "death", "interrupt", "hang", "slow")
-# A documented limit: if one of several owners is this late, another may claim its VIPs for a while.
-TWO_OWNERS, LATE = 1, {("hang", "stop keepalived"), ("hang", "start flip"), ("slow", "start flip")}
 HARMLESS = ("mute", "list the ruleset", "release")  # the cutover goes on if one of these fails
 CASES = [*product(range(len(LAYOUTS)), FAULTS, "abc", range(14))]
 
@@ -81,6 +79,24 @@ class ProcedureTests(ProcedureCase):
         lan, a, _ = pair()
         a.faults["start flip"] = "slow"
         self.assert_ends(lan, 0)
+
+    def test_owner_that_starts_late_keeps_its_clients(self):
+        for old in (OLD, NEW):
+            lan = Lan(old, **LAYOUTS[1])
+            lan.hosts["a"].faults[f"start {lan.new}"] = "slow"
+            self.assert_ends(lan, 0)
+
+    def test_owner_that_starts_late_in_a_rollback_keeps_its_clients(self):
+        lan = Lan(**LAYOUTS[1])
+        lan.hosts["a"].faults = {"start flip": "hang", "start keepalived": "slow"}
+        self.assert_ends(lan, 1)
+
+    def test_owner_mutes_only_the_virtual_macs_that_it_does_not_use(self):
+        for second_mac, muted in (("y", {"y"}), ("x", set())):
+            lan = Lan(**LAYOUTS[1])
+            lan.hosts["a"].macs = {VIP: "x", SECOND: second_mac}
+            self.assert_ends(lan, 0)
+            assert_that(lan.hosts["a"].muted_macs, equal_to(muted))
 
     def test_different_plans_are_refused(self):
         lan, a, b = pair()
@@ -145,8 +161,16 @@ class ProcedureTests(ProcedureCase):
 
     def test_rollback_completes_although_the_muting_cannot_be_undone(self):
         lan = Lan(**LAYOUTS[1])
-        lan.hosts["a"].faults["unmute"] = "hang"
+        lan.hosts["a"].faults = {"start flip": "failure", "unmute": "hang"}
         self.assert_ends(lan, 1)
+
+    def test_muting_that_cannot_be_undone_is_reported(self):
+        lan = Lan(**LAYOUTS[1])
+        a, b, _ = lan.hosts.values()
+        a.faults["unmute"] = "failure"
+        self.assert_ends(lan, 0)
+        assert_that(a.lines, has_item("Cannot unmute. Remove it yourself."))
+        assert_that((a.cutover.cleanup_failed, b.cutover.cleanup_failed), equal_to((True, False)))
 
     def test_failed_rollback_has_its_own_status(self):
         lan, a, _ = pair()
@@ -204,6 +228,4 @@ class FaultTests(ProcedureCase):
                 lan.hosts[id].faults[step] = fault
                 lan.run()
                 name = "".join(lan.hosts[id].steps[step : step + 1])
-                if layout == TWO_OWNERS and (fault, name) in LATE:
-                    lan.violations -= {one for one in lan.violations if "has taken" in one}
                 self.assert_truth(lan, f"{case}: {name}")

@@ -16,13 +16,14 @@ from tests.network.namespaces import Lan
 from tests.waiting import LIMIT, wait_until
 
 VIP, VIP6, MAC = "10.77.0.100", "fd77::100", "00:00:5e:00:01:33"
+SECOND, SECOND_MAC = "10.77.0.101", "00:00:5e:00:01:34"
 CONNECTIONS = 20
 REMOTE = "10.99.0.1"  # an address of the client, which the hosts reach only by a virtual route
 ROUTE, RULE = "10.99.0.0/24 via {gateway} table 100", f"from {VIP} table 100"
 KEEPALIVED = """
-vrrp_instance web {{
+vrrp_instance {name} {{
     interface eth0
-    virtual_router_id 51
+    virtual_router_id {router}
     priority {priority}
     advert_int 1
     virtual_ipaddress {{
@@ -49,6 +50,7 @@ class CutoverLab:
 
     :ivar system: flip's settings for the VIPs, and `settings` all of its file.
     :ivar slow: the hosts whose stop commands take effect late.
+    :ivar late: the hosts whose start commands do.
     """
 
     def __init__(self, case, count=2):
@@ -58,6 +60,7 @@ class CutoverLab:
         *hosts, self.client = cleanup.enter_context(Lan(count + 1, alone=False)).hosts
         self.hosts = dict(zip("abc", hosts, strict=False))
         self.slow = set()
+        self.late = set()
         self.system = {
             "provider": "address",
             "type": "failover",
@@ -83,8 +86,9 @@ class CutoverLab:
         """Write all files, and start HAProxy and keepalived; `more` extends its instance."""
         self.client.popen(sys.executable, "-I", connections.__file__, "serve")
         for rank, (id, host) in enumerate(self.hosts.items()):
+            priority = 150 - 10 * rank
             self.path(id, "keepalived.conf").write_text(
-                KEEPALIVED.format(priority=150 - 10 * rank, vip=VIP, more=more)
+                KEEPALIVED.format(name="web", router=51, priority=priority, vip=VIP, more=more)
             )
             self.path(id, "haproxy.cfg").write_text(HAPROXY.format(backend=self.client.address))
             files = self.path(id, "haproxy.cfg"), "-p", self.path(id, "haproxy.pid")
@@ -94,6 +98,25 @@ class CutoverLab:
             wait_until(lambda: VIP in self.ips("a"), "keepalived serves on a")
         listening = "ss", "-Hltn", f"sport = {connections.PORT}"
         wait_until(lambda: self.client.run(*listening).stdout, "the backend listens")
+
+    def start_two_owners(self, more=""):
+        """Like `start`, with a second instance whose master is b."""
+        self.system["type"] = "shard"
+        self.system["data"] = [
+            {"id": f"{vip}/24", "config": {"virtual_mac": "use_vmac" in more and mac}}
+            for vip, mac in ((VIP, MAC), (SECOND, SECOND_MAC))
+        ]
+        self.start(more)
+        for id, priority in (("b", 150), ("a", 100)):
+            instance = KEEPALIVED.format(
+                name="second", router=52, priority=priority, vip=SECOND, more=more
+            )
+            with self.path(id, "keepalived.conf").open("a") as file:
+                file.write(instance)
+            log = self.path(id, "other.log")
+            wait_until(lambda log=log: "(web) Entering" in log.read_text(), "keepalived runs")
+            self.hosts[id].run("kill", "-HUP", self.path(id, "other.pid").read_text().strip())
+            wait_until(lambda: SECOND in self.ips("b"), "keepalived serves on b")
 
     def write(self, id):
         own = {"state_dir": str(self.path(id, "state")), "control": str(self.path(id, "sock"))}
@@ -111,6 +134,8 @@ class CutoverLab:
         for role, command in daemons.items():
             pid, log = self.path(id, f"{role}.pid"), self.path(id, f"{role}.log")
             start = START.format(pid=pid, command=command, log=log)
+            if id in self.late:
+                start = f"sleep 2; {start}"
             options[f"--start-{role}"] = shlex.join(["sh", "-c", start])
             options[f"--stop-{role}"] = shlex.join(["sh", "-c", f"{pause}kill $(cat {pid})"])
         return options

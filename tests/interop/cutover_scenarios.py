@@ -5,7 +5,7 @@ import signal
 from hamcrest import assert_that, contains_string, equal_to, is_not
 
 from tests.interop.cutover_case import CutoverCase
-from tests.interop.cutover_lab import MAC, VIP, Clients, CutoverLab, ended
+from tests.interop.cutover_lab import MAC, SECOND, VIP, Clients, CutoverLab, ended
 from tests.waiting import wait_until
 
 
@@ -33,21 +33,34 @@ class ScenarioTests(CutoverCase):
         lab.cut_over("--to")
         self.assert_undisturbed(clients)
 
-    def test_two_owners_switch_without_disturbing_clients(self):
-        """Each host is the master of one instance, and b is slow to stop its daemon."""
-        lab, second = CutoverLab(self), "10.77.0.101"
-        lab.system |= {"type": "shard", "data": [f"{VIP}/24", second]}
-        lab.start()
-        for id, priority in (("a", 100), ("b", 150)):
-            with lab.path(id, "keepalived.conf").open("a") as file:
-                file.write(
-                    f"vrrp_instance second {{\ninterface eth0\nvirtual_router_id 52\n"
-                    f"priority {priority}\nvirtual_ipaddress {{\n{second}\n}}\n}}\n"
-                )
-            lab.hosts[id].run("kill", "-HUP", lab.path(id, "other.pid").read_text().strip())
-        wait_until(lambda: second in lab.ips("b") and second not in lab.ips("a"), "b serves")
+    def two_owners_there_and_back(self, more=""):
+        """Each host is the master of one instance; b is slow to stop a daemon, and a to start."""
+        lab = CutoverLab(self)
+        lab.start_two_owners(more)
         lab.slow.add("b")
-        self.there_and_back(lab, (VIP, second))
+        lab.late.add("a")
+        self.there_and_back(lab, (VIP, SECOND))
+
+    def test_two_owners_switch_without_disturbing_clients(self):
+        self.two_owners_there_and_back()
+
+    def test_two_owners_keep_their_vips_without_preemption(self):
+        self.two_owners_there_and_back("nopreempt")
+
+    def test_two_owners_keep_their_virtual_macs(self):
+        self.two_owners_there_and_back("use_vmac")
+
+    def test_two_owners_roll_back_without_disturbing_clients(self):
+        lab = CutoverLab(self)
+        lab.start_two_owners()
+        lab.late.add("a")
+        before, clients = [*map(lab.network, lab.hosts)], Clients(lab, (VIP, SECOND))
+        commands = lab.begin("a", "--from"), lab.begin("b", "--from", "--start-flip", "false")
+        for status, text in map(ended, commands):
+            assert_that(status, equal_to(1), text)
+            assert_that(text, contains_string("keepalived is in charge"))
+        self.assert_undisturbed(clients)
+        assert_that([*map(lab.network, lab.hosts)], equal_to(before))
 
     def test_hangup_while_no_daemon_runs_rolls_back(self):
         lab = CutoverLab(self)

@@ -47,6 +47,7 @@ TIMEOUT = 100  # seconds; more than the TimeoutStartSec of flip's unit
 REFUSED = 1
 NOT_ROLLED_BACK = 3
 NOT_ENABLED = 4
+NOT_CLEANED_UP = NOT_ENABLED  # in both cases, the new daemon runs and the operator must act
 
 _HIGHEST_PORT = 65535
 INTERRUPTING = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT, signal.SIGTSTP)
@@ -198,7 +199,8 @@ def run(args: argparse.Namespace) -> int:
             print(f"flip cutover: {error}", file=sys.stderr)
             return NOT_ROLLED_BACK
     _report(f"{new.name} has replaced {old.name} on {config.id}, and holds {vip_count} here.")
-    return _make_permanent(old, new)
+    status = _make_permanent(old, new)
+    return NOT_CLEANED_UP if cutover.cleanup_failed else status
 
 
 def _run_check(
