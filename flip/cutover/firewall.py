@@ -17,6 +17,12 @@ from flip.kernel.netlink.rtnetlink import pack
 from flip.subprocesses import run_command
 
 NFT_TIMEOUT = 60.0  # seconds; a large ruleset takes several
+_IPV4_HEADER = 20  # bytes
+_IPV6_HEADER = 40
+# The first address in a VRRP advertisement, by its offset and length in bits. The offset counts
+# from the IP header, because Linux before 6.7 misplaces the transport header of outgoing frames.
+_ADVERTISED_IPV4 = f"ip protocol {VRRP} @nh,{8 * (_IPV4_HEADER + HEADER)},32"
+_ADVERTISED_IPV6 = f"ip6 nexthdr {VRRP} @nh,{8 * (_IPV6_HEADER + HEADER)},128"
 
 
 def bypass(macvlans: Iterable[tuple[Link, Link]], cleanup: ExitStack) -> None:
@@ -52,13 +58,11 @@ def mute(
     """
     ipv4 = [ip for ip in ips if ":" not in ip]
     ipv6 = [ip for ip in ips if ":" in ip]
-    # Matches the first address of a VRRP advertisement, once its length in bits is appended.
-    advertised = f"meta l4proto {VRRP} @th,{8 * HEADER}"
     by_match = {
         "arp saddr ip": ipv4,
         "meta l4proto icmpv6 ip6 saddr": ipv6,
-        f"meta protocol ip {advertised},32": [f"0x{pack(ip).hex()}" for ip in ipv4],
-        f"meta protocol ip6 {advertised},128": [f"0x{pack(ip).hex()}" for ip in ipv6],
+        _ADVERTISED_IPV4: [f"0x{pack(ip).hex()}" for ip in ipv4],
+        _ADVERTISED_IPV6: [f"0x{pack(ip).hex()}" for ip in ipv6],
         "ether saddr": macs,
     }
     rules = [
