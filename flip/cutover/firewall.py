@@ -17,6 +17,8 @@ from flip.kernel.netlink.rtnetlink import pack
 from flip.subprocesses import run_command
 
 NFT_TIMEOUT = 60.0  # seconds; a large ruleset takes several
+_BYPASS_TABLE = "flip_cutover"
+_MUTE_TABLE = "flip_cutover_mute"
 _IPV4_HEADER = 20  # bytes
 _IPV6_HEADER = 40
 # The first address in a VRRP advertisement, by its offset and length in bits. The offset counts
@@ -41,7 +43,7 @@ def bypass(macvlans: Iterable[tuple[Link, Link]], cleanup: ExitStack) -> None:
         )
         for link, parent in macvlans
     )
-    _install("flip_cutover", chains, "Keeping a virtual MAC", cleanup)
+    _install(_BYPASS_TABLE, chains, "Keeping a virtual MAC", cleanup)
 
 
 def mute(
@@ -69,7 +71,24 @@ def mute(
         f"{match} {{ {', '.join(listed)} }} drop" for match, listed in by_match.items() if listed
     ]
     chains = "".join(_chain(link, f'egress device "{link.name}"', *rules) for link in links)
-    _install("flip_cutover_mute", chains, "A cutover with several owners", cleanup)
+    _install(_MUTE_TABLE, chains, "A cutover with several owners", cleanup)
+
+
+def remove_leftover_tables() -> None:
+    """Delete the tables of an earlier command that was killed.
+
+    :raises CutoverFailed: nft hangs, or cannot delete one.
+    """
+    if shutil.which("nft") is None:
+        return
+    try:
+        done = run_command(("nft", "list", "tables"), timeout=NFT_TIMEOUT, own_session=True)
+    except NoExitStatus as error:
+        raise CutoverFailed(f"nft cannot list the tables: {error.details}.") from error
+    tables = done.stdout.splitlines()  # none if the kernel lacks nftables
+    for name in (_BYPASS_TABLE, _MUTE_TABLE):
+        if f"table netdev {name}" in tables:
+            _nft(f"delete table netdev {name}\n", name)
 
 
 def may_masquerade() -> bool:

@@ -26,7 +26,7 @@ from contextlib import ExitStack
 from typing import NamedTuple
 
 from flip.addresses.unmanaged import CUTOVER_INTERFACE
-from flip.cutover.firewall import bypass
+from flip.cutover.firewall import bypass, remove_leftover_tables
 from flip.cutover.responder import NeighbourResponder
 from flip.cutover.routes import add_copies, remove_copies
 from flip.cutover.uplinks import LoopbackCopy, only_sources
@@ -82,6 +82,7 @@ def hold(addresses: Collection[Address], cleanup: ExitStack) -> Hold | None:
     sources = only_sources(table, addresses)  # the VIPs on links that have no other address
     _add_to_device(kernel, addresses, set(sources), cleanup)
     remove_copies(kernel)  # routes that an earlier, killed command has left
+    remove_leftover_tables()
     if not addresses:
         return None
     loopback = LoopbackCopy(kernel, table, sources, cleanup)

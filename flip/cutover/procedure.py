@@ -317,6 +317,12 @@ class Cutover:
         self._complete(STARTED)
         self._settle()
         self._wait_until(lambda: self._why_not_serving(incoming))
+        present_ips = {address.ip for address in self._scope.present()}
+        if gained := present_ips - {address.ip for address in self._addresses}:
+            self._say(
+                f"{incoming.name} has also put {few(sorted(gained))} on this host. That resets any"
+                " connections to the previous owner."
+            )
 
     def _check_routes(self) -> None:
         """Fail if a route or rule exists only as the copy that the hold will remove."""

@@ -15,7 +15,7 @@ from flip.config import Problem, load
 from flip.config.loading import read_document
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.revision import shared
-from flip.cutover import checklist, daemons, preflight, procedure, scripts
+from flip.cutover import checklist, daemons, firewall, preflight, procedure, scripts
 from flip.cutover.keepalived import Keepalived
 from flip.errors import CutoverFailed
 from flip.hooks.units import Unit
@@ -328,6 +328,14 @@ class RepetitionTests(CutoverCase):
         self.running ^= {"keepalived", "flip"}
         self.patch(checklist, "rehearse", None)
         self.patch(select, "select", lambda *_: None)
+        self.tables = ["flip_cutover_mute"]
+        self.patch(firewall, "remove_leftover_tables", self.tables.clear)
+
+    def test_table_of_a_killed_command_is_deleted_but_not_by_a_check(self):
+        self.accepted()
+        assert_that(self.tables, equal_to(["flip_cutover_mute"]))
+        assert_that(self.flip("cutover", "--from=keepalived", "-c", self.write()), equal_to(0))
+        assert_that(self.tables, empty())
 
     def test_finished_cutover_succeeds_and_sets_the_units_for_the_next_boot(self):
         self.accepted()

@@ -91,6 +91,13 @@ class ProcedureTests(ProcedureCase):
         lan.hosts["a"].faults = {"start flip": "hang", "start keepalived": "slow"}
         self.assert_ends(lan, 1)
 
+    def test_vip_that_changes_its_host_is_reported(self):
+        lan = Lan(**LAYOUTS[1])
+        a, b, _ = lan.hosts.values()
+        a.faults["start flip"] = "death"
+        lan.run()
+        assert_that(b.lines, has_item(starts_with(f"keepalived has also put {VIP} on this host.")))
+
     def test_owner_mutes_only_the_virtual_macs_that_it_does_not_use(self):
         for second_mac, muted in (("y", {"y"}), ("x", set())):
             lan = Lan(**LAYOUTS[1])

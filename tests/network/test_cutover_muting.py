@@ -3,7 +3,7 @@
 import sys
 from subprocess import PIPE
 
-from hamcrest import assert_that, equal_to
+from hamcrest import assert_that, contains_string, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.network.namespaces import Lan, unavailable
@@ -12,15 +12,21 @@ from tests.waiting import LIMIT, wait_until
 
 MUTED_IPS, OWN_IPS = ("10.77.0.100", "fd77::100"), ("10.77.0.101", "fd77::101")
 MUTED_MAC, OWN_MAC = "00:00:5e:00:01:33", "00:00:5e:00:01:34"
-ABSENT = "10.77.0.102"  # a muted VIP that the host does not take
+ABSENT = "10.77.0.102", "fd77::102"  # muted VIPs that the host does not take
 MUTE = f"""
 import sys
 from contextlib import ExitStack
 from flip.cutover.host import LinuxHost
 with ExitStack() as cleanup:
-    LinuxHost(None).mute({(ABSENT, *MUTED_IPS)}, cleanup, [{MUTED_MAC!r}])
+    LinuxHost(None).mute({ABSENT + MUTED_IPS}, cleanup, [{MUTED_MAC!r}])
     print("muted", flush=True)
     sys.stdin.read()
+"""
+HOLD = """
+from contextlib import ExitStack
+from flip.cutover.hold import hold
+with ExitStack() as cleanup:
+    hold([], cleanup)
 """
 # These two exit with ENOBUFS if their packet is dropped.
 ADVERTISE = """
@@ -67,7 +73,7 @@ class MutingTests(SynchronousTestCase):
         assert_that(sent, equal_to([OWN_MAC]))
 
     def test_vips_that_the_daemon_has_kept_are_announced_afterwards(self):
-        for ip in (ABSENT, *MUTED_IPS):
+        for ip in ABSENT + MUTED_IPS:
             entry = ip, "lladdr", MUTED_MAC, "dev", "eth0", "nud", "stale"
             self.client.run("ip", "neighbour", "add", *entry)
         for ip in MUTED_IPS:
@@ -75,4 +81,17 @@ class MutingTests(SynchronousTestCase):
         self.command.communicate(timeout=LIMIT)
         mac = self.host.mac()
         wait_until(lambda: {*map(self.client.neighbour, MUTED_IPS)} == {mac}, "the announcements")
-        assert_that(self.client.neighbour(ABSENT), equal_to(MUTED_MAC))
+        assert_that({*map(self.client.neighbour, ABSENT)}, equal_to({MUTED_MAC}))
+
+    def test_nft_can_list_the_rules(self):
+        """nft 1.0.6 accepts some raw matches with a set, and then crashes when it lists them."""
+        for options in ((), ("--json",)):
+            listing = self.host.run("nft", *options, "list", "ruleset").stdout
+            assert_that(listing, contains_string("flip_cutover_mute"))
+
+    def test_next_cutover_deletes_only_the_table_of_a_killed_command(self):
+        self.command.kill()
+        self.command.communicate(timeout=LIMIT)
+        self.host.run("nft", "add", "table", "netdev", "other")
+        self.host.run(sys.executable, "-c", HOLD)
+        assert_that(self.host.run("nft", "list", "tables").stdout, equal_to("table netdev other\n"))

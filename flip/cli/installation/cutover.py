@@ -135,6 +135,7 @@ def _positive(text: str) -> int:
 def run(args: argparse.Namespace) -> int:
     from flip.config.loading import refuse_join_file
     from flip.cutover.checklist import Checklist
+    from flip.cutover.firewall import remove_leftover_tables
     from flip.cutover.host import LinuxHost
     from flip.cutover.preflight import CutoverScope
     from flip.cutover.procedure import Cutover
@@ -160,6 +161,8 @@ def run(args: argparse.Namespace) -> int:
         """Check this host; return whether flip must acquire its VIPs before standbys start."""
         if already_done:
             checklist.check_finished()
+            if not args.check:
+                remove_leftover_tables()
             return False
         return checklist.check(
             omits=bool(args.without),
