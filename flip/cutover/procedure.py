@@ -229,7 +229,7 @@ class Cutover:
             self._attended(cleanup.close)
         except FlipError as error:
             self.cleanup_failed = True
-            self._say(f"{error.details} Remove it yourself.")
+            self._say(f"{error.details} Remove it yourself, or a later failover can fail.")
 
     def _meet(self) -> None:
         """Wait for the command on every other host, and agree with them; this changes nothing."""

@@ -222,12 +222,21 @@ class RefusalTests(CutoverCase):
             assert_that(self.flip(*words), equal_to(1))
             assert_that(self.err.getvalue(), contains_string(f"{file} changed after it was"))
 
-    def test_cutover_that_leaves_a_table_behind_does_not_exit_with_0(self):
-        self.patch(procedure.Cutover, "run", lambda one: setattr(one, "cleanup_failed", True))
+    def cut_over(self, run):
+        """Return the command's exit status, with `run` in place of the procedure."""
+        self.patch(procedure.Cutover, "run", run)
         self.patch(signal, "signal", lambda *_: None)
         self.patch(select, "select", lambda *_: None)
-        words = "cutover", "--from=keepalived", *COMMANDS, "-c", self.write()
-        assert_that(self.flip(*words), equal_to(4))
+        return self.flip("cutover", "--from=keepalived", *COMMANDS, "-c", self.write())
+
+    def test_cutover_that_leaves_a_table_behind_does_not_exit_with_0(self):
+        status = self.cut_over(lambda cutover: setattr(cutover, "cleanup_failed", True))
+        assert_that(status, equal_to(4))
+
+    def test_vips_are_counted_again_after_the_cutover(self):
+        self.system["data"].append("10.0.0.101")
+        self.cut_over(lambda _: self.addresses.append(on("10.0.0.101")))
+        self.printed("and holds 2 of 2 VIPs here")
 
     def test_virtual_macs_are_those_of_the_given_vips(self):
         second = "10.0.0.101"
@@ -336,6 +345,14 @@ class RepetitionTests(CutoverCase):
         assert_that(self.tables, equal_to(["flip_cutover_mute"]))
         assert_that(self.flip("cutover", "--from=keepalived", "-c", self.write()), equal_to(0))
         assert_that(self.tables, empty())
+
+    def test_table_that_cannot_be_deleted_has_status_4(self):
+        def fail():
+            raise CutoverFailed("nft fails.")
+
+        self.patch(firewall, "remove_leftover_tables", fail)
+        assert_that(self.flip("cutover", "--from=keepalived", "-c", self.write()), equal_to(4))
+        assert_that(self.err.getvalue(), contains_string("flip cutover: nft fails. Delete"))
 
     def test_finished_cutover_succeeds_and_sets_the_units_for_the_next_boot(self):
         self.accepted()

@@ -176,7 +176,7 @@ class ProcedureTests(ProcedureCase):
         a, b, _ = lan.hosts.values()
         a.faults["unmute"] = "failure"
         self.assert_ends(lan, 0)
-        assert_that(a.lines, has_item("Cannot unmute. Remove it yourself."))
+        assert_that(a.lines, has_item(starts_with("Cannot unmute. Remove it yourself")))
         assert_that((a.cutover.cleanup_failed, b.cutover.cleanup_failed), equal_to((True, False)))
 
     def test_failed_rollback_has_its_own_status(self):

@@ -135,7 +135,6 @@ def _positive(text: str) -> int:
 def run(args: argparse.Namespace) -> int:
     from flip.config.loading import refuse_join_file
     from flip.cutover.checklist import Checklist
-    from flip.cutover.firewall import remove_leftover_tables
     from flip.cutover.host import LinuxHost
     from flip.cutover.preflight import CutoverScope
     from flip.cutover.procedure import Cutover
@@ -161,8 +160,6 @@ def run(args: argparse.Namespace) -> int:
         """Check this host; return whether flip must acquire its VIPs before standbys start."""
         if already_done:
             checklist.check_finished()
-            if not args.check:
-                remove_leftover_tables()
             return False
         return checklist.check(
             omits=bool(args.without),
@@ -179,7 +176,7 @@ def run(args: argparse.Namespace) -> int:
             return BAD_CONFIGURATION if isinstance(error, ConfigError) else REFUSED
         if already_done:
             _report(f"{new.name} has already replaced {old.name}, and holds {vip_count} here.")
-            return 0 if args.check else _make_permanent(old, new)
+            return 0 if args.check else max(_remove_leftovers(), _make_permanent(old, new))
         if args.check:
             _report(f"{config.id} has {vip_count}, and is ready for the cutover to {new.name}.")
             return 0
@@ -201,6 +198,7 @@ def run(args: argparse.Namespace) -> int:
         except RollbackFailed as error:
             print(f"flip cutover: {error}", file=sys.stderr)
             return NOT_ROLLED_BACK
+    vip_count = portion(len(scope.present()), len(scope.vips), "VIP")  # keepalived may move some
     _report(f"{new.name} has replaced {old.name} on {config.id}, and holds {vip_count} here.")
     status = _make_permanent(old, new)
     return NOT_CLEANED_UP if cutover.cleanup_failed else status
@@ -295,6 +293,19 @@ def _refused(error: FlipError) -> None:
     """Print why the cutover does not begin; a `ConfigError` begins with the file's name."""
     prefix = "" if isinstance(error, ConfigError) else "flip cutover: "
     print(f"{prefix}{error}", file=sys.stderr, flush=True)
+
+
+def _remove_leftovers() -> int:
+    """Delete the nftables tables of an earlier command; return the exit status."""
+    from flip.cutover.firewall import remove_leftover_tables
+
+    try:
+        remove_leftover_tables()
+    except CutoverFailed as error:
+        advice = "Delete any flip_cutover table yourself, or a failover to this host can fail."
+        print(f"flip cutover: {error.details} {advice}", file=sys.stderr)
+        return NOT_CLEANED_UP
+    return 0
 
 
 def _make_permanent(old: ManagedDaemon, new: ManagedDaemon) -> int:
