@@ -1,6 +1,10 @@
 """A stand-in for Debian's slim image, so that the tests need no image registry."""
 
-from tests.hosts.machines import derive_tree
+from tests.hosts.machines import GATEWAY, derive_tree
+
+BASE_IMAGE = "docker.io/library/debian:12-slim"
+MIRROR_PORT = 8000
+MIRROR = f"http://{GATEWAY}:{MIRROR_PORT}/"
 
 # Leaves the packages that Debian requires, without their documentation.
 SLIM = """
@@ -14,8 +18,17 @@ for name in doc info locale man; do
     echo "path-exclude /usr/share/$name/*"
 done > /etc/dpkg/dpkg.cfg.d/slim
 """
+USE_MIRROR = f"""
+echo 'deb [trusted=yes] {MIRROR} ./' > /etc/apt/sources.list
+cat > /etc/pip.conf <<EOF
+[global]
+no-index = true
+find-links = {MIRROR}
+trusted-host = {GATEWAY}
+EOF
+"""
 
 
 def slim_tree():
-    """Return the files of the base image, which are created on first use."""
-    return derive_tree(["slim"], SLIM)
+    """Return the files of the base image, whose apt and pip download from `MIRROR`."""
+    return derive_tree(["slim", "mirrored"], SLIM + USE_MIRROR)

@@ -1,36 +1,64 @@
 """Hosts with Docker or Podman: each is a network namespace with its own containers and volumes.
 
 The engine runs inside that namespace, so ``--network host`` never means this machine's network.
+The first host of a run builds the image. Later hosts start with its images, because building or
+loading them takes longer than most tests.
 """
 
+import atexit
 import json
 import os
+import shlex
 import subprocess
 from abc import ABC, abstractmethod
 from datetime import UTC, datetime
 from pathlib import Path
-from shutil import copytree, ignore_patterns
-from tempfile import TemporaryDirectory
+from shutil import copytree, ignore_patterns, rmtree
+from tempfile import mkdtemp
 
-from tests.container.images import (
-    CURRENT_IMAGE,
-    IMAGES,
-    built_image,
-    configure,
-    on_builder,
-    saved_image,
-)
+from tests.container.base import BASE_IMAGE, slim_tree
+from tests.container.mirror import mirror
 from tests.hosts.docker import start_docker
 from tests.hosts.machines import COMMAND_LIMIT, ENVIRONMENT, GATEWAY, ROOT, output
+from tests.manual import DOCS
+from tests.proxy_guide import step
+from tests.required import require
 from tests.waiting import wait_until
+
+GUIDE = DOCS / "guides" / "containers.md"
+BUILD_LIMIT = 1800  # seconds
+# A stand-in for ssh, which runs the script that each host leaves in the directory LOGINS.
+SSH = 'ssh() { login=$LOGINS/$1; shift; sh "$login" "$*"; }\n'
+# These work without systemd, and where this machine is itself a container.
+PODMAN_SETTINGS = """\
+[containers]
+default_ulimits = ["nofile=1024:1024", "nproc=4096:4096"]
+log_driver = "k8s-file"
+[engine]
+runtime = "runc"
+cgroup_manager = "cgroupfs"
+events_logger = "none"
+lock_type = "file"
+tmp_dir = "{directory}/tmp"
+"""
+PODMAN_STORAGE = """\
+[storage]
+driver = "overlay"
+graphroot = "{directory}/store"
+runroot = "{directory}/run"
+[storage.options]
+additionalimagestores = {stores}
+"""
 
 
 class EngineHost(ABC):
     """Host number N of a `Network`, with the address 192.0.2.N and the image ``flip``."""
 
-    prelude = ""  # of every script
+    prelude = SSH  # of every script
+    first_images = None  # a directory with the images of the first host
 
     def __init__(self, network, number):
+        self.network = network
         self.name = f"{network.stem}{number}"
         self.namespace = f"{network.name}-{self.name}"
         self.directory = network.directory / self.name
@@ -46,10 +74,12 @@ class EngineHost(ABC):
         self.run(f"ip address add 192.0.2.{number}/24 dev eth0; ip route add default via {GATEWAY}")
         self.case.addCleanup(self.wait_until_idle)
         self.start_engine()
+        self.accept_logins()
         self.case.addCleanup(self.remove_containers)
         log = os.path.abspath(f"{self.case.id()}.{self}.log")
         self.case.addCleanup(self.attempt, f"docker logs flip > '{log}' 2>&1")
-        self.install(built_image(CURRENT_IMAGE))
+        if self.first_images is None:
+            self.build_first_images()
 
     def __repr__(self):
         return self.name
@@ -59,8 +89,8 @@ class EngineHost(ABC):
         """Make ``docker`` and ``docker-compose`` work in this host's scripts."""
 
     @abstractmethod
-    def install(self, image):
-        """Give a built image the name ``flip``."""
+    def copy_images(self, target):
+        """Copy the engine's images to a directory, from which `start_engine` can take them."""
 
     @abstractmethod
     def remove_containers(self):
@@ -74,11 +104,35 @@ class EngineHost(ABC):
     def log_limit(self):
         """Return the size at which the engine rotates the node's log, in megabytes."""
 
+    def accept_logins(self):
+        """Make ``ssh`` with this host's name work in the scripts of all hosts."""
+        logins = self.network.directory / "logins"
+        logins.mkdir(exist_ok=True)
+        self.environment["LOGINS"] = str(logins)
+        variables = [f"{name}={value}" for name, value in self.environment.items()]
+        shell = [*self.enter, "env", "--ignore-environment", *variables, "sh", "-c", self.prelude]
+        (logins / self.name).write_text(f'exec {shlex.join(shell)}"$1"\n')
+
+    def build_first_images(self):
+        """Import the base image, build the checkout on it, and keep both for later hosts."""
+        path = f"ENV PATH={ENVIRONMENT['PATH']}"
+        self.run(f"tar -C '{slim_tree()}' -c . | docker import --change '{path}' - {BASE_IMAGE}")
+        self.build_image(ROOT)
+        images = Path(mkdtemp(prefix="flip-images-"))
+        atexit.register(rmtree, images)
+        self.copy_images(images)
+        type(self).first_images = images
+
+    def build_image(self, sources):
+        """Type the guide's command for the build in a checkout."""
+        with mirror(self.network):
+            self.run(f"cd '{sources}'\n{step('make image', GUIDE).script}", timeout=BUILD_LIMIT)
+
     def wait_until_idle(self):
         """Wait for the engine's background clean-up, which would create its files again."""
         wait_until(lambda: not output("ip", "netns", "pids", self.namespace), f"{self} is idle")
 
-    def attempt(self, script, pasted=""):
+    def attempt(self, script, pasted="", timeout=COMMAND_LIMIT):
         """Run shell commands in the checkout, and return their exit status and all output."""
         return subprocess.run(
             [*self.enter, "sh", "-ec", self.prelude + script],
@@ -88,12 +142,12 @@ class EngineHost(ABC):
             stdout=subprocess.PIPE,
             stderr=subprocess.STDOUT,
             text=True,
-            timeout=COMMAND_LIMIT,
+            timeout=timeout,
         )
 
-    def run(self, script, pasted=""):
+    def run(self, script, pasted="", timeout=COMMAND_LIMIT):
         """Run shell commands that must succeed, and return their output."""
-        result = self.attempt(script, pasted)
+        result = self.attempt(script, pasted, timeout)
         assert result.returncode == 0, f"{self}: {script}: {result.returncode}\n{result.stdout}"
         return result.stdout.strip()
 
@@ -109,16 +163,14 @@ class EngineHost(ABC):
 class DockerHost(EngineHost):
     """Debian 12's docker.io. DOCKER_CONFIG can name a directory with the Compose plugin."""
 
-    loaded = None  # a temporary directory with the first host's images
-
     def start_engine(self):
-        if self.loaded:
-            self.link_images(Path(self.loaded.name))
+        if self.first_images:
+            self.link_images(self.first_images)
         self.environment = start_docker(self.case, self.namespace, self.directory)
         self.environment["DOCKER_CONFIG"] = os.environ.get("DOCKER_CONFIG", str(self.directory))
 
     def link_images(self, source):
-        """Share the files of the layers, because loading them takes longer than most tests."""
+        """Copy the descriptions of images, and share the files of their layers."""
         data = self.directory / "data"
         copytree(source / "image", data / "image")
         copytree(
@@ -127,13 +179,8 @@ class DockerHost(EngineHost):
         for layer in source.glob("overlay2/*/diff"):
             (data / layer.relative_to(source)).symlink_to(layer)
 
-    def install(self, image):
-        tag = f"docker tag localhost/{image} flip"
-        if self.attempt(tag).returncode != 0:
-            self.run(f"docker load < {saved_image(image).name}; {tag}")
-        if not self.loaded:
-            DockerHost.loaded = TemporaryDirectory(prefix="flip-images-")
-            output("cp", "-a", "image", "overlay2", self.loaded.name, cwd=self.directory / "data")
+    def copy_images(self, target):
+        output("cp", "-a", "image", "overlay2", target, cwd=self.directory / "data")
 
     def remove_containers(self):
         self.run("docker ps --all --quiet | xargs --no-run-if-empty docker rm --force")
@@ -154,13 +201,15 @@ class DockerHost(EngineHost):
 
 
 class PodmanHost(EngineHost):
-    """This machine's Podman. All hosts share the builder's images."""
+    """This machine's Podman."""
 
-    prelude = 'docker() { podman "$@"; }\n'  # as the guide tells its reader
+    prelude = SSH + 'docker() { podman "$@"; }\n'  # as the guide tells its reader
 
     def start_engine(self):
+        require("podman", "runc")
+        self.write_settings()
         socket = self.directory / "socket"
-        self.environment |= configure(self.directory, [IMAGES / "store"])
+        self.environment["ENGINE"] = "podman"  # for make, in case this machine has Docker too
         self.environment["DISABLE_HC_SYSTEMD"] = "true"  # no timers in this machine's systemd
         self.environment["DOCKER_HOST"] = f"unix://{socket}"
         command = ["podman", "system", "service", "--time=0", f"unix://{socket}"]
@@ -169,8 +218,20 @@ class PodmanHost(EngineHost):
         self.case.addCleanup(process.kill)
         wait_until(socket.exists, f"Podman listens on {self}")
 
-    def install(self, image):
-        on_builder("podman", "tag", image, "flip")
+    def write_settings(self):
+        """Make Podman keep its files in this host's directory, and read the first host's images."""
+        self.directory.mkdir()
+        settings = self.directory / "containers.conf"
+        settings.write_text(PODMAN_SETTINGS.format(directory=self.directory))
+        stores = [str(self.first_images)] if self.first_images else []
+        storage = self.directory / "storage.conf"
+        storage.write_text(PODMAN_STORAGE.format(directory=self.directory, stores=stores))
+        self.environment["CONTAINERS_CONF"] = str(settings)
+        self.environment["CONTAINERS_STORAGE_CONF"] = str(storage)
+
+    def copy_images(self, target):
+        parts = ("overlay", "overlay-images", "overlay-layers")
+        output("cp", "-a", *parts, target, cwd=self.directory / "store")
 
     def remove_containers(self):
         self.run("podman rm --all --force --time 0")

@@ -9,16 +9,17 @@ from unittest import SkipTest
 
 from hamcrest import assert_that, contains_string, equal_to, is_not, less_than
 
-from tests.container.engines import ContainerHost
-from tests.container.images import BASE_IMAGE, CURRENT_IMAGE, NEWER_VERSION, newer_image, on_builder
+from tests.container.base import BASE_IMAGE
+from tests.container.engines import GUIDE, ContainerHost
 from tests.hosts import connections
 from tests.hosts.cluster import ENABLE, INSTALL, ClusterCase, report
 from tests.hosts.draining import assert_connections_survive, with_draining
 from tests.hosts.machines import ROOT, Network, output
+from tests.hosts.pip_install import copy_checkout
 from tests.hosts.traffic import Pings
-from tests.manual import DOCS
 from tests.proxy_guide import step
 from tests.required import require
+from tests.versions import state_version
 from tests.waiting import wait_until
 
 VIP = "192.0.2.10"
@@ -28,11 +29,12 @@ ROUNDS = 3
 NETWORK_CAPABILITIES = (12, 13)  # CAP_NET_ADMIN and CAP_NET_RAW
 HEALTH = "docker exec flip flip health"
 LOG_LIMIT = 10  # megabytes
+NEWER_VERSION = "99.0"
 
 
 def commands(words):
     """Return the guide's only block of commands with some words."""
-    return step(words, DOCS / "guides" / "containers.md").script
+    return step(words, GUIDE).script
 
 
 INIT = commands("init --node")
@@ -53,7 +55,7 @@ class ContainerCase(ClusterCase):
     """The empty hosts web1 and, from its first use, web2."""
 
     def setUp(self):
-        require("podman", "docker-compose", "runc")
+        require("docker-compose", "dpkg-scanpackages")
         self.lan = Network(self)
         self.web1 = ContainerHost(self.lan, 1)
 
@@ -181,11 +183,13 @@ class PairTests(ContainerCase):
         self.wait_until_settled()
 
     def test_newer_image_replaces_both_nodes(self):
-        newer = newer_image()
         self.set_up_pair()
-        for host in self.nodes:
-            host.install(newer)
-        self.wait_until_settled()  # loading an image can make a node slow
+        sources = self.lan.shared / "checkout"
+        copy_checkout(sources)
+        state_version(sources, NEWER_VERSION)
+        self.web1.build_image(sources)
+        self.web1.run(commands("docker save"))
+        self.wait_until_settled()  # building or loading an image can make a node slow
         for host in self.nodes:
             with self.outage(f"replacement on {host}", HANDOVER):
                 host.run(commands("docker rm"))
@@ -198,15 +202,11 @@ class PairTests(ContainerCase):
         added = "192.0.2.11"
         editor = f'sed -i s/{VIP}/{VIP}","{added}/'  # web2's file is then outdated
         self.web1.run(f"EDITOR='{editor}'\n{commands('flip reload')}")
-        prepare, copy = commands("ssh web2").split("ssh web2")
-        send, receive = copy.strip().split("|")
-        archive = self.lan.shared / "archive"
         for volumes in ("flip-config", "flip-state", "flip-config flip-state"):
             with self.outage(f"loss of {volumes}", HANDOVER):
                 self.web1.run(f"docker stop flip; docker rm flip; docker volume rm {volumes}")
                 if "flip-config" in volumes:
-                    self.web2.run(f"{send} > {archive}")
-                    self.web1.run(f"{prepare}{receive} < {archive}")
+                    self.web1.run(commands("ssh web2 docker exec"))
                 self.web1.run(START)
                 self.wait_until_settled()
             self.web1.attempt("docker exec flip flip reload")  # it may refuse an outdated file
@@ -281,8 +281,8 @@ class SizeTests(ContainerCase):
     """The image against the package."""
 
     def test_node_needs_at_most_a_tenth_more_memory_than_a_packaged_one(self):
-        for image in (BASE_IMAGE, CURRENT_IMAGE):
-            size = on_builder("podman", "image", "inspect", "--format={{.Size}}", image)
+        for image in (BASE_IMAGE, "flip"):
+            size = self.web1.run("docker image inspect --format '{{.Size}}' " + image)
             report(f"{image}: {int(size) / 1e6:.0f} MB")
         self.set_up_packaged_pair()
         self.set_up_pair()
