@@ -29,10 +29,11 @@ OFFLINE = (
     f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {LOOPBACK}",
 )
 COMMAND_FD, RESPONSE_FD = 3, 4  # the descriptors on which Chromium expects its pipes
+LOADED = 'location.href != "about:blank" && document.readyState == "complete"'
 
 
 class Browser:
-    """One page in its own browser process."""
+    """One page in its own browser process. It has loaded, so all its static elements exist."""
 
     def __init__(self, url: str, *options: str) -> None:
         self._folder = tempfile.mkdtemp(prefix="flip-browser-")
@@ -66,6 +67,7 @@ class Browser:
         page = self.send("Target.createTarget", url=url)["targetId"]
         attached = self.send("Target.attachToTarget", targetId=page, flatten=True)
         self._session = attached["sessionId"]
+        wait_until(lambda: self.value(LOADED), f"{url} has loaded")
 
     def send(self, method: str, **parameters: Any) -> dict[str, Any]:
         """Send a DevTools command and return its result."""

@@ -15,7 +15,7 @@ from tests.ports import free_ports
 from tests.required import require
 
 MARKUP = "<u>loud"  # a browser would underline this name if it were not escaped
-SHOWN = """document.getElementById("headline") && ({
+SHOWN = """({
   headline: document.getElementById("headline").textContent,
   troubles: document.getElementById("troubles").textContent,
   members: Object.fromEntries([...document.querySelectorAll("#members > li")].map((member) => [
@@ -39,7 +39,6 @@ FIRST_SCREEN = """[...document.querySelectorAll("#systems dd")]
   .filter((row) => row.getBoundingClientRect().right <= 360)
   .map((row) => [row.previousSibling.textContent, row.textContent, row.className])
 """
-NOTHING = {"headline": "", "troubles": "", "members": {}}  # before the page has loaded
 
 
 class BrowserTests(DaemonTestCase):
@@ -65,7 +64,7 @@ class BrowserTests(DaemonTestCase):
         shown: dict[str, Any] = {}
 
         def matches() -> bool:
-            shown.update(self.browser.value(SHOWN) or NOTHING)
+            shown.update(self.browser.value(SHOWN))
             members = {id: sorted(data) for id, data in shown["members"].items()}
             has_texts = headline in shown["headline"] and problem in shown["troubles"]
             return has_texts and members == {id: sorted(data) for id, data in expected.items()}
@@ -95,7 +94,7 @@ class BrowserTests(DaemonTestCase):
         """Wait until a phone shows this headline and exactly these owners without scrolling."""
 
         def shown() -> tuple[str, list[list[str]]]:
-            page = self.browser.value(SHOWN) or NOTHING
+            page = self.browser.value(SHOWN)
             return page["headline"].partition(":")[0], sorted(self.browser.value(FIRST_SCREEN))
 
         self.nodes.wait(lambda: shown() == (headline, sorted(rows)), 30, lambda: str(shown()))
@@ -154,9 +153,7 @@ class BrowserTests(DaemonTestCase):
 
     def test_frozen_or_dead_node_is_noticed_before_its_status_is_old(self):
         def await_headline(text):
-            self.nodes.wait(
-                lambda: text in (self.browser.value(SHOWN) or NOTHING)["headline"], 30, text
-            )
+            self.nodes.wait(lambda: text in self.browser.value(SHOWN)["headline"], 30, text)
 
         await_headline("healthy")
         self.browser.value("performance.now = () => answered")  # the status never ages
