@@ -13,7 +13,7 @@ from typing import NamedTuple
 from flip.version import version
 from tests.end_to_end.releases import ROOT
 
-OLD_RELEASE = "2358fcfe"  # 0.2.0
+OLD_RELEASE = "e2217122"  # 0.3.0
 
 
 class Defect(NamedTuple):

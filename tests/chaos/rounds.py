@@ -15,11 +15,11 @@ from tests.chaos.installation import Versions
 from tests.chaos.lab import STEADY, Lab, open_lab
 from tests.chaos.observers import NoVerdict
 from tests.chaos.promises import Breach, judge
-from tests.chaos.stories import NEVER_MIXED, PROGRAMMES, SERVICE_PROGRAMME, Story
+from tests.chaos.stories import PROGRAMMES, Story
 from tests.chaos.timeline import Timeline, Verb, between
 
 MIXED_SHARE = 0.25  # of the rounds have nodes of the previous release
-DRAINING_SHARE = 0.5  # of the others have `connection_draining`, which that release lacks
+DRAINING_SHARE = 0.5  # of the rounds have `connection_draining`
 
 
 @dataclass
@@ -64,12 +64,11 @@ def play(seed: int, versions: Versions, parent: Path, focus: str = "") -> Result
     result.directory.mkdir()
     code = dict.fromkeys(cluster.hosts, versions.new)
     old = _choose_old_hosts(cluster, random)
-    can_mix = story not in NEVER_MIXED and (cluster, story) not in SERVICE_PROGRAMME
-    if versions.old is not None and can_mix:
+    if versions.old is not None:
         result.old = old
         code |= dict.fromkeys(old, versions.old)
     is_chosen = Random(f"draining {seed}").random() < DRAINING_SHARE
-    if focus == "draining" or (is_chosen and not result.old):
+    if focus == "draining" or is_chosen:
         result.cluster = cluster = cluster.with_draining()
     try:
         with open_lab(cluster, result.directory, code, random) as lab:

@@ -379,8 +379,6 @@ _AIMED = cycle((cluster, faults_while_draining) for cluster in (PROXIES, PAIR, P
 _ELIGIBLE = [(cluster, story) for cluster, story in PROGRAMME if cluster.with_draining().drains]
 DRAINING_PROGRAMME = tuple(chain.from_iterable(zip(_AIMED, _ELIGIBLE, strict=False)))
 PROGRAMMES = {"": PROGRAMME, "draining": DRAINING_PROGRAMME, "services": SERVICE_PROGRAMME}
-# These can meet a defect of the previous release.
-NEVER_MIXED = (removed_while_holding, former_owner_returns, relayed_crash, partial_partition)
 
 
 def _strike(lab: Lab, steps: Sequence[Step], count: int) -> None:

@@ -83,3 +83,7 @@ class FifthReleaseTests(Downgrade, DowngradeCase):
 
 class SixthReleaseTests(Downgrade, DowngradeCase):
     release = "2358fcfe"
+
+
+class SeventhReleaseTests(Downgrade, DowngradeCase):
+    release = "e2217122"

@@ -229,5 +229,9 @@ class FifthReleaseTests(OlderOwnerTests):
     release = "61165770"
 
 
-class LastReleaseTests(OlderOwnerTests):
+class SixthReleaseTests(OlderOwnerTests):
     release = "2358fcfe"
+
+
+class LastReleaseTests(OlderOwnerTests):
+    release = "e2217122"

@@ -125,6 +125,9 @@ class RollingUpgradeTests(ReleaseTestCase):
     def test_cluster_of_2358fcfe_is_upgraded_and_fails_over(self):
         self.upgrade_from("2358fcfe")
 
+    def test_cluster_of_e2217122_is_upgraded_and_fails_over(self):
+        self.upgrade_from("e2217122")
+
 
 class UpgradeTests(ReleaseTestCase):
     def setUp(self):
@@ -338,7 +341,7 @@ class RestartTests(RestartCase):
 
 
 class LastReleaseRestartTests(RestartCase):
-    release = "2358fcfe"
+    release = "e2217122"
 
     def test_upgrade_and_rollback_with_revisions_move_nothing(self):
         self.begin(old=True)
@@ -356,3 +359,7 @@ class FourthReleaseRestartTests(LastReleaseRestartTests):
 
 class FifthReleaseRestartTests(LastReleaseRestartTests):
     release = "61165770"
+
+
+class SixthReleaseRestartTests(LastReleaseRestartTests):
+    release = "2358fcfe"

@@ -187,8 +187,11 @@ class EarlierPackageTests(PackageCase):
     def test_clients_do_not_notice_an_upgrade_from_the_fifth_release(self):
         self.assert_upgrade_and_downgrade_go_unnoticed("61165770")
 
-    def test_clients_do_not_notice_an_upgrade_from_the_last_release(self):
+    def test_clients_do_not_notice_an_upgrade_from_the_sixth_release(self):
         self.assert_upgrade_and_downgrade_go_unnoticed("2358fcfe")
+
+    def test_clients_do_not_notice_an_upgrade_from_the_last_release(self):
+        self.assert_upgrade_and_downgrade_go_unnoticed("e2217122")
 
     def test_old_version_starts_after_a_power_loss_until_an_upgrade_has_succeeded(self):
         self.serve_with("7c2254b")

@@ -33,6 +33,7 @@ RESTART = (
     "tests.end_to_end.test_upgrade.LastReleaseRestartTests",
     "tests.end_to_end.test_upgrade.PreviousReleaseTests",
     "tests.end_to_end.test_upgrade.RestartTests",
+    "tests.end_to_end.test_upgrade.SixthReleaseRestartTests",
 )
 
 # Only one process at a time may have a LAN. These get a process of their own beside the slow
