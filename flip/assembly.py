@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.python.failure import Failure
 
-from flip.addresses.managed import with_addresses
 from flip.addresses.on_demand import import_provider
+from flip.addresses.vips.managed import with_addresses
 from flip.checks.prober import Prober
 from flip.config import Config
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
@@ -33,7 +33,7 @@ from flip.kernel.interface import Kernel, RouteLookup
 from flip.membership.witness import Echo
 from flip.node import Node
 from flip.programs.runner import HookProcesses
-from flip.reconciler.active_units import UnitQuery
+from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.file_watch import FileWatch

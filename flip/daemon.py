@@ -32,8 +32,8 @@ from twisted.python.failure import Failure
 
 import flip
 from flip import log, volatile
-from flip.addresses.hooked import HookedAddresses
-from flip.addresses.witness_routes import host_route
+from flip.addresses.diagnosis.witness_routes import host_route
+from flip.addresses.neighbours.hooked import HookedAddresses
 from flip.alarms import AlarmCode
 from flip.assembly import NodeEnvironment, ReconfigurableNode
 from flip.checks.probes import Probes
@@ -51,8 +51,8 @@ from flip.guard.fence import RECORD
 from flip.journal.disk import StateDirectory
 from flip.kernel.interface import Kernel
 from flip.membership.witness import Echo
-from flip.monitoring.notify import Notifier
-from flip.monitoring.systemd_reporter import SystemdReporter
+from flip.monitoring.history.notify import Notifier
+from flip.monitoring.reports.systemd_reporter import SystemdReporter
 from flip.process import realtime, reexec
 from flip.process.heap import release_free_memory, size_collector
 from flip.process.host_shutdown import HostShutdownWatch, host_is_stopping
@@ -66,9 +66,9 @@ from flip.programs.hooks import Hook
 from flip.programs.listing import ResourceListing
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
-from flip.reconciler.active_units import UnitQuery
+from flip.reconciler.departure.shutdown import RetryPolicy
+from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.reconciler.shutdown import RetryPolicy
 from flip.reconfiguration.file_watch import summary
 from flip.reconfiguration.restart_command import ProcessRestart, encode_ticket, leave_state
 from flip.service_files import make_directory, open_file

@@ -2,7 +2,8 @@
 
 `flip` installs `Moved` as an import hook. The old names in a module that has moved are added when a
 program imports it by one of its old names. The members of its classes are added in any case,
-because a program may receive their instances from elsewhere.
+because a program may receive their instances from elsewhere. A module that has only changed its
+folder (`REGROUPED`) counts as one that has kept its name, so it gets all its old names at once.
 
 `flip.released` has the tables. A path is a dotted name as a release had it: a module, followed by a
 function, a class, or a class and its member.
@@ -16,7 +17,17 @@ from collections.abc import Callable, Sequence
 from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 
-from flip.released import DECORATED, MEMBERS, MOVED, REPLACED, SIGNATURES, TAKE_NODE, WRITABLE
+from flip.released import (
+    DECORATED,
+    MEMBERS,
+    MOVED,
+    REGROUPED,
+    REPLACED,
+    SIGNATURES,
+    TAKE_NODE,
+    UNGROUPED,
+    WRITABLE,
+)
 
 TYPE_CHECKING = False  # importing typing would add milliseconds to every run of a hook
 if TYPE_CHECKING:
@@ -83,8 +94,9 @@ class Moved:
         if name in MOVED:
             loader: Loader = self  # type: ignore[assignment]
             return ModuleSpec(name, loader)
+        names = (UNGROUPED.get(name, name), *_former_names(name))
         aliased = name.startswith("flip.") and any(
-            module in _ADAPTED or module in _OFFSETS for module in (name, *_former_names(name))
+            module in _ADAPTED or module in _OFFSETS for module in names
         )
         spec = PathFinder.find_spec(name, path) if aliased else None
         if spec is not None and isinstance(spec.loader, SourceFileLoader):
@@ -98,7 +110,8 @@ class Moved:
         """Make the released name refer to the current module."""
         name = module.__name__
         current = importlib.import_module(MOVED[name])
-        _add_aliases(current, _Table(_former_names(MOVED[name])))
+        if name not in REGROUPED:  # `_AliasingLoader` has applied its table
+            _add_aliases(current, _Table(_former_names(MOVED[name])))
         # Its package is separate too, because an import makes the module an attribute of that.
         if any(path.startswith(f"{name}.") for path in REPLACED):
             _replace_names(module, current)
@@ -116,7 +129,7 @@ class _AliasingLoader(SourceFileLoader):
         former = _Table(_former_names(self.name))
         former.paths = [path for path in former.paths if _is_member(path)]
         _add_aliases(module, former)
-        _add_aliases(module, _Table([self.name]))
+        _add_aliases(module, _Table([UNGROUPED.get(self.name, self.name)]))
 
 
 class _Adapter:
@@ -161,7 +174,8 @@ def _module_of(path: str) -> str:
 _OFFSETS = _offsets()
 _FORMER: dict[str, tuple[str, ...]] = {}
 for _released, _current in MOVED.items():
-    _FORMER[_current] = (*_former_names(_current), _released)
+    if _released not in REGROUPED:
+        _FORMER[_current] = (*_former_names(_current), _released)
 _ADAPTED: dict[str, list[str]] = {}  # the paths in the other tables, by released module
 for _path in (*SIGNATURES, *DECORATED, *TAKE_NODE):
     _ADAPTED.setdefault(_module_of(_path), []).append(_path)

@@ -9,8 +9,8 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from flip.addresses.diagnosis.witness_routes import WitnessRoutes
 from flip.addresses.on_demand import OnDemandAddresses
-from flip.addresses.witness_routes import WitnessRoutes
 from flip.alarms import AlarmCode
 from flip.checks.health import HealthChecks
 from flip.checks.prober import Prober
@@ -32,39 +32,39 @@ from flip.kernel.interface import Kernel, RouteLookup
 from flip.membership.repeat import repeating
 from flip.membership.service import Membership, remembering
 from flip.membership.witness import Echo
-from flip.monitoring.absences import Absences
-from flip.monitoring.alarm_conditions import derived_alarms
-from flip.monitoring.alarm_registry import AlarmRegistry
-from flip.monitoring.draining_status import awaited_connections
-from flip.monitoring.events import EventLog
-from flip.monitoring.expected_alarms import explain_alarms
-from flip.monitoring.impairments import ImpairmentReporter
-from flip.monitoring.incidents import Incidents
-from flip.monitoring.local_moves import LocalMoves
-from flip.monitoring.log_limit import LogLimit
-from flip.monitoring.membership_log import MembershipLogger
-from flip.monitoring.moves import MoveTracker
+from flip.monitoring.conditions.absences import Absences
+from flip.monitoring.conditions.alarm_conditions import derived_alarms
+from flip.monitoring.conditions.expected_alarms import explain_alarms
+from flip.monitoring.history.alarm_registry import AlarmRegistry
+from flip.monitoring.history.events import EventLog
+from flip.monitoring.history.incidents import Incidents
+from flip.monitoring.history.log_limit import LogLimit
+from flip.monitoring.history.membership_log import MembershipLogger
+from flip.monitoring.movement.local_moves import LocalMoves
+from flip.monitoring.movement.moves import MoveTracker
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.status import data_status
+from flip.monitoring.reports.draining_status import awaited_connections
+from flip.monitoring.reports.impairments import ImpairmentReporter
+from flip.monitoring.reports.status import data_status
 from flip.monitoring.unit_watch import Surveyor, UnitWatch
 from flip.process.lifecycle import Component, OrderedService
 from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
-from flip.reconciler.active_units import UnitQuery
-from flip.reconciler.fence_supervisor import FenceSupervisor
-from flip.reconciler.guard_supervisor import GuardSupervisor, guards_of
-from flip.reconciler.hook_retries import resumed_late
-from flip.reconciler.lifecycle import Departure
-from flip.reconciler.notify_scripts import NotifyScriptRunner
+from flip.reconciler.candidacy.lifecycle import Departure
+from flip.reconciler.cluster.summary_exchange import SummaryFetcher, SummarySender
+from flip.reconciler.departure.hook_retries import resumed_late
+from flip.reconciler.departure.restart import GracefulRestart
+from flip.reconciler.departure.shutdown import RetryPolicy, Shutdown
+from flip.reconciler.departure.voter_exit import VoterExit
+from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.reconciler import Reconciler
-from flip.reconciler.restart import GracefulRestart
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.reconciler.shutdown import RetryPolicy, Shutdown
-from flip.reconciler.state_hooks import StateHooks
-from flip.reconciler.summary_exchange import SummaryFetcher, SummarySender
-from flip.reconciler.voter_exit import VoterExit
-from flip.reconciler.voter_watch import VoterWatch
+from flip.reconciler.supervision.fence_supervisor import FenceSupervisor
+from flip.reconciler.supervision.guard_supervisor import GuardSupervisor, guards_of
+from flip.reconciler.supervision.notify_scripts import NotifyScriptRunner
+from flip.reconciler.supervision.state_hooks import StateHooks
+from flip.reconciler.supervision.voter_watch import VoterWatch
 from flip.units.findings import CrashSourceFactory
 from flip.wire.messages import Status
 from flip.wire.seal import Cipher, Ciphers, Seal

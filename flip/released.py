@@ -1,19 +1,164 @@
 """What has become of the names that releases offered. `flip.moved` applies these tables."""
 
+# The modules of 0.3.0 that have only changed their folder.
+REGROUPED = {
+    "flip.addresses.announcer": "flip.addresses.neighbours.announcer",
+    "flip.addresses.conflicts": "flip.addresses.neighbours.conflicts",
+    "flip.addresses.detection": "flip.addresses.vips.detection",
+    "flip.addresses.duplicates": "flip.addresses.peers.duplicates",
+    "flip.addresses.expiry_window": "flip.addresses.assignment.expiry_window",
+    "flip.addresses.exposed_routes": "flip.addresses.diagnosis.exposed_routes",
+    "flip.addresses.gate": "flip.addresses.neighbours.gate",
+    "flip.addresses.hooked": "flip.addresses.neighbours.hooked",
+    "flip.addresses.host_needs": "flip.addresses.diagnosis.host_needs",
+    "flip.addresses.host_subnets": "flip.addresses.diagnosis.host_subnets",
+    "flip.addresses.jobs": "flip.addresses.vips.jobs",
+    "flip.addresses.lifetimes": "flip.addresses.vips.lifetimes",
+    "flip.addresses.links": "flip.addresses.diagnosis.links",
+    "flip.addresses.mac_conflicts": "flip.addresses.neighbours.mac_conflicts",
+    "flip.addresses.maintainer": "flip.addresses.assignment.maintainer",
+    "flip.addresses.managed": "flip.addresses.vips.managed",
+    "flip.addresses.owner_proofs": "flip.addresses.peers.owner_proofs",
+    "flip.addresses.passive_link": "flip.addresses.neighbours.passive_link",
+    "flip.addresses.peer_probes": "flip.addresses.peers.peer_probes",
+    "flip.addresses.probe_paths": "flip.addresses.peers.probe_paths",
+    "flip.addresses.provenance": "flip.addresses.assignment.provenance",
+    "flip.addresses.provider": "flip.addresses.assignment.provider",
+    "flip.addresses.renewals": "flip.addresses.assignment.renewals",
+    "flip.addresses.repair": "flip.addresses.assignment.repair",
+    "flip.addresses.reply_routes": "flip.addresses.diagnosis.reply_routes",
+    "flip.addresses.resolution": "flip.addresses.peers.resolution",
+    "flip.addresses.routes": "flip.addresses.assignment.routes",
+    "flip.addresses.subnet_mismatch": "flip.addresses.diagnosis.subnet_mismatch",
+    "flip.addresses.unmanaged": "flip.addresses.neighbours.unmanaged",
+    "flip.addresses.verifier": "flip.addresses.peers.verifier",
+    "flip.addresses.view": "flip.addresses.vips.view",
+    "flip.addresses.virtual_macs": "flip.addresses.neighbours.virtual_macs",
+    "flip.addresses.witness_routes": "flip.addresses.diagnosis.witness_routes",
+    "flip.addresses.yielding": "flip.addresses.peers.yielding",
+    "flip.monitoring.absences": "flip.monitoring.conditions.absences",
+    "flip.monitoring.address_status": "flip.monitoring.reports.address_status",
+    "flip.monitoring.alarm_conditions": "flip.monitoring.conditions.alarm_conditions",
+    "flip.monitoring.alarm_registry": "flip.monitoring.history.alarm_registry",
+    "flip.monitoring.arrivals": "flip.monitoring.progress.arrivals",
+    "flip.monitoring.check_status": "flip.monitoring.assessment.check_status",
+    "flip.monitoring.disabled_systems": "flip.monitoring.conditions.disabled_systems",
+    "flip.monitoring.drain_progress": "flip.monitoring.progress.drain_progress",
+    "flip.monitoring.draining_status": "flip.monitoring.reports.draining_status",
+    "flip.monitoring.event_roles": "flip.monitoring.history.event_roles",
+    "flip.monitoring.events": "flip.monitoring.history.events",
+    "flip.monitoring.expected_alarms": "flip.monitoring.conditions.expected_alarms",
+    "flip.monitoring.handover_progress": "flip.monitoring.progress.handover_progress",
+    "flip.monitoring.handovers": "flip.monitoring.movement.handovers",
+    "flip.monitoring.impairments": "flip.monitoring.reports.impairments",
+    "flip.monitoring.incidents": "flip.monitoring.history.incidents",
+    "flip.monitoring.lease_status": "flip.monitoring.reports.lease_status",
+    "flip.monitoring.local_moves": "flip.monitoring.movement.local_moves",
+    "flip.monitoring.log_limit": "flip.monitoring.history.log_limit",
+    "flip.monitoring.membership_log": "flip.monitoring.history.membership_log",
+    "flip.monitoring.move_causes": "flip.monitoring.movement.move_causes",
+    "flip.monitoring.move_events": "flip.monitoring.movement.move_events",
+    "flip.monitoring.move_messages": "flip.monitoring.movement.move_messages",
+    "flip.monitoring.moves": "flip.monitoring.movement.moves",
+    "flip.monitoring.notify": "flip.monitoring.history.notify",
+    "flip.monitoring.outage_starts": "flip.monitoring.movement.outage_starts",
+    "flip.monitoring.outlook": "flip.monitoring.assessment.outlook",
+    "flip.monitoring.ownership": "flip.monitoring.reports.ownership",
+    "flip.monitoring.problems": "flip.monitoring.assessment.problems",
+    "flip.monitoring.service_alarms": "flip.monitoring.conditions.service_alarms",
+    "flip.monitoring.status": "flip.monitoring.reports.status",
+    "flip.monitoring.status_types": "flip.monitoring.assessment.status_types",
+    "flip.monitoring.systemd_reporter": "flip.monitoring.reports.systemd_reporter",
+    "flip.monitoring.typed_json": "flip.monitoring.assessment.typed_json",
+    "flip.monitoring.verdict": "flip.monitoring.assessment.verdict",
+    "flip.monitoring.wording": "flip.monitoring.history.wording",
+    "flip.reconciler.acquisitions": "flip.reconciler.local.acquisitions",
+    "flip.reconciler.active_units": "flip.reconciler.per_system.active_units",
+    "flip.reconciler.attempts": "flip.reconciler.per_system.attempts",
+    "flip.reconciler.candidates": "flip.allocation.candidates",
+    "flip.reconciler.caretaking": "flip.reconciler.outdated.caretaking",
+    "flip.reconciler.claim_conflicts": "flip.reconciler.per_system.claim_conflicts",
+    "flip.reconciler.claim_index": "flip.reconciler.cluster.claim_index",
+    "flip.reconciler.cluster_view": "flip.reconciler.cluster.cluster_view",
+    "flip.reconciler.cohosts": "flip.reconciler.cluster.cohosts",
+    "flip.reconciler.config_ranks": "flip.reconciler.outdated.config_ranks",
+    "flip.reconciler.decision": "flip.reconciler.per_system.decision",
+    "flip.reconciler.drains": "flip.reconciler.candidacy.drains",
+    "flip.reconciler.eligibility": "flip.reconciler.candidacy.eligibility",
+    "flip.reconciler.exiting_voters": "flip.reconciler.cluster.exiting_voters",
+    "flip.reconciler.failback": "flip.reconciler.candidacy.failback",
+    "flip.reconciler.fence_supervisor": "flip.reconciler.supervision.fence_supervisor",
+    "flip.reconciler.former_holders": "flip.reconciler.changes.former_holders",
+    "flip.reconciler.guard_supervisor": "flip.reconciler.supervision.guard_supervisor",
+    "flip.reconciler.holding": "flip.reconciler.local.holding",
+    "flip.reconciler.hook_dispatch": "flip.reconciler.per_system.hook_dispatch",
+    "flip.reconciler.hook_outcomes": "flip.reconciler.per_system.hook_outcomes",
+    "flip.reconciler.hook_queue": "flip.reconciler.local.hook_queue",
+    "flip.reconciler.hook_retries": "flip.reconciler.departure.hook_retries",
+    "flip.reconciler.lease_barriers": "flip.reconciler.changes.lease_barriers",
+    "flip.reconciler.lifecycle": "flip.reconciler.candidacy.lifecycle",
+    "flip.reconciler.local_ownership": "flip.reconciler.local.local_ownership",
+    "flip.reconciler.membership": "flip.reconciler.cluster.membership",
+    "flip.reconciler.mismatch": "flip.reconciler.cluster.mismatch",
+    "flip.reconciler.mismatch_states": "flip.reconciler.outdated.mismatch_states",
+    "flip.reconciler.newest_config": "flip.reconciler.outdated.newest_config",
+    "flip.reconciler.node_states": "flip.reconciler.cluster.node_states",
+    "flip.reconciler.notify_scripts": "flip.reconciler.supervision.notify_scripts",
+    "flip.reconciler.orphaned": "flip.reconciler.changes.orphaned",
+    "flip.reconciler.outgoing_systems": "flip.reconciler.changes.outgoing_systems",
+    "flip.reconciler.overlap": "flip.reconciler.changes.overlap",
+    "flip.reconciler.pauses": "flip.reconciler.candidacy.pauses",
+    "flip.reconciler.placement": "flip.reconciler.per_system.placement",
+    "flip.reconciler.planned_stops": "flip.reconciler.per_system.planned_stops",
+    "flip.reconciler.point_changes": "flip.reconciler.local.point_changes",
+    "flip.reconciler.precedence": "flip.reconciler.outdated.precedence",
+    "flip.reconciler.quarantine": "flip.reconciler.candidacy.quarantine",
+    "flip.reconciler.quarantine_states": "flip.reconciler.candidacy.quarantine_states",
+    "flip.reconciler.readiness": "flip.reconciler.candidacy.readiness",
+    "flip.reconciler.recovery": "flip.reconciler.candidacy.recovery",
+    "flip.reconciler.release_pacing": "flip.reconciler.per_system.release_pacing",
+    "flip.reconciler.replacements": "flip.reconciler.local.replacements",
+    "flip.reconciler.resource_table": "flip.reconciler.local.resource_table",
+    "flip.reconciler.restart": "flip.reconciler.departure.restart",
+    "flip.reconciler.role_states": "flip.reconciler.candidacy.role_states",
+    "flip.reconciler.roles": "flip.reconciler.candidacy.roles",
+    "flip.reconciler.service_guard": "flip.reconciler.supervision.service_guard",
+    "flip.reconciler.shutdown": "flip.reconciler.departure.shutdown",
+    "flip.reconciler.situations": "flip.reconciler.per_system.situations",
+    "flip.reconciler.slow_releases": "flip.reconciler.local.slow_releases",
+    "flip.reconciler.starts": "flip.reconciler.per_system.starts",
+    "flip.reconciler.state_hooks": "flip.reconciler.supervision.state_hooks",
+    "flip.reconciler.succession": "flip.reconciler.changes.succession",
+    "flip.reconciler.summaries": "flip.reconciler.outdated.summaries",
+    "flip.reconciler.summary_exchange": "flip.reconciler.cluster.summary_exchange",
+    "flip.reconciler.system": "flip.reconciler.per_system.system",
+    "flip.reconciler.system_gates": "flip.reconciler.per_system.system_gates",
+    "flip.reconciler.tie_break": "flip.reconciler.cluster.tie_break",
+    "flip.reconciler.unknown_peers": "flip.reconciler.cluster.unknown_peers",
+    "flip.reconciler.unseen_rivals": "flip.reconciler.outdated.unseen_rivals",
+    "flip.reconciler.verification": "flip.reconciler.per_system.verification",
+    "flip.reconciler.vip_first": "flip.reconciler.per_system.vip_first",
+    "flip.reconciler.voter_exit": "flip.reconciler.departure.voter_exit",
+    "flip.reconciler.voter_watch": "flip.reconciler.supervision.voter_watch",
+    "flip.reconciler.waiting_points": "flip.reconciler.changes.waiting_points",
+    "flip.reconciler.whole_systems": "flip.reconciler.outdated.whole_systems",
+}
+UNGROUPED = {current: released for released, current in REGROUPED.items()}
+
 # Released module: current module.
 MOVED = {
     "flip.addresses.addresses": "flip.addresses.service",
     "flip.addresses.announcement": "flip.kernel.arp_ndp.announcement",
     "flip.addresses.capabilities": "flip.kernel.capabilities",
     "flip.addresses.changes": "flip.kernel.addressing.changes",
-    "flip.addresses.dry_run": "flip.addresses.provider",
+    "flip.addresses.dry_run": "flip.addresses.assignment.provider",
     "flip.addresses.exchange": "flip.kernel.netlink.exchange",
     "flip.addresses.guard": "flip.addresses.host",
-    "flip.addresses.kept": "flip.addresses.managed",
+    "flip.addresses.kept": "flip.addresses.vips.managed",
     "flip.addresses.kernel": "flip.kernel.interface",
     "flip.addresses.linux": "flip.kernel.linux",
     "flip.addresses.messages": "flip.kernel.netlink.rtnetlink",
-    "flip.addresses.ordering": "flip.addresses.repair",
+    "flip.addresses.ordering": "flip.addresses.assignment.repair",
     "flip.addresses.orphans": "flip.addresses.lease_wait",
     "flip.addresses.pace": "flip.kernel.readers",
     "flip.addresses.packets": "flip.kernel.arp_ndp.packets",
@@ -21,13 +166,13 @@ MOVED = {
     "flip.addresses.reader": "flip.kernel.readers",
     "flip.addresses.reasons": "flip.kernel.capabilities",
     "flip.addresses.rtnetlink": "flip.kernel.netlink.rtnetlink",
-    "flip.addresses.shared_lease": "flip.addresses.links",
+    "flip.addresses.shared_lease": "flip.addresses.diagnosis.links",
     "flip.addresses.sockets": "flip.kernel.sockets",
-    "flip.addresses.strangers": "flip.addresses.unmanaged",
+    "flip.addresses.strangers": "flip.addresses.neighbours.unmanaged",
     "flip.addresses.table": "flip.kernel.addressing.table",
     "flip.addresses.telling": "flip.kernel.addressing.watch",
-    "flip.addresses.trial": "flip.addresses.provider",
-    "flip.addresses.upkeep": "flip.addresses.maintainer",
+    "flip.addresses.trial": "flip.addresses.assignment.provider",
+    "flip.addresses.upkeep": "flip.addresses.assignment.maintainer",
     "flip.addresses.watch": "flip.kernel.addressing.watch",
     "flip.agreement": "flip.consensus",
     "flip.agreement.agreement": "flip.consensus.service",
@@ -136,18 +281,18 @@ MOVED = {
     "flip.consensus.fences": "flip.consensus.successors",
     "flip.consensus.renumbering": "flip.consensus.active_config",
     "flip.consensus.steps": "flip.consensus.service",
-    "flip.control.addresses": "flip.monitoring.address_status",
-    "flip.control.answer": "flip.monitoring.status_types",
-    "flip.control.causes": "flip.monitoring.move_causes",
-    "flip.control.chronicle": "flip.monitoring.membership_log",
-    "flip.control.events": "flip.monitoring.events",
-    "flip.control.events_alarms": "flip.monitoring.alarm_registry",
-    "flip.control.grants": "flip.monitoring.lease_status",
-    "flip.control.moves": "flip.monitoring.moves",
-    "flip.control.ownership": "flip.monitoring.ownership",
+    "flip.control.addresses": "flip.monitoring.reports.address_status",
+    "flip.control.answer": "flip.monitoring.assessment.status_types",
+    "flip.control.causes": "flip.monitoring.movement.move_causes",
+    "flip.control.chronicle": "flip.monitoring.history.membership_log",
+    "flip.control.events": "flip.monitoring.history.events",
+    "flip.control.events_alarms": "flip.monitoring.history.alarm_registry",
+    "flip.control.grants": "flip.monitoring.reports.lease_status",
+    "flip.control.moves": "flip.monitoring.movement.moves",
+    "flip.control.ownership": "flip.monitoring.reports.ownership",
     "flip.control.parts": "flip.monitoring.parts",
-    "flip.control.status": "flip.monitoring.status",
-    "flip.control.troubles": "flip.monitoring.problems",
+    "flip.control.status": "flip.monitoring.reports.status",
+    "flip.control.troubles": "flip.monitoring.assessment.problems",
     "flip.control.whereabouts": "flip.control.socket_discovery",
     "flip.demo.audience": "flip.demo.steps",
     "flip.demo.leash": "flip.demo.supervised",
@@ -172,20 +317,20 @@ MOVED = {
     "flip.guard.watch": "flip.guard.takeover",
     "flip.holdings.address": "flip.addresses",
     "flip.holdings.address.addresses": "flip.addresses.service",
-    "flip.holdings.address.announcer": "flip.addresses.announcer",
-    "flip.holdings.address.assignment": "flip.addresses.managed",
-    "flip.holdings.address.conflicts": "flip.addresses.conflicts",
-    "flip.holdings.address.dispatch": "flip.addresses.provider",
+    "flip.holdings.address.announcer": "flip.addresses.neighbours.announcer",
+    "flip.holdings.address.assignment": "flip.addresses.vips.managed",
+    "flip.holdings.address.conflicts": "flip.addresses.neighbours.conflicts",
+    "flip.holdings.address.dispatch": "flip.addresses.assignment.provider",
     "flip.holdings.address.guard": "flip.addresses.host",
-    "flip.holdings.address.kept": "flip.addresses.managed",
-    "flip.holdings.address.lifetimes": "flip.addresses.lifetimes",
-    "flip.holdings.address.links": "flip.addresses.links",
+    "flip.holdings.address.kept": "flip.addresses.vips.managed",
+    "flip.holdings.address.lifetimes": "flip.addresses.vips.lifetimes",
+    "flip.holdings.address.links": "flip.addresses.diagnosis.links",
     "flip.holdings.address.orphans": "flip.addresses.lease_wait",
-    "flip.holdings.address.provider": "flip.addresses.provider",
-    "flip.holdings.address.repair": "flip.addresses.repair",
-    "flip.holdings.address.upkeep": "flip.addresses.maintainer",
-    "flip.holdings.attempts": "flip.reconciler.attempts",
-    "flip.holdings.book": "flip.reconciler.resource_table",
+    "flip.holdings.address.provider": "flip.addresses.assignment.provider",
+    "flip.holdings.address.repair": "flip.addresses.assignment.repair",
+    "flip.holdings.address.upkeep": "flip.addresses.assignment.maintainer",
+    "flip.holdings.attempts": "flip.reconciler.per_system.attempts",
+    "flip.holdings.book": "flip.reconciler.local.resource_table",
     "flip.holdings.call": "flip.programs.call",
     "flip.holdings.checks": "flip.checks",
     "flip.holdings.checks.deadline": "flip.checks.tcp",
@@ -198,18 +343,18 @@ MOVED = {
     "flip.holdings.child": "flip.programs.child",
     "flip.holdings.commits": "flip.journal.grant_store",
     "flip.holdings.course": "flip.programs.groups",
-    "flip.holdings.decision": "flip.reconciler.decision",
-    "flip.holdings.departure": "flip.reconciler.shutdown",
+    "flip.holdings.decision": "flip.reconciler.per_system.decision",
+    "flip.holdings.departure": "flip.reconciler.departure.shutdown",
     "flip.holdings.difference": "flip.reconciler.alarms",
     "flip.holdings.disk": "flip.journal.disk",
     "flip.holdings.distress": "flip.reconciler.alarms",
-    "flip.holdings.division": "flip.reconciler.placement",
-    "flip.holdings.due": "flip.reconciler.hook_queue",
-    "flip.holdings.eligibility": "flip.reconciler.cluster_view",
-    "flip.holdings.failback": "flip.reconciler.failback",
-    "flip.holdings.fitness": "flip.reconciler.eligibility",
-    "flip.holdings.flapping": "flip.reconciler.eligibility",
-    "flip.holdings.gate": "flip.reconciler.readiness",
+    "flip.holdings.division": "flip.reconciler.per_system.placement",
+    "flip.holdings.due": "flip.reconciler.local.hook_queue",
+    "flip.holdings.eligibility": "flip.reconciler.cluster.cluster_view",
+    "flip.holdings.failback": "flip.reconciler.candidacy.failback",
+    "flip.holdings.fitness": "flip.reconciler.candidacy.eligibility",
+    "flip.holdings.flapping": "flip.reconciler.candidacy.eligibility",
+    "flip.holdings.gate": "flip.reconciler.candidacy.readiness",
     "flip.holdings.grants": "flip.exclusive",
     "flip.holdings.grants.asking": "flip.exclusive.lease_client",
     "flip.holdings.grants.claimant": "flip.exclusive.claimant",
@@ -237,26 +382,26 @@ MOVED = {
     "flip.holdings.guard.sentry": "flip.guard.core",
     "flip.holdings.guard.turn": "flip.guard.lock",
     "flip.holdings.guard.watch": "flip.guard.takeover",
-    "flip.holdings.holding": "flip.reconciler.resource_table",
+    "flip.holdings.holding": "flip.reconciler.local.resource_table",
     "flip.holdings.hooks": "flip.programs.hooks",
     "flip.holdings.journal": "flip.journal.journal",
     "flip.holdings.keeper": "flip.reconciler.reconciler",
     "flip.holdings.last_word": "flip.reconciler.reannouncer",
-    "flip.holdings.leftovers": "flip.reconciler.orphaned",
+    "flip.holdings.leftovers": "flip.reconciler.changes.orphaned",
     "flip.holdings.lock": "flip.journal.disk",
-    "flip.holdings.outlook": "flip.reconciler.cluster_view",
+    "flip.holdings.outlook": "flip.reconciler.cluster.cluster_view",
     "flip.holdings.output": "flip.programs.output",
-    "flip.holdings.overlap": "flip.reconciler.overlap",
+    "flip.holdings.overlap": "flip.reconciler.changes.overlap",
     "flip.holdings.pauses": "flip.programs.call",
     "flip.holdings.protection": "flip.programs.protection",
     "flip.holdings.register": "flip.journal.grant_store",
     "flip.holdings.roll": "flip.programs.running_hooks",
     "flip.holdings.runner": "flip.programs.runner",
-    "flip.holdings.slots": "flip.reconciler.hook_queue",
+    "flip.holdings.slots": "flip.reconciler.local.hook_queue",
     "flip.holdings.store": "flip.journal.store",
-    "flip.holdings.system": "flip.reconciler.system",
-    "flip.holdings.tally": "flip.reconciler.attempts",
-    "flip.holdings.verification": "flip.reconciler.verification",
+    "flip.holdings.system": "flip.reconciler.per_system.system",
+    "flip.holdings.tally": "flip.reconciler.per_system.attempts",
+    "flip.holdings.verification": "flip.reconciler.per_system.verification",
     "flip.holdings.writer": "flip.journal.writer",
     "flip.hooks.again": "flip.hooks.reannounce",
     "flip.hooks.announce": "flip.kernel.arp_ndp.announcement",
@@ -270,28 +415,28 @@ MOVED = {
     "flip.journal.register": "flip.journal.grant_store",
     "flip.keeper": "flip.reconciler",
     "flip.keeper.alarms": "flip.reconciler.alarms",
-    "flip.keeper.attempts": "flip.reconciler.attempts",
-    "flip.keeper.bulletin": "flip.reconciler.hook_queue",
-    "flip.keeper.cluster_view": "flip.reconciler.cluster_view",
-    "flip.keeper.decision": "flip.reconciler.decision",
-    "flip.keeper.departure": "flip.reconciler.shutdown",
-    "flip.keeper.division": "flip.reconciler.placement",
-    "flip.keeper.failback": "flip.reconciler.failback",
-    "flip.keeper.fitness": "flip.reconciler.eligibility",
-    "flip.keeper.handover": "flip.reconciler.hook_queue",
-    "flip.keeper.hearing": "flip.reconciler.claim_conflicts",
-    "flip.keeper.holdings": "flip.reconciler.resource_table",
-    "flip.keeper.hook_log": "flip.reconciler.attempts",
-    "flip.keeper.hook_queue": "flip.reconciler.hook_queue",
+    "flip.keeper.attempts": "flip.reconciler.per_system.attempts",
+    "flip.keeper.bulletin": "flip.reconciler.local.hook_queue",
+    "flip.keeper.cluster_view": "flip.reconciler.cluster.cluster_view",
+    "flip.keeper.decision": "flip.reconciler.per_system.decision",
+    "flip.keeper.departure": "flip.reconciler.departure.shutdown",
+    "flip.keeper.division": "flip.reconciler.per_system.placement",
+    "flip.keeper.failback": "flip.reconciler.candidacy.failback",
+    "flip.keeper.fitness": "flip.reconciler.candidacy.eligibility",
+    "flip.keeper.handover": "flip.reconciler.local.hook_queue",
+    "flip.keeper.hearing": "flip.reconciler.per_system.claim_conflicts",
+    "flip.keeper.holdings": "flip.reconciler.local.resource_table",
+    "flip.keeper.hook_log": "flip.reconciler.per_system.attempts",
+    "flip.keeper.hook_queue": "flip.reconciler.local.hook_queue",
     "flip.keeper.keeper": "flip.reconciler.reconciler",
     "flip.keeper.last_word": "flip.reconciler.reannouncer",
-    "flip.keeper.leftovers": "flip.reconciler.orphaned",
-    "flip.keeper.quarantine": "flip.reconciler.quarantine",
-    "flip.keeper.readiness": "flip.reconciler.readiness",
-    "flip.keeper.situations": "flip.reconciler.situations",
-    "flip.keeper.system": "flip.reconciler.system",
+    "flip.keeper.leftovers": "flip.reconciler.changes.orphaned",
+    "flip.keeper.quarantine": "flip.reconciler.candidacy.quarantine",
+    "flip.keeper.readiness": "flip.reconciler.candidacy.readiness",
+    "flip.keeper.situations": "flip.reconciler.per_system.situations",
+    "flip.keeper.system": "flip.reconciler.per_system.system",
     "flip.keeper.transition": "flip.reconciler.reconciler",
-    "flip.keeper.verification": "flip.reconciler.verification",
+    "flip.keeper.verification": "flip.reconciler.per_system.verification",
     "flip.kernel.anchors": "flip.kernel.addressing.table",
     "flip.kernel.announcement": "flip.kernel.arp_ndp.announcement",
     "flip.kernel.bulk": "flip.kernel.addressing.renewing",
@@ -317,11 +462,11 @@ MOVED = {
     "flip.kernel.routing": "flip.kernel.fib.routing",
     "flip.kernel.rtnetlink": "flip.kernel.netlink.rtnetlink",
     "flip.kernel.scope": "flip.kernel.addressing.scope",
-    "flip.kernel.strangers": "flip.addresses.unmanaged",
+    "flip.kernel.strangers": "flip.addresses.neighbours.unmanaged",
     "flip.kernel.table": "flip.kernel.addressing.table",
     "flip.kernel.table_names": "flip.kernel.fib.table_names",
     "flip.kernel.ties": "flip.kernel.addressing.table",
-    "flip.kernel.unmanaged": "flip.addresses.unmanaged",
+    "flip.kernel.unmanaged": "flip.addresses.neighbours.unmanaged",
     "flip.kernel.watch": "flip.kernel.addressing.watch",
     "flip.membership.contact": "flip.membership.quorum",
     "flip.membership.echo": "flip.membership.witness",
@@ -341,8 +486,8 @@ MOVED = {
     "flip.membership.sweep": "flip.membership.triggered_probes",
     "flip.membership.touch": "flip.membership.quorum",
     "flip.membership.unplanned": "flip.membership.triggered_probes",
-    "flip.monitoring.startup": "flip.monitoring.systemd_reporter",
-    "flip.notify": "flip.monitoring.notify",
+    "flip.monitoring.startup": "flip.monitoring.reports.systemd_reporter",
+    "flip.notify": "flip.monitoring.history.notify",
     "flip.process.lines": "flip.process.output",
     "flip.process.log_format": "flip.process.output",
     "flip.process.memory": "flip.process.heap",
@@ -350,9 +495,9 @@ MOVED = {
     "flip.process.places": "flip.process.preflight",
     "flip.proposing": "flip.reconfiguration.config_commands",
     "flip.realtime": "flip.process.realtime",
-    "flip.reconciler.claim_batcher": "flip.reconciler.hook_queue",
-    "flip.reconciler.handover": "flip.reconciler.hook_queue",
-    "flip.reconciler.hook_log": "flip.reconciler.attempts",
+    "flip.reconciler.claim_batcher": "flip.reconciler.local.hook_queue",
+    "flip.reconciler.handover": "flip.reconciler.local.hook_queue",
+    "flip.reconciler.hook_log": "flip.reconciler.per_system.attempts",
     "flip.reconciler.timing": "flip.reconciler.reconciler",
     "flip.reconciler.transition": "flip.reconciler.reconciler",
     "flip.reload": "flip.reconfiguration.reload",
@@ -382,6 +527,7 @@ MOVED = {
     "flip.simulation.surroundings": "flip.simulation.environment",
     "flip.wire.replay": "flip.wire.seal",
     "flip.wire.standing": "flip.wire.eligibility",
+    **REGROUPED,
 }
 # Below each released module, one line per class, function or class member: its released name, its
 # current name (a path if it is in a different module) unless that is the same, and its renamed
@@ -747,8 +893,8 @@ flip.control.events_alarms
     LOOKS flip.adapters.chronicle.LOOKS
 flip.control.moves
     Moves MoveTracker
-    NAMED flip.monitoring.move_messages.NAMED
-    SHORTEST flip.monitoring.move_messages.SHORTEST
+    NAMED flip.monitoring.movement.move_messages.NAMED
+    SHORTEST flip.monitoring.movement.move_messages.SHORTEST
 flip.control.parts
     NodeParts.__init__ keeper=reconciler chronicle=membership_log granting=lease_server
     NodeParts.__init__ agreement=consensus silence=hold_down grants=lease_client
@@ -935,13 +1081,13 @@ flip.holdings.address.orphans
 flip.holdings.address.repair
     Repair.__init__ upkeep=maintainer
 flip.holdings.address.upkeep
-    RENEWALS flip.addresses.lifetimes.RENEWALS
+    RENEWALS flip.addresses.vips.lifetimes.RENEWALS
     Upkeep AddressMaintainer
     Upkeep.__init__ keeping=managed
     Upkeep.be_exact flip.adapters.address_parts.be_exact
     Upkeep.extend flip.adapters.address_parts.extend
     Upkeep.start flip.adapters.address_parts.start
-    WORTH flip.addresses.renewals.MIN_GAIN
+    WORTH flip.addresses.assignment.renewals.MIN_GAIN
 flip.holdings.checks.health
     Condition CheckResults
     HealthCheck.__init__ fitness=eligibility
@@ -1367,7 +1513,7 @@ flip.monitoring.problems
 flip.node
     Node.__init__ agreed=consensus_state
     STATE_HOOK_GRACE flip.adapters.shutdown.STATE_HOOK_GRACE
-    UNGUARDED flip.reconciler.guard_supervisor.UNGUARDED
+    UNGUARDED flip.reconciler.supervision.guard_supervisor.UNGUARDED
 flip.notify
     LONGEST flip.programs.resources.LONGEST
     Teller EventRunner
@@ -1433,9 +1579,9 @@ flip.reconciler.cluster_view
     ClusterView.spare able_to_serve
     ClusterView.standings eligibility_states
     HINDERED OBSTRUCTED
-    PlacementMode flip.reconciler.candidates.PlacementMode
+    PlacementMode flip.allocation.candidates.PlacementMode
     decisive decision_fields
-    stays_with flip.reconciler.candidates.stays_with
+    stays_with flip.allocation.candidates.stays_with
 flip.reconciler.eligibility
     Eligibility.__init__ turn=scheduler
     Eligibility.admit flip.adapters.eligibility.admit
@@ -1470,25 +1616,25 @@ flip.reconciler.notify_scripts
 flip.reconciler.orphaned
     OrphanedResources.__init__ turn=scheduler
     OrphanedResources.forsake drop
-    Overlap flip.reconciler.overlap.Overlap
+    Overlap flip.reconciler.changes.overlap.Overlap
 flip.reconciler.placement
     SystemPlacement.__init__ turn=scheduler
     SystemPlacement.deal compute_owners
     SystemPlacement.deputed provisional
 flip.reconciler.quarantine
-    DISTRUSTED flip.reconciler.quarantine_states.DISTRUSTED
+    DISTRUSTED flip.reconciler.candidacy.quarantine_states.DISTRUSTED
     FAILING flip.adapters.eligibility.FAILING
-    LONGEST flip.reconciler.quarantine_states.LONGEST
-    PROVEN flip.reconciler.quarantine_states.PROVEN
+    LONGEST flip.reconciler.candidacy.quarantine_states.LONGEST
+    PROVEN flip.reconciler.candidacy.quarantine_states.PROVEN
     Quarantine.forgive reset
     Quarantine.lasts indefinite
     Quarantine.try_with set_dry_run trial=dry_run
-    SOONEST flip.reconciler.quarantine_states.SOONEST
+    SOONEST flip.reconciler.candidacy.quarantine_states.SOONEST
     Trial DryRunner
     VANISHING flip.adapters.eligibility.VANISHING
 flip.reconciler.readiness
     CANNOT_SETTLE flip.adapters.eligibility.CANNOT_SETTLE
-    INDULGENCE flip.reconciler.lifecycle.GRACE_PERIODS
+    INDULGENCE flip.reconciler.candidacy.lifecycle.GRACE_PERIODS
     Readiness.__init__ turn=scheduler
     Readiness.in_touch has_quorum
 flip.reconciler.reannouncer
@@ -1498,14 +1644,14 @@ flip.reconciler.reconciler
     Reconciler.difference config_mismatch
     Reconciler.forsake force_release
 flip.reconciler.resource_table
-    PLACE flip.reconciler.acquisitions.PLACE
+    PLACE flip.reconciler.local.acquisitions.PLACE
     ResourceTable.doubt claim_unsure
     ResourceTable.look verify
 flip.reconciler.restart
     RESTARTING flip.adapters.eligibility.RESTARTING
 flip.reconciler.shutdown
     GOOD_BYES LEAVE_MESSAGES
-    RELEASE_LIMIT flip.reconciler.shutdown.RETRY_WINDOW
+    RELEASE_LIMIT flip.reconciler.departure.shutdown.RETRY_WINDOW
     leave flip.adapters.shutdown.leave
 flip.reconciler.situations
     Situations.__init__ division=placement

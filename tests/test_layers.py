@@ -15,7 +15,7 @@ from functools import cache
 from graphlib import TopologicalSorter
 from pathlib import Path
 
-from hamcrest import assert_that, empty, equal_to, greater_than, has_item
+from hamcrest import assert_that, empty, equal_to, greater_than, has_item, instance_of
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.matchers import has_items
@@ -75,13 +75,13 @@ LAYERS: dict[str, set[str]] = {
     "flip.volatile": set(),
     "flip.config": set(),
     "flip.wire": {"flip.config"},
-    "flip.allocation": {"flip.config"},
+    "flip.allocation": {"flip.config", "flip.wire"},
     "flip.membership": {"flip.config", "flip.process", "flip.wire"},
     "flip.importer": {"flip.config"},
     "flip.kernel": set(),
     "flip.hooks": {"flip.kernel"},
     "flip.units": {"flip.config", "flip.hooks"},
-    "flip.process": set(),
+    "flip.process": {"flip.released"},
     "flip.programs": {"flip.config"},
     "flip.journal": {"flip.wire"},
     "flip.guard": {"flip.config", "flip.kernel", "flip.process", "flip.programs"},
@@ -292,38 +292,52 @@ class LayerTests(SynchronousTestCase):
             assert_that(reached, has_item(used_below))
 
 
-def reconciler_tiers():
-    """Return the number of each module's tier, as the docstring of the package lists them."""
-    package = ast.parse((FLIP / "reconciler" / "__init__.py").read_text())
-    lists = re.findall(r"^(\d)\. .*\n((?: +.*\n?)+)", ast.get_docstring(package), re.MULTILINE)
-    return {
-        f"flip.reconciler.{name}": int(number)
-        for number, names in lists
-        for name in re.findall(r"\w+", names)
-    }
+# The folders of the large packages, lowest first. "." stands for the modules outside any folder.
+FOLDERS = {
+    "reconciler": "local outdated cluster candidacy per_system changes . supervision departure",
+    "monitoring": "assessment movement history . reports conditions progress",
+    "addresses": "vips draining neighbours assignment diagnosis peers .",
+}
 
 
-class ReconcilerTierTests(SynchronousTestCase):
-    """The tiers within `flip.reconciler`."""
+def folders():
+    """Return the paths of the `FOLDERS`, with a package's own as ``package/``."""
+    return [
+        f"{package}/{folder.removeprefix('.')}"
+        for package, listed in FOLDERS.items()
+        for folder in listed.split()
+    ]
 
-    def test_every_module_has_one_of_six_tiers(self):
-        tiers = reconciler_tiers()
-        names = {name for name, _, _ in modules() if name.startswith("flip.reconciler.")}
-        assert_that(set(tiers), equal_to(names))
-        assert_that(set(tiers.values()), equal_to({1, 2, 3, 4, 5, 6}))
 
-    def test_no_module_imports_a_higher_tier(self):
-        """Imports for type checkers count too."""
-        tiers = reconciler_tiers()
+class FolderTests(SynchronousTestCase):
+    """The order of the folders within a package."""
+
+    def test_no_module_imports_a_higher_folder(self):
+        """Imports for type checkers count too. An unlisted folder is an error."""
         upward = []
-        for name, _, tree in modules():
-            if name not in tiers:
-                continue
-            for target, line in imported(tree, for_types=True):
-                module = ".".join(target.split(".")[:3])
-                if tiers.get(module, 0) > tiers[name]:
-                    upward.append(f"{name}:{line} imports {module}")
+        for package, listed in FOLDERS.items():
+            root = FLIP / package
+            members = [module for module in modules() if module[1].is_relative_to(root)]
+            ranks = {
+                name: listed.split().index(str(path.parent.relative_to(root)))
+                for name, path, _ in members
+            }
+            for name, _, tree in members:
+                for target, line in imported(tree, for_types=True):
+                    module = target if target in ranks else target.rpartition(".")[0]
+                    if ranks.get(module, 0) > ranks[name]:
+                        upward.append(f"{name}:{line} imports {module}")
         assert_that(upward, empty())
+
+    def test_design_page_lists_the_folders_in_this_order(self):
+        page = (ROOT / "docs" / "internals" / "design.md").read_text()
+        listed = re.findall(r"(?m)^\| `(\w+/\w*)` \|", page)
+        assert_that(listed, equal_to(folders()))
+
+    def test_every_folder_says_what_belongs_in_it(self):
+        for folder in folders():
+            tree = ast.parse((FLIP / folder / "__init__.py").read_text())
+            assert_that(ast.get_docstring(tree), instance_of(str), folder)
 
 
 class InjectionTests(SynchronousTestCase):

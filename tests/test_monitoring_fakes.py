@@ -8,7 +8,7 @@ from zope.interface.verify import verifyObject
 
 from flip.alarms import ReportAlarm
 from flip.checks.prober import LinkSource
-from flip.monitoring.notify import EventRunner
+from flip.monitoring.history.notify import EventRunner
 from flip.web.connection import ConnectionSite
 from tests.alarms import Alarms
 from tests.checks.fakes import Receiver, Source

@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.membership.roster import Roster
 from flip.moved import ARGUMENTS, RENAMED
-from flip.reconciler.cluster_view import ClusterView
+from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.released import MOVED, REPLACED, SIGNATURES, TAKE_NODE, WRITABLE
 from tests.configuration import config
 from tests.released import current_signature

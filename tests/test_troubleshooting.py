@@ -15,7 +15,8 @@ ROOT = Path(__file__).parent.parent
 PAGE = ROOT / "docs" / "operations" / "troubleshooting.md"
 # These modules judge a status on request. Every other module raises its alarms, with an event.
 VERDICT = {
-    ROOT / "flip" / "monitoring" / f"{name}.py" for name in ("outlook", "problems", "verdict")
+    ROOT / "flip" / "monitoring" / "assessment" / f"{name}.py"
+    for name in ("outlook", "problems", "verdict")
 }
 
 

@@ -19,7 +19,7 @@ STAGES = {  # a sample belongs to the stage of its innermost matching function
     "claims: sent and received": (
         "flip.wire",
         "flip.membership",
-        "flip.reconciler.cluster_view:learn",
+        "flip.reconciler.cluster.cluster_view:learn",
     ),
     "decisions": ("flip.reconciler", "flip.allocation"),
     "journal": ("flip.journal",),

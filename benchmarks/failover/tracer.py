@@ -31,7 +31,7 @@ def main() -> None:
     """Run twistd."""
     reactor = daemon_reactor()
 
-    from flip.addresses.provider import AddressProvider
+    from flip.addresses.assignment.provider import AddressProvider
     from flip.membership.detector import Detector
     from flip.membership.member import State
     from flip.reconciler.reconciler import Reconciler

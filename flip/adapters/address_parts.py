@@ -13,13 +13,13 @@ from typing import Any
 
 from flip.adapters import addresses
 from flip.adapters.addresses import Callback, _bundle, _ignore
-from flip.addresses.announcer import Announcer
-from flip.addresses.conflicts import ConflictDetector
-from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.links import LinkMonitor
-from flip.addresses.maintainer import EARLY
-from flip.addresses.managed import Assignment, LifetimeTerm, ManagedAddresses, ManagedPoint
-from flip.addresses.renewals import MIN_GAIN, RenewalScheduler
+from flip.addresses.assignment.maintainer import EARLY
+from flip.addresses.assignment.renewals import MIN_GAIN, RenewalScheduler
+from flip.addresses.diagnosis.links import LinkMonitor
+from flip.addresses.neighbours.announcer import Announcer
+from flip.addresses.neighbours.conflicts import ConflictDetector
+from flip.addresses.vips.lifetimes import Lifetimes
+from flip.addresses.vips.managed import Assignment, LifetimeTerm, ManagedAddresses, ManagedPoint
 from flip.alarms import AlarmCode
 from flip.config import System
 from flip.guard.interface import Point

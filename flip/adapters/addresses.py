@@ -12,17 +12,17 @@ from typing import Any
 
 from twisted.internet.defer import succeed
 
-from flip.addresses.conflicts import ConflictDetector
-from flip.addresses.duplicates import DuplicateWatch
+from flip.addresses.assignment.maintainer import AddressMaintainer
+from flip.addresses.assignment.repair import Repair
+from flip.addresses.diagnosis.links import LinkMonitor
 from flip.addresses.host import HostAddresses
-from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.links import LinkMonitor
-from flip.addresses.maintainer import AddressMaintainer
-from flip.addresses.managed import ManagedPoint
-from flip.addresses.repair import Repair
+from flip.addresses.neighbours.conflicts import ConflictDetector
+from flip.addresses.neighbours.unmanaged import UnmanagedAddressCheck
+from flip.addresses.peers.duplicates import DuplicateWatch
 from flip.addresses.service import AddressService
-from flip.addresses.unmanaged import UnmanagedAddressCheck
-from flip.addresses.view import ViewHolder
+from flip.addresses.vips.lifetimes import Lifetimes
+from flip.addresses.vips.managed import ManagedPoint
+from flip.addresses.vips.view import ViewHolder
 from flip.config.values import System
 from flip.kernel.interface import AddAddress
 

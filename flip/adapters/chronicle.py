@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from flip.alarms import AlarmCode
 from flip.log import Logger
-from flip.monitoring.alarm_registry import AlarmRegistry
-from flip.monitoring.membership_log import MembershipLogger
+from flip.monitoring.history.alarm_registry import AlarmRegistry
+from flip.monitoring.history.membership_log import MembershipLogger
 
 FIRST_TIMES = "NO LIVE OWNER"  # the first column of times in a simulation's report
 GRAVE = "may be served TWICE"  # in the message of `AlarmCode.LEASE_EXPIRED`

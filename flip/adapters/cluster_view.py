@@ -5,8 +5,8 @@ A function that takes `self` runs as a method of a current class; see `flip.adap
 
 from __future__ import annotations
 
-from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.config_ranks import Rank
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.outdated.config_ranks import Rank
 
 
 def rank_of(self: ClusterView, id: str) -> Rank | None:

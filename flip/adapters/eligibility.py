@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Protocol
 
-from flip.monitoring.move_causes import Cause
-from flip.reconciler.eligibility import Eligibility
+from flip.monitoring.movement.move_causes import Cause
+from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 
 CANNOT_SETTLE = ExclusionCause.NOT_READY.message

@@ -15,22 +15,22 @@ from flip.config import Config, System
 from flip.journal.journal import Journal
 from flip.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
-from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.eligibility import Eligibility
-from flip.reconciler.hook_queue import (
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.candidacy.lifecycle import NodeState, SyncProgress
+from flip.reconciler.candidacy.readiness import Readiness
+from flip.reconciler.changes.orphaned import OrphanedResources
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.cluster.membership import ClusterMembership
+from flip.reconciler.local.hook_queue import (
     HookPriority,
     HookQueue,
     PassScheduler,
     UniqueQueue,
     stuck_after,
 )
-from flip.reconciler.lifecycle import NodeState, SyncProgress
-from flip.reconciler.membership import ClusterMembership
-from flip.reconciler.orphaned import OrphanedResources
-from flip.reconciler.placement import SystemPlacement
-from flip.reconciler.readiness import Readiness
+from flip.reconciler.per_system.placement import SystemPlacement
+from flip.reconciler.per_system.system import SystemReconciler
 from flip.reconciler.reannouncer import Reannouncer
-from flip.reconciler.system import SystemReconciler
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 

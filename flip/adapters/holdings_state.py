@@ -16,10 +16,10 @@ from flip.journal.disk import Disk
 from flip.journal.grant_store import GrantStore, InThread
 from flip.journal.journal import Held
 from flip.membership.roster import Roster
-from flip.reconciler.cluster_view import ClusterView, Obstacle, RivalClaims
-from flip.reconciler.failback import Failback, FailbackStage
-from flip.reconciler.resource_table import Holding
-from flip.reconciler.system import SystemReconciler
+from flip.reconciler.candidacy.failback import Failback, FailbackStage
+from flip.reconciler.cluster.cluster_view import ClusterView, Obstacle, RivalClaims
+from flip.reconciler.local.resource_table import Holding
+from flip.reconciler.per_system.system import SystemReconciler
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import ClaimNumber

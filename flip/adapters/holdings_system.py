@@ -13,20 +13,20 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.adapters.holdings import Immediate, collaborator
+from flip.allocation.candidates import Candidates
 from flip.config import System
 from flip.exclusive.permit import Permit
 from flip.journal.journal import Held, Journal
 from flip.log import Logger
 from flip.programs.call import Hook, pause
 from flip.programs.runner import Runner
-from flip.reconciler.attempts import AttemptResult, Attempts, HookLog
-from flip.reconciler.candidates import Candidates
-from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.hook_queue import HookQueue, PassScheduler
-from flip.reconciler.quarantine import Quarantine
-from flip.reconciler.resource_table import Holding, ResourceTable
-from flip.reconciler.system import SystemReconciler
-from flip.reconciler.verification import Verification
+from flip.reconciler.candidacy.quarantine import Quarantine
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.local.hook_queue import HookQueue, PassScheduler
+from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.per_system.attempts import AttemptResult, Attempts, HookLog
+from flip.reconciler.per_system.system import SystemReconciler
+from flip.reconciler.per_system.verification import Verification
 from flip.wire.claims import Phase
 
 _log = Logger()

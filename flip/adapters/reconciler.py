@@ -19,13 +19,13 @@ from flip.config import Config
 from flip.exclusive.permit import Permit
 from flip.journal.journal import Journal
 from flip.programs.runner import Runner
-from flip.reconciler.claim_conflicts import ClaimConflictCheck
-from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.hook_queue import HookQueue, PassScheduler
-from flip.reconciler.placement import SystemPlacement
-from flip.reconciler.quarantine import Quarantine
-from flip.reconciler.resource_table import ResourceTable
-from flip.reconciler.system import SystemReconciler
+from flip.reconciler.candidacy.quarantine import Quarantine
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.local.hook_queue import HookQueue, PassScheduler
+from flip.reconciler.local.resource_table import ResourceTable
+from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck
+from flip.reconciler.per_system.placement import SystemPlacement
+from flip.reconciler.per_system.system import SystemReconciler
 
 
 def init_hook_queue(

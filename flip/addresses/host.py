@@ -15,13 +15,13 @@ from typing import Protocol
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
-from flip.addresses.detection import InterfaceDetector
-from flip.addresses.expiry_window import ExpiryWindow
-from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.maintainer import AddressMaintainer, PointObserver
-from flip.addresses.managed import ManagedAddresses, ManagedPoint
-from flip.addresses.provider import AddressProvider, Results
-from flip.addresses.renewals import RenewalScheduler
+from flip.addresses.assignment.expiry_window import ExpiryWindow
+from flip.addresses.assignment.maintainer import AddressMaintainer, PointObserver
+from flip.addresses.assignment.provider import AddressProvider, Results
+from flip.addresses.assignment.renewals import RenewalScheduler
+from flip.addresses.vips.detection import InterfaceDetector
+from flip.addresses.vips.lifetimes import Lifetimes
+from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
 from flip.guard.interface import CommonDeadline, Deadline, ForcedRelease, GuardHealth, Point

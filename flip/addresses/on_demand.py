@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.addresses.managed import with_addresses
+from flip.addresses.vips.managed import with_addresses
 from flip.alarms import ReportAlarm
 from flip.config import Config
 from flip.config.values import VERIFY_NAME
@@ -29,12 +29,12 @@ from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
 
 if TYPE_CHECKING:
+    from flip.addresses.assignment.provider import Results
     from flip.addresses.draining.reports import DrainingLog
     from flip.addresses.draining.service import ConnectionDraining
     from flip.addresses.host import HostAddresses
-    from flip.addresses.provider import Results
     from flip.addresses.service import AddressService
-    from flip.addresses.view import ViewHolder
+    from flip.addresses.vips.view import ViewHolder
 
 
 def import_provider() -> None:

@@ -19,29 +19,29 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.addresses.announcer import Announcer, Reminders
-from flip.addresses.conflicts import ConditionLog, ConflictDetector
-from flip.addresses.detection import DetectionReport, InterfaceDetector
+from flip.addresses.assignment.provider import AddressDryRun
+from flip.addresses.assignment.repair import OrderRepair, Repair
+from flip.addresses.assignment.routes import Routes
+from flip.addresses.diagnosis.host_subnets import HostSubnets
+from flip.addresses.diagnosis.links import LinkMonitor, SharedLeaseCheck
+from flip.addresses.diagnosis.subnet_mismatch import SubnetMismatchAlarm
 from flip.addresses.draining.progress import DrainingProgress
-from flip.addresses.duplicates import DuplicateWatch
-from flip.addresses.gate import AnnouncementGate
 from flip.addresses.host import HostAddresses, set_address_alarm
-from flip.addresses.host_subnets import HostSubnets
 from flip.addresses.lease_wait import LeaseWait
-from flip.addresses.links import LinkMonitor, SharedLeaseCheck
-from flip.addresses.mac_conflicts import MacConflicts
-from flip.addresses.managed import ManagedAddresses, ManagedPoint
-from flip.addresses.owner_proofs import OwnerProofs
-from flip.addresses.peer_probes import PeerProbes
-from flip.addresses.probe_paths import ProbePath
-from flip.addresses.provider import AddressDryRun
-from flip.addresses.repair import OrderRepair, Repair
-from flip.addresses.routes import Routes
-from flip.addresses.subnet_mismatch import SubnetMismatchAlarm
-from flip.addresses.unmanaged import UnmanagedAddressCheck
-from flip.addresses.view import ViewHolder
-from flip.addresses.virtual_macs import VirtualMacRefresh
-from flip.addresses.yielding import Yielding
+from flip.addresses.neighbours.announcer import Announcer, Reminders
+from flip.addresses.neighbours.conflicts import ConditionLog, ConflictDetector
+from flip.addresses.neighbours.gate import AnnouncementGate
+from flip.addresses.neighbours.mac_conflicts import MacConflicts
+from flip.addresses.neighbours.unmanaged import UnmanagedAddressCheck
+from flip.addresses.neighbours.virtual_macs import VirtualMacRefresh
+from flip.addresses.peers.duplicates import DuplicateWatch
+from flip.addresses.peers.owner_proofs import OwnerProofs
+from flip.addresses.peers.peer_probes import PeerProbes
+from flip.addresses.peers.probe_paths import ProbePath
+from flip.addresses.peers.yielding import Yielding
+from flip.addresses.vips.detection import DetectionReport, InterfaceDetector
+from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
+from flip.addresses.vips.view import ViewHolder
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config, System
 from flip.guard.interface import Point
@@ -51,7 +51,7 @@ from flip.membership.datagram import GossipProtocol
 from flip.membership.roster import Roster, State
 from flip.observers import isolated
 from flip.process.memories import Parts
-from flip.reconciler.cluster_view import SERVING
+from flip.reconciler.cluster.cluster_view import SERVING
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
 from flip.timers import Timers
@@ -521,7 +521,7 @@ class AddressService:
 
 
 class _WantedPoints(NamedTuple):
-    """The reconciler as a `flip.addresses.conflicts.WantedPoints`."""
+    """The reconciler as a `flip.addresses.neighbours.conflicts.WantedPoints`."""
 
     reconciler: Reconciler
     detector: InterfaceDetector
@@ -545,7 +545,7 @@ class _WantedPoints(NamedTuple):
 
 
 class _HeldPoints(NamedTuple):
-    """A `flip.addresses.conflicts.HeldPoints`."""
+    """A `flip.addresses.neighbours.conflicts.HeldPoints`."""
 
     managed: ManagedAddresses
     announcer: Announcer

@@ -48,7 +48,7 @@ from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
 from flip.journal.journal import EventDetails
 from flip.log import Logger
 from flip.process.memories import Memory
-from flip.reconciler.eligibility import Eligibility, Exclusion
+from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
 from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause
 

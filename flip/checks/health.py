@@ -23,7 +23,7 @@ from flip.config.resources import system_origins
 from flip.journal.journal import EventDetails
 from flip.membership.health import LagMonitor
 from flip.process.memories import Memory
-from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.candidacy.eligibility import Eligibility
 
 PERIOD = 0.25  # seconds between checks for an event loop stall
 

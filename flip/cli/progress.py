@@ -15,7 +15,7 @@ from typing import Any
 
 from flip.errors import ControlUnavailable
 from flip.escaping import escape_line
-from flip.monitoring.wording import without_countdown
+from flip.monitoring.history.wording import without_countdown
 
 # By final state. Only `flip disable` has "stopped", and "unverified" if it cannot ask a node.
 EXIT_STATUSES = {"served": 0, "stopped": 0, "unknown": 3, "unverified": 3, "failed": 5}

@@ -17,13 +17,13 @@ from flip.config.locations import not_a_system
 from flip.control.events_page import read_events
 from flip.control.server import Command
 from flip.errors import BadRequest, CannotConfirm, CannotRelease
-from flip.monitoring.drain_progress import drain_progress
-from flip.monitoring.draining_status import expected_drain_time
-from flip.monitoring.ownership import where
 from flip.monitoring.parts import RunningNode
-from flip.monitoring.status import status
+from flip.monitoring.progress.drain_progress import drain_progress
+from flip.monitoring.reports.draining_status import expected_drain_time
+from flip.monitoring.reports.ownership import where
+from flip.monitoring.reports.status import status
 from flip.programs.queue import ProgramControl
-from flip.reconciler import pauses
+from flip.reconciler.candidacy import pauses
 
 DURABLE_WITHIN = 4.0  # seconds to wait for the disk; the client gives up after 5
 

@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.errors import BadRequest
 from flip.journal.journal import Event
-from flip.monitoring.events import LARGEST, EventLog, plain
+from flip.monitoring.history.events import LARGEST, EventLog, plain
 from flip.timers import Timers
 
 LONGEST_WAIT = 60.0  # seconds

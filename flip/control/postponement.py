@@ -16,7 +16,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.errors import LeasesPending, StopInProgress
-from flip.monitoring.wording import without_countdown
+from flip.monitoring.history.wording import without_countdown
 from flip.timers import Timers
 
 PAUSE = 1.0  # seconds between attempts

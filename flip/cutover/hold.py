@@ -25,7 +25,7 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import ExitStack
 from typing import NamedTuple
 
-from flip.addresses.unmanaged import CUTOVER_INTERFACE
+from flip.addresses.neighbours.unmanaged import CUTOVER_INTERFACE
 from flip.cutover.firewall import bypass, remove_leftover_tables
 from flip.cutover.responder import NeighbourResponder
 from flip.cutover.routes import add_copies, remove_copies

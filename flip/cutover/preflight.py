@@ -12,8 +12,8 @@ import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
-from flip.addresses.unmanaged import CUTOVER_INTERFACE
-from flip.addresses.view import ConfiguredVip, listings
+from flip.addresses.neighbours.unmanaged import CUTOVER_INTERFACE
+from flip.addresses.vips.view import ConfiguredVip, listings
 from flip.allocation.plan import plan
 from flip.config import Config
 from flip.config.changes.canonical import equivalent

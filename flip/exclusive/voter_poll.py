@@ -4,8 +4,9 @@ A renewal needs no disk, but a new grant does (E1). An owner that released while
 hang would thus end a working service. The poll only postpones a release, so safety does not depend
 on it. `flip.exclusive.lease_server` answers it.
 
-A *survey* is the same poll on this node's own behalf (`flip.reconciler.voter_watch`). All systems
-with the same voters share one. It tests no disk, because that would delay the grants of a slow one.
+A *survey* is the same poll on this node's own behalf (`flip.reconciler.supervision.voter_watch`).
+All systems with the same voters share one. It tests no disk, because that would delay the grants of
+a slow one.
 """
 
 from __future__ import annotations

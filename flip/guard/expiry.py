@@ -1,8 +1,8 @@
 """The guard's part in the expiry of exclusive VIPs, which an idle kernel notices seconds late.
 
-The daemon names the window in which a lifetime may end (`flip.addresses.expiry_window`), and keeps
-moving it ahead. If it dies or stalls, the window is reached, and the guard has the kernel remove
-what has expired. That cannot harm a newer daemon, so it needs no takeover lock.
+The daemon names the window in which a lifetime may end (`flip.addresses.assignment.expiry_window`),
+and keeps moving it ahead. If it dies or stalls, the window is reached, and the guard has the kernel
+remove what has expired. That cannot harm a newer daemon, so it needs no takeover lock.
 """
 
 from __future__ import annotations

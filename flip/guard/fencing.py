@@ -58,7 +58,8 @@ class Fencing:
         ever been fenced. For a device that was left armed, it starts as that device's timeout.
     :ivar state: as last reported by a guard or, for a new path, as far as `switch` can tell.
     :ivar is_inherited: returns whether an earlier version ran with a `watchdog_device` and a lease;
-        such a lease may be shorter. `flip.reconciler.fence_supervisor` sets this function.
+        such a lease may be shorter. `flip.reconciler.supervision.fence_supervisor` sets this
+        function.
     """
 
     def __init__(self, clock: Callable[[], float], access: DeviceAccess) -> None:

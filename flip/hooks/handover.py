@@ -1,8 +1,8 @@
 """Lets a hook leave the announcement of an address to the daemon.
 
 A node without quorum must not draw clients away from another owner. Its daemon then listens on an
-abstract socket, the *gate*, and decides itself when to announce; see `flip.addresses.hooked`. If
-the hook cannot connect, it announces as usual.
+abstract socket, the *gate*, and decides itself when to announce; see
+`flip.addresses.neighbours.hooked`. If the hook cannot connect, it announces as usual.
 """
 
 from __future__ import annotations

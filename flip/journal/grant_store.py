@@ -45,7 +45,7 @@ class Grant(msgspec.Struct, frozen=True, gc=False):
 
 
 class DrainScope(msgspec.Struct, frozen=True):
-    """What a drain means for other configurations; see `flip.reconciler.drains.DrainState`.
+    """What a drain means for other configurations; see the reconciler's `DrainState`.
 
     Earlier versions ignore it, and drop it with their next write, so it is never outdated.
     """
@@ -55,7 +55,7 @@ class DrainScope(msgspec.Struct, frozen=True):
 
 
 class UnleasedClaims(msgspec.Struct, frozen=True):
-    """The awaited claims of peers that had no lease; see `flip.reconciler.former_holders`.
+    """The awaited claims of peers that had no lease; see `flip.reconciler.changes.former_holders`.
 
     :ivar claims: the ID, resource, system and datum of each.
     :ivar stamps: by peer, the stamp of the last record that it published while it was reachable.
@@ -72,7 +72,7 @@ class _File(msgspec.Struct):
     drained: list[str] = []
     grants: list[tuple[str, str, Grant]] = []  # system, datum, grant
     drain_scope: DrainScope | None = None
-    roles: dict[str, Any] | None = None  # see `flip.reconciler.roles.RolesMemory`
+    roles: dict[str, Any] | None = None  # see `flip.reconciler.candidacy.roles.RolesMemory`
     unleased: UnleasedClaims = UnleasedClaims()
 
 

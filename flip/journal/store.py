@@ -158,7 +158,7 @@ class EventRow(NamedTuple):
 
 
 class QuarantineRecord(NamedTuple):
-    """A node's failure history for one system; see `flip.reconciler.quarantine`.
+    """A node's failure history for one system; see `flip.reconciler.candidacy.quarantine`.
 
     :ivar level: the trust level, which decreases with each quarantine.
     :ivar version: the checksum of the hooks and configuration that failed.

@@ -16,22 +16,22 @@ from flip.exclusive.lease_server import LeaseServer
 from flip.guard.interface import Guard
 from flip.journal.journal import Journal
 from flip.membership.service import Membership
-from flip.monitoring.alarm_registry import AlarmRegistry
-from flip.monitoring.events import EventLog
-from flip.monitoring.incidents import Incidents
-from flip.monitoring.membership_log import MembershipLogger
-from flip.monitoring.moves import MoveTracker
+from flip.monitoring.history.alarm_registry import AlarmRegistry
+from flip.monitoring.history.events import EventLog
+from flip.monitoring.history.incidents import Incidents
+from flip.monitoring.history.membership_log import MembershipLogger
+from flip.monitoring.movement.moves import MoveTracker
 from flip.monitoring.unit_watch import UnitWatch
 from flip.programs.queue import ProgramControl
+from flip.reconciler.departure.shutdown import Shutdown
 from flip.reconciler.reconciler import Reconciler
-from flip.reconciler.shutdown import Shutdown
-from flip.reconciler.state_hooks import StateHooks
-from flip.reconciler.voter_watch import VoterWatch
+from flip.reconciler.supervision.state_hooks import StateHooks
+from flip.reconciler.supervision.voter_watch import VoterWatch
 
 if TYPE_CHECKING:
-    from flip.addresses.hooked import HookedAddresses
+    from flip.addresses.diagnosis.witness_routes import WitnessRoutes
+    from flip.addresses.neighbours.hooked import HookedAddresses
     from flip.addresses.service import AddressService
-    from flip.addresses.witness_routes import WitnessRoutes
 
 
 @dataclass

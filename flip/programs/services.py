@@ -2,7 +2,7 @@
 
 The service starts before the VIPs come up, and stops after they are gone. Each call ends at its
 first failure, so a service is never stopped under a VIP that could not be removed.
-`flip.reconciler.vip_first` has the opposite order.
+`flip.reconciler.per_system.vip_first` has the opposite order.
 """
 
 from __future__ import annotations

@@ -12,16 +12,16 @@ from collections.abc import Callable, Mapping
 from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import AlarmCode
+from flip.allocation.candidates import Candidates, PlacementMode
 from flip.config import Config
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger, few
 from flip.process.memories import Memory
-from flip.reconciler.candidates import Candidates, PlacementMode
-from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.mismatch import ROLLOUT as ROLLOUT  # released under this name
-from flip.reconciler.mismatch import VACANCY as VACANCY  # released under this name
-from flip.reconciler.mismatch import MismatchWatch
-from flip.reconciler.system import SystemReconciler
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.cluster.mismatch import ROLLOUT as ROLLOUT  # released under this name
+from flip.reconciler.cluster.mismatch import VACANCY as VACANCY  # released under this name
+from flip.reconciler.cluster.mismatch import MismatchWatch
+from flip.reconciler.per_system.system import SystemReconciler
 from flip.wire.eligibility import EligibilityState
 
 CONSEQUENCES = {

@@ -17,8 +17,8 @@ from flip.config import Config
 from flip.membership.detector import rotation
 from flip.membership.probe import TRIES
 from flip.membership.roster import Change
-from flip.reconciler.cluster_view import ClusterView, Point, by_system
-from flip.reconciler.system import SystemReconciler
+from flip.reconciler.cluster.cluster_view import ClusterView, Point, by_system
+from flip.reconciler.per_system.system import SystemReconciler
 from flip.wire.claims import Phase
 
 

@@ -28,42 +28,42 @@ from flip.membership.roster import Change
 from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import Runner
-from flip.reconciler import slow_releases
-from flip.reconciler.active_units import UnitQuery
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
-from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
-from flip.reconciler.cluster_view import (
+from flip.reconciler.candidacy.eligibility import Eligibility, note_voted_down
+from flip.reconciler.candidacy.failback import Failback
+from flip.reconciler.candidacy.pauses import Pauses
+from flip.reconciler.candidacy.quarantine import Quarantine, QuarantineHistory, inheritances
+from flip.reconciler.candidacy.readiness import Readiness
+from flip.reconciler.candidacy.roles import Roles
+from flip.reconciler.changes.former_holders import FormerHolders
+from flip.reconciler.changes.lease_barriers import LeaseBarriers
+from flip.reconciler.changes.orphaned import OrphanedResources
+from flip.reconciler.changes.outgoing_systems import interim, outlives
+from flip.reconciler.changes.overlap import Overlap
+from flip.reconciler.changes.succession import Succession
+from flip.reconciler.cluster.cluster_view import (
     SERVING,
     ClusterView,
     Point,
     by_system,
     decision_fields,
 )
-from flip.reconciler.config_ranks import rank
-from flip.reconciler.eligibility import Eligibility, note_voted_down
-from flip.reconciler.failback import Failback
-from flip.reconciler.former_holders import FormerHolders
-from flip.reconciler.hook_queue import ClaimBatcher, PassScheduler
-from flip.reconciler.lease_barriers import LeaseBarriers
-from flip.reconciler.local_ownership import LocalOwnership
-from flip.reconciler.membership import ClusterMembership
-from flip.reconciler.mismatch import MismatchWatch
-from flip.reconciler.mismatch_states import MismatchEvent
-from flip.reconciler.orphaned import OrphanedResources
-from flip.reconciler.outgoing_systems import interim, outlives
-from flip.reconciler.overlap import Overlap
-from flip.reconciler.pauses import Pauses
-from flip.reconciler.placement import SystemPlacement
-from flip.reconciler.quarantine import Quarantine, QuarantineHistory, inheritances
-from flip.reconciler.readiness import Readiness
+from flip.reconciler.cluster.membership import ClusterMembership
+from flip.reconciler.cluster.mismatch import MismatchWatch
+from flip.reconciler.local import slow_releases
+from flip.reconciler.local.hook_queue import ClaimBatcher, PassScheduler
+from flip.reconciler.local.local_ownership import LocalOwnership
+from flip.reconciler.local.replacements import Hooks, Replacements
+from flip.reconciler.local.resource_table import ResourceTable
+from flip.reconciler.outdated.config_ranks import rank
+from flip.reconciler.outdated.mismatch_states import MismatchEvent
+from flip.reconciler.per_system.active_units import UnitQuery
+from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck, Question
+from flip.reconciler.per_system.placement import SystemPlacement
+from flip.reconciler.per_system.system import SystemReconciler
 from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.relay_watch import RelayWatch
-from flip.reconciler.replacements import Hooks, Replacements
-from flip.reconciler.resource_table import ResourceTable
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.reconciler.roles import Roles
-from flip.reconciler.succession import Succession
-from flip.reconciler.system import SystemReconciler
 from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.messages import Record, Status

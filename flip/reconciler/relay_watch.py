@@ -23,11 +23,11 @@ from flip.log import Logger
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
 from flip.process.memories import Memory
-from flip.reconciler.eligibility import Eligibility, Exclusion
-from flip.reconciler.hook_queue import PassScheduler
-from flip.reconciler.membership import ClusterMembership
-from flip.reconciler.system import SystemReconciler
-from flip.reconciler.system_gates import GivingWay
+from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
+from flip.reconciler.cluster.membership import ClusterMembership
+from flip.reconciler.local.hook_queue import PassScheduler
+from flip.reconciler.per_system.system import SystemReconciler
+from flip.reconciler.per_system.system_gates import GivingWay
 from flip.timers import Timers
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause

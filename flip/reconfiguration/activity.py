@@ -13,9 +13,9 @@ from twisted.internet.defer import Deferred
 
 from flip.config import System
 from flip.consensus.host import HostAccess
-from flip.monitoring.draining_status import draining_status
-from flip.monitoring.impairments import PROGRAM_ALARMS
 from flip.monitoring.parts import NodeParts
+from flip.monitoring.reports.draining_status import draining_status
+from flip.monitoring.reports.impairments import PROGRAM_ALARMS
 from flip.reconfiguration.inspection import with_units
 from flip.unit_names import instance
 from flip.units.findings import Survey

@@ -16,7 +16,7 @@ from msgspec import structs
 from flip.config import Config, System
 from flip.config.build import seen_by
 from flip.config.resources import resources_by_system, sources
-from flip.reconciler.acquisitions import PLACE, outdated
+from flip.reconciler.local.acquisitions import PLACE, outdated
 from flip.reconfiguration.effects import Proposal
 from flip.reconfiguration.inspection import interface_of
 from flip.wire.eligibility import (

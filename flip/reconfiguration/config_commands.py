@@ -53,8 +53,8 @@ from flip.consensus.successors import (
 from flip.consensus.voters import awaits_leases
 from flip.errors import BadRequest, CannotAgree, ConfigError, LeasesPending, StopInProgress
 from flip.exclusive.lease import majority
-from flip.monitoring.lease_status import awaited_voters
 from flip.monitoring.parts import NodeParts, RunningNode
+from flip.monitoring.reports.lease_status import awaited_voters
 from flip.reconfiguration import effects
 from flip.reconfiguration.peer_files import vouches_for
 from flip.reconfiguration.peer_state import claims_of, is_awaited, records_of, responsive_peers

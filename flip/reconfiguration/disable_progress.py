@@ -14,10 +14,10 @@ from flip.config import System
 from flip.config.declarations import ONE_OWNER
 from flip.log import few
 from flip.membership.roster import Roster
-from flip.monitoring.arrivals import step_allowance
-from flip.monitoring.handover_progress import HandoverProgress, data_of, judge_handover
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.status import data_status, pause_caveat, server_view
+from flip.monitoring.progress.arrivals import step_allowance
+from flip.monitoring.progress.handover_progress import HandoverProgress, data_of, judge_handover
+from flip.monitoring.reports.status import data_status, pause_caveat, server_view
 from flip.reconciler.alarms import ROLLOUT
 from flip.reconfiguration.disabled_review import describe_strays
 from flip.reconfiguration.move_command import FAILED, MOVING, SERVED, UNKNOWN, obstacle

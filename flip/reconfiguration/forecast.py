@@ -33,7 +33,7 @@ from flip.consensus.active_config import ActiveConfig
 from flip.consensus.host import HostAccess
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.unit_watch import excludes
-from flip.reconciler.eligibility import Exclusion
+from flip.reconciler.candidacy.eligibility import Exclusion
 from flip.reconfiguration.forecast_checks import FailingCheck, disqualifies, failing_checks
 from flip.reconfiguration.forecast_obstacles import (
     ALL_DATA,
@@ -185,11 +185,11 @@ class _Exclusions:
     =========================  ================================  ====================
     cause                      imposed by                        forecast by
     =========================  ================================  ====================
-    LINK                       addresses/links.py                `_for_interfaces`
+    LINK                       addresses/diagnosis/links.py                `_for_interfaces`
     CHECK, STANDBY, NO_ANSWER  checks/check.py                   `_for_checks`
-    BARRED                     reconciler/roles.py               `_for_checks`
+    BARRED                     reconciler/candidacy/roles.py               `_for_checks`
     PROGRAM                    reconfiguration/reload.py         `_for_programs`
-    NO_WATCHDOG                reconciler/fence_supervisor.py    `_for_watchdog`
+    NO_WATCHDOG                reconciler/supervision/fence_supervisor.py    `_for_watchdog`
     UNITS                      monitoring/unit_watch.py          `_for_units`
     KERNEL                     addresses/service.py              `_for_provider`
     =========================  ================================  ====================

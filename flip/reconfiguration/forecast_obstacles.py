@@ -18,8 +18,8 @@ from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, S
 
 from flip.config import System
 from flip.programs.call import Hook
-from flip.reconciler.acquisitions import acquisition, carries_over
-from flip.reconciler.system import SystemReconciler
+from flip.reconciler.local.acquisitions import acquisition, carries_over
+from flip.reconciler.per_system.system import SystemReconciler
 from flip.reconfiguration.inspection import InterfaceFault
 from flip.wire.claims import Phase
 from flip.wire.forecast import Impediment

@@ -8,9 +8,9 @@ from dataclasses import replace
 from ipaddress import ip_address
 from typing import Any, NamedTuple
 
-from flip.addresses.detection import detect, vips_of, with_interfaces, without_interface
-from flip.addresses.links import interfaces, is_unwatched
-from flip.addresses.managed import assignment
+from flip.addresses.diagnosis.links import interfaces, is_unwatched
+from flip.addresses.vips.detection import detect, vips_of, with_interfaces, without_interface
+from flip.addresses.vips.managed import assignment
 from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
 from flip.config.resources import system_origins
@@ -20,7 +20,7 @@ from flip.consensus.revision import Revision
 from flip.errors import HookFailed
 from flip.kernel.interface import AddAddress
 from flip.log import few
-from flip.reconciler.acquisitions import as_json, outdated
+from flip.reconciler.local.acquisitions import as_json, outdated
 from flip.units.findings import Survey
 
 ADDRESS_HOOK = "ip_up"  # the bundled `alive` hook that adds addresses

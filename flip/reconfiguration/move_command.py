@@ -20,17 +20,17 @@ from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import BadRequest, CannotMove
 from flip.log import few
-from flip.monitoring.arrivals import step_allowance
-from flip.monitoring.handover_progress import (
+from flip.monitoring.parts import NodeParts, RunningNode
+from flip.monitoring.progress.arrivals import step_allowance
+from flip.monitoring.progress.handover_progress import (
     HandoverProgress,
     HandoverStage,
     data_of,
     judge_handover,
 )
-from flip.monitoring.parts import NodeParts, RunningNode
-from flip.monitoring.status import pause_caveat, server_view
+from flip.monitoring.reports.status import pause_caveat, server_view
 from flip.reconciler.alarms import ROLLOUT
-from flip.reconciler.config_ranks import is_failing_back
+from flip.reconciler.outdated.config_ranks import is_failing_back
 from flip.reconfiguration.config_commands import (
     IN_FORCE,
     NOT_ASKED,

@@ -13,9 +13,9 @@ from twisted.internet.defer import Deferred
 
 from flip.alarms import AlarmCode
 from flip.errors import CannotAgree
-from flip.monitoring import address_status
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.status import server_view
+from flip.monitoring.reports import address_status
+from flip.monitoring.reports.status import server_view
 from flip.reconfiguration import effects
 from flip.reconfiguration.failure_preview import preview_failures
 from flip.reconfiguration.peer_state import claims_of, records_of

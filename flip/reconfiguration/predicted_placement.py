@@ -25,13 +25,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import product
 from typing import NamedTuple
 
-from flip.allocation.preferences import preferences_of
-from flip.allocation.topology import TOPOLOGIES, Placement
-from flip.config import System
-from flip.config.resources import system_origins
-from flip.guard.running import grace
-from flip.log import few
-from flip.reconciler.candidates import (
+from flip.allocation.candidates import (
     Candidates,
     PlacementMode,
     candidates,
@@ -40,6 +34,12 @@ from flip.reconciler.candidates import (
     replicates,
     stay,
 )
+from flip.allocation.preferences import preferences_of
+from flip.allocation.topology import TOPOLOGIES, Placement
+from flip.config import System
+from flip.config.resources import system_origins
+from flip.guard.running import grace
+from flip.log import few
 from flip.reconfiguration.effects import (
     LISTED,
     Proposal,

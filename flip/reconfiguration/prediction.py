@@ -25,7 +25,7 @@ from flip.config import System
 from flip.config.resources import linked_resource, linked_slots, system_origins
 from flip.exclusive.lease import kept
 from flip.log import few
-from flip.reconciler.acquisitions import outdated
+from flip.reconciler.local.acquisitions import outdated
 from flip.reconfiguration.assumptions import OBJECTING, forecast_of, objects
 from flip.reconfiguration.effects import LISTED, Proposal, missing_voters, untested
 from flip.reconfiguration.inspection import sets_addresses

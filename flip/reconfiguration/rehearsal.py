@@ -15,8 +15,8 @@ from typing import Any
 
 from twisted.internet.protocol import DatagramProtocol, Factory
 
-from flip.addresses.managed import with_addresses
 from flip.addresses.on_demand import import_provider
+from flip.addresses.vips.managed import with_addresses
 from flip.config import Config
 from flip.config.identity import is_local
 from flip.control.server import ControlService

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from flip.reconciler.candidates import Candidates
-from flip.reconciler.cluster_view import NO_RIVALS, ClusterView, RivalClaims
+from flip.allocation.candidates import Candidates
+from flip.reconciler.cluster.cluster_view import NO_RIVALS, ClusterView, RivalClaims
 from flip.wire.eligibility import EligibilityState
 
 

@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
-from flip.addresses.provider import AddressProvider, Results
+from flip.addresses.assignment.provider import AddressProvider, Results
 from flip.assembly import NodeEnvironment, ReconfigurableNode
 from flip.config import Config, Problem
 from flip.consensus.acceptor_store import AGREEMENT, read

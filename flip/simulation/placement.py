@@ -12,8 +12,8 @@ from functools import partial
 from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from typing import Any
 
-from flip.addresses.detection import vips_of
-from flip.addresses.managed import macvlan_of
+from flip.addresses.vips.detection import vips_of
+from flip.addresses.vips.managed import macvlan_of
 from flip.config import Config
 from flip.config.build import seen_by
 from flip.config.values import System

@@ -8,7 +8,7 @@ from typing import Any
 
 from prometheus_client.core import GaugeMetricFamily
 
-from flip.monitoring.status_types import FinishingStatus, NodeStatus
+from flip.monitoring.assessment.status_types import FinishingStatus, NodeStatus
 
 _IDLE = FinishingStatus(vips=[], connections=0, left=0.0)
 

@@ -18,7 +18,7 @@ from zope.interface import implementer
 from flip.control.events_page import read_events
 from flip.errors import BadRequest
 from flip.journal.journal import Event
-from flip.monitoring.events import LARGEST, PAGE, EventLog, plain
+from flip.monitoring.history.events import LARGEST, PAGE, EventLog, plain
 from flip.monitoring.parts import NodeParts
 from flip.timers import Timers
 from flip.web.connection import CLIENT_TIMEOUT, Connection

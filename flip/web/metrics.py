@@ -25,12 +25,12 @@ from flip.durations import BOUNDS, Durations
 from flip.errors import WireError
 from flip.journal.journal import Event
 from flip.membership.roster import State
-from flip.monitoring.events import EventSubscriber
-from flip.monitoring.handovers import PLANNED
-from flip.monitoring.move_messages import UNSERVED, is_takeover
+from flip.monitoring.assessment.problems import failing_data
+from flip.monitoring.assessment.status_types import MemberStatus, NodeStatus
+from flip.monitoring.history.events import EventSubscriber
+from flip.monitoring.movement.handovers import PLANNED
+from flip.monitoring.movement.move_messages import UNSERVED, is_takeover
 from flip.monitoring.parts import NodeParts, RunningNode
-from flip.monitoring.problems import failing_data
-from flip.monitoring.status_types import MemberStatus, NodeStatus
 from flip.web.draining_metrics import draining_metrics
 from flip.web.owner_metrics import owner_metrics
 from flip.web.response import Response, Steps

@@ -10,14 +10,14 @@ from typing import Any, NotRequired, TypedDict
 import msgspec
 
 import flip
-from flip.monitoring.events import LARGEST
-from flip.monitoring.status_types import (
+from flip.monitoring.assessment.status_types import (
     ArrivalFields,
     NodeStatus,
     OwnershipFields,
     TroubleFields,
     WhereAnswer,
 )
+from flip.monitoring.history.events import LARGEST
 
 StatusAnswer = NodeStatus  # the name under which the schema is published
 

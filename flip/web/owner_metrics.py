@@ -9,7 +9,7 @@ from typing import Any
 from prometheus_client.core import GaugeMetricFamily
 
 from flip.membership.roster import State
-from flip.monitoring.status_types import MemberStatus, NodeStatus
+from flip.monitoring.assessment.status_types import MemberStatus, NodeStatus
 
 MOST_OWNERS = 500  # series of `flip_owner` in one scrape
 

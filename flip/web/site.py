@@ -14,10 +14,10 @@ from twisted.web.http import Request
 
 from flip.config.values import Http
 from flip.errors import BadRequest
-from flip.monitoring.ownership import where
+from flip.monitoring.assessment.status_types import NodeStatus
 from flip.monitoring.parts import RunningNode
-from flip.monitoring.status import status
-from flip.monitoring.status_types import NodeStatus
+from flip.monitoring.reports.ownership import where
+from flip.monitoring.reports.status import status
 from flip.web.connection import (
     MOST_CONNECTIONS,
     MOST_STREAMS,

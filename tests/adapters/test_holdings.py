@@ -5,6 +5,8 @@ import random
 from pathlib import Path
 from pkgutil import resolve_name
 
+from flip.reconciler.attempts import HookLog
+from flip.reconciler.hook_queue import STUCK, HookPriority
 from hamcrest import assert_that, contains_string, empty, equal_to, has_properties
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.task import Clock
@@ -16,8 +18,6 @@ from flip.exclusive.permit import UnrestrictedPermit
 from flip.journal.disk import StateDirectory
 from flip.journal.journal import Held
 from flip.programs.call import Hook
-from flip.reconciler.attempts import HookLog
-from flip.reconciler.hook_queue import STUCK, HookPriority
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from tests.configuration import config, system

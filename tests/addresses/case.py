@@ -13,13 +13,13 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.announcer import Announcer
-from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.maintainer import AddressMaintainer
-from flip.addresses.managed import ManagedAddresses, ManagedPoint
-from flip.addresses.provider import AddressProvider
-from flip.addresses.renewals import RenewalScheduler
-from flip.addresses.repair import Repair
+from flip.addresses.assignment.maintainer import AddressMaintainer
+from flip.addresses.assignment.provider import AddressProvider
+from flip.addresses.assignment.renewals import RenewalScheduler
+from flip.addresses.assignment.repair import Repair
+from flip.addresses.neighbours.announcer import Announcer
+from flip.addresses.vips.lifetimes import Lifetimes
+from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.config import System
 from flip.config.values import Addressing
 from flip.errors import HookFailed

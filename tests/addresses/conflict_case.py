@@ -7,7 +7,7 @@ from typing import Any
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.conflicts import ConflictDetector
+from flip.addresses.neighbours.conflicts import ConflictDetector
 from flip.config import System
 from flip.wire.claims import Phase
 from tests.configuration import config

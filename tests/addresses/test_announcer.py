@@ -1,4 +1,4 @@
-"""Tests for `flip.addresses.announcer`."""
+"""Tests for `flip.addresses.neighbours.announcer`."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from hamcrest import (
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.announcer import LARGE, NEXT_BATCH, Announcer
-from flip.addresses.managed import Assignment, ManagedPoint
+from flip.addresses.neighbours.announcer import LARGE, NEXT_BATCH, Announcer
+from flip.addresses.vips.managed import Assignment, ManagedPoint
 from flip.kernel.interface import Address, AnnouncementKind
 from tests.addresses.case import addresses
 from tests.kernel.fake import FakeKernel, on

@@ -1,4 +1,4 @@
-"""Tests for `flip.addresses.conflicts`."""
+"""Tests for `flip.addresses.neighbours.conflicts`."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from hamcrest import (
     string_contains_in_order,
 )
 
-from flip.addresses import conflicts
-from flip.addresses.conflicts import REPORT_DELAY, SILENT_PROBES
+from flip.addresses.neighbours import conflicts
+from flip.addresses.neighbours.conflicts import REPORT_DELAY, SILENT_PROBES
 from flip.wire.claims import Phase
 from tests.addresses.case import addresses
 from tests.addresses.conflict_case import ConflictsCase

@@ -4,7 +4,7 @@ import json
 
 from hamcrest import all_of, assert_that, contains_string, empty, equal_to, has_item, none
 
-from flip.addresses.detection import GRACE
+from flip.addresses.vips.detection import GRACE
 from flip.alarms import AlarmCode
 from flip.config.sections.routes import routes_and_rules
 from flip.journal.journal import Held

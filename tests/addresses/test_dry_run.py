@@ -1,4 +1,4 @@
-"""Tests for `flip.addresses.provider`."""
+"""Tests for `flip.addresses.assignment.provider`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.provider import AddressDryRun
+from flip.addresses.assignment.provider import AddressDryRun
 from flip.errors import HookFailed
 from flip.kernel.interface import AddAddress
 from tests.kernel.fake import FakeKernel, on

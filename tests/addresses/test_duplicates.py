@@ -12,10 +12,10 @@ from hamcrest import (
     string_contains_in_order,
 )
 
-from flip.addresses.conflicts import ConflictDetector
-from flip.addresses.duplicates import DuplicateWatch
-from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
-from flip.addresses.view import ViewHolder
+from flip.addresses.neighbours.conflicts import ConflictDetector
+from flip.addresses.peers.duplicates import DuplicateWatch
+from flip.addresses.vips.managed import Assignment, ManagedAddresses, ManagedPoint
+from flip.addresses.vips.view import ViewHolder
 from flip.kernel.arp_ndp.probe import RANGES, covering
 from tests.addresses.case import addresses
 from tests.addresses.conflict_case import RosterCase

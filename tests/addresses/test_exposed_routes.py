@@ -3,7 +3,7 @@
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.exposed_routes import leased_only
+from flip.addresses.diagnosis.exposed_routes import leased_only
 from flip.kernel.blocking import table_of
 from flip.kernel.netlink.rtnetlink import AddressMessage, LinkMessage
 from tests.addresses.case import addresses

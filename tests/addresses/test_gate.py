@@ -11,8 +11,8 @@ from twisted.internet.task import Clock
 from twisted.logger import LogLevel, capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.gate import LISTED, AnnouncementGate
-from flip.addresses.view import ViewHolder
+from flip.addresses.neighbours.gate import LISTED, AnnouncementGate
+from flip.addresses.vips.view import ViewHolder
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Macvlan
 from tests.addresses.case import addresses

@@ -13,7 +13,7 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.hooked import HookedAddresses
+from flip.addresses.neighbours.hooked import HookedAddresses
 from flip.hooks import handover
 from flip.programs.hooks import OWN, Hook
 from flip.reconciler.restart_ticket import MutedVips
@@ -114,7 +114,7 @@ class HookedTests(SynchronousTestCase):
 
     def test_failed_import_closes_the_gate_and_is_logged_once(self):
         """Otherwise `ip_up` would hand its announcements to a daemon that never sends them."""
-        with patch.dict(sys.modules, {"flip.addresses.gate": None}):
+        with patch.dict(sys.modules, {"flip.addresses.neighbours.gate": None}):
             self.start()
             self.wait()
             assert_that(self.kernel.stopped)

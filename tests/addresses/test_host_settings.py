@@ -2,7 +2,7 @@
 
 from hamcrest import assert_that, empty, equal_to, has_item, none
 
-from flip.addresses.links import LinksMemory
+from flip.addresses.diagnosis.links import LinksMemory
 from tests.addresses.service_case import AddressesCase
 
 REASON = "the sysctl is in the way"

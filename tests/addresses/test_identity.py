@@ -9,10 +9,10 @@ from hamcrest import assert_that, contains_exactly, contains_inanyorder, empty, 
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.gate import AnnouncementGate
-from flip.addresses.managed import ManagedAddresses
-from flip.addresses.unmanaged import UnmanagedAddressCheck
-from flip.addresses.view import ViewHolder
+from flip.addresses.neighbours.gate import AnnouncementGate
+from flip.addresses.neighbours.unmanaged import UnmanagedAddressCheck
+from flip.addresses.vips.managed import ManagedAddresses
+from flip.addresses.vips.view import ViewHolder
 from flip.cutover import preflight
 from flip.kernel.interface import Assigned, is_copy
 from tests.addresses.case import ProviderCase, addresses

@@ -2,8 +2,8 @@
 
 from hamcrest import assert_that, empty, equal_to
 
-from flip.addresses import provenance
-from flip.addresses.detection import NOWHERE
+from flip.addresses.assignment import provenance
+from flip.addresses.vips.detection import NOWHERE
 from flip.kernel.interface import AddAddress, Assigned, RemoveAddress
 from tests.addresses.case import ProviderCase
 from tests.kernel.fake import on

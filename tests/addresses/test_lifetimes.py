@@ -5,7 +5,7 @@ from random import Random
 from hamcrest import assert_that, calling, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.lifetimes import Lifetimes
+from flip.addresses.vips.lifetimes import Lifetimes
 from flip.errors import HookFailed
 from tests.addresses.case import addresses
 from tests.matchers import raises

@@ -1,4 +1,4 @@
-"""Tests for `flip.addresses.links`."""
+"""Tests for `flip.addresses.diagnosis.links`."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from hamcrest import (
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.links import LinkMonitor, interfaces
+from flip.addresses.diagnosis.links import LinkMonitor, interfaces
 from flip.config.values import Point
 from flip.kernel.interface import link_problem
-from flip.reconciler.eligibility import Eligibility
-from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.local.hook_queue import PassScheduler
 from tests.addresses.case import addresses
 from tests.configuration import config
 from tests.kernel.fake import ETH0, FakeKernel

@@ -6,7 +6,7 @@ import msgspec
 from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, has_length
 from twisted.logger import capturedLogs
 
-from flip.addresses.mac_conflicts import MacConflictsMemory
+from flip.addresses.neighbours.mac_conflicts import MacConflictsMemory
 from flip.alarms import AlarmCode
 from flip.errors import AddressError
 from flip.process.memories import resume

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 
 from flip.addresses.host import KernelGuard
-from flip.addresses.lifetimes import Lifetimes
+from flip.addresses.vips.lifetimes import Lifetimes
 from flip.config.kernel_expiry import LATENESS
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Deadline

@@ -1,4 +1,4 @@
-"""Tests for `flip.addresses.managed`."""
+"""Tests for `flip.addresses.vips.managed`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.managed import assignment
+from flip.addresses.vips.managed import assignment
 from flip.errors import HookFailed
 from flip.kernel.interface import Address
 

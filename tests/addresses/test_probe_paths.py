@@ -3,8 +3,8 @@
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.probe_paths import STALE, ProbePath, ProbePaths
-from flip.addresses.resolution import RoundOutcome
+from flip.addresses.peers.probe_paths import STALE, ProbePath, ProbePaths
+from flip.addresses.peers.resolution import RoundOutcome
 
 WEB = ProbePath("web", "eth0", 4, "peer")
 MAIL = WEB._replace(system="mail")

@@ -2,13 +2,13 @@
 
 from hamcrest import assert_that, contains_string, equal_to, has_item, none
 
-from flip.addresses.conflicts import ConflictDetector
-from flip.addresses.duplicates import DuplicateWatch
-from flip.addresses.links import LinkMonitor
-from flip.addresses.maintainer import AddressMaintainer
-from flip.addresses.repair import Repair
+from flip.addresses.assignment.maintainer import AddressMaintainer
+from flip.addresses.assignment.repair import Repair
+from flip.addresses.diagnosis.links import LinkMonitor
+from flip.addresses.neighbours.conflicts import ConflictDetector
+from flip.addresses.neighbours.unmanaged import UnmanagedAddressCheck
+from flip.addresses.peers.duplicates import DuplicateWatch
 from flip.addresses.service import AddressService
-from flip.addresses.unmanaged import UnmanagedAddressCheck
 from tests.addresses.case import ProviderCase, addresses
 from tests.addresses.service_case import AddressesCase
 from tests.configuration import config

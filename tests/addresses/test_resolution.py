@@ -1,4 +1,4 @@
-"""Tests for `flip.addresses.resolution`."""
+"""Tests for `flip.addresses.peers.resolution`."""
 
 from collections import defaultdict
 
@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.resolution import (
+from flip.addresses.peers.resolution import (
     MISSES,
     PATIENCE,
     Evidence,

@@ -14,7 +14,7 @@ from hamcrest import (
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.routes import CHECK_INTERVAL, Routes
+from flip.addresses.assignment.routes import CHECK_INTERVAL, Routes
 from flip.config.values import RouteOrRule
 from flip.kernel.fib.routing import Reroute, Route, Rule
 from flip.kernel.interface import Assigned, Link

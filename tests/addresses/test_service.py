@@ -7,7 +7,7 @@ import json
 from hamcrest import all_of, assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.repair import RECHECK
+from flip.addresses.assignment.repair import RECHECK
 from flip.addresses.service import RETRY
 from flip.alarms import AlarmCode
 from flip.config.values import RouteOrRule

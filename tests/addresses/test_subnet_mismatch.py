@@ -7,8 +7,8 @@ from types import SimpleNamespace
 from hamcrest import assert_that, contains_exactly, contains_string, empty, none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.links import vips_by_interface
-from flip.addresses.subnet_mismatch import HostNetwork, mismatch
+from flip.addresses.diagnosis.links import vips_by_interface
+from flip.addresses.diagnosis.subnet_mismatch import HostNetwork, mismatch
 from flip.cli.installation import subnet_warnings
 from flip.cli.installation.keygen import new_key
 from flip.config.loading import assemble

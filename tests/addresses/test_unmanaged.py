@@ -8,11 +8,11 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_length, 
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses import unmanaged
-from flip.addresses import unmanaged as rules
-from flip.addresses.managed import Assignment, ManagedAddresses, ManagedPoint
-from flip.addresses.unmanaged import UnmanagedAddressCheck, unmanaged_here
-from flip.addresses.view import ViewHolder
+from flip.addresses.neighbours import unmanaged
+from flip.addresses.neighbours import unmanaged as rules
+from flip.addresses.neighbours.unmanaged import UnmanagedAddressCheck, unmanaged_here
+from flip.addresses.vips.managed import Assignment, ManagedAddresses, ManagedPoint
+from flip.addresses.vips.view import ViewHolder
 from flip.kernel.addressing.table import Table
 from flip.kernel.interface import Address, Assigned, RemoveAddress
 from tests.addresses.case import SUCCESS, ProviderCase, addresses

@@ -1,13 +1,13 @@
-"""Tests for `flip.addresses.verifier`."""
+"""Tests for `flip.addresses.peers.verifier`."""
 
 from hamcrest import assert_that, empty, equal_to
 from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.resolution import RoundOutcome, outcome
-from flip.addresses.verifier import Verifier
-from flip.addresses.view import ViewHolder
+from flip.addresses.peers.resolution import RoundOutcome, outcome
+from flip.addresses.peers.verifier import Verifier
+from flip.addresses.vips.view import ViewHolder
 from flip.kernel.interface import Assigned
 from flip.kernel.netlink.rtnetlink import pack
 from flip.wire.messages import ProbeRequest

@@ -9,9 +9,9 @@ from hamcrest import assert_that, empty, equal_to, has_item, is_not, only_contai
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.managed import LifetimeTerm, ManagedAddresses, ManagedPoint, assignment
-from flip.addresses.provider import AddressDryRun
-from flip.addresses.virtual_macs import INTERVAL, VirtualMacRefresh
+from flip.addresses.assignment.provider import AddressDryRun
+from flip.addresses.neighbours.virtual_macs import INTERVAL, VirtualMacRefresh
+from flip.addresses.vips.managed import LifetimeTerm, ManagedAddresses, ManagedPoint, assignment
 from flip.config.values import RouteOrRule
 from flip.kernel.interface import AddAddress, Macvlan
 from flip.wire.claims import Phase

@@ -21,8 +21,8 @@ from flip.checks.health import FAILS, UNKNOWN, HealthChecks
 from flip.config import Check
 from flip.errors import CheckFailed
 from flip.membership.roster import Change
-from flip.reconciler.eligibility import Eligibility
-from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.local.hook_queue import PassScheduler
 from flip.wire.eligibility import EligibilityState, eligibility_state
 from tests.checks.fakes import Prober
 from tests.configuration import config, system

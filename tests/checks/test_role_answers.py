@@ -17,8 +17,8 @@ from flip.checks.tcp import TcpProbe
 from flip.errors import CheckFailed, CheckTimedOut, NoAnswer, StandbyAnswer
 from flip.programs.call import Hook
 from flip.programs.runner import HookRunner
-from flip.reconciler.eligibility import Eligibility
-from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.local.hook_queue import PassScheduler
 from tests.checks.case import TIMEOUT, ProbeCase, check
 from tests.checks.fakes import Prober
 from tests.configuration import config, system

@@ -13,8 +13,8 @@ from flip.checks.probes import RunProbe
 from flip.config import Check
 from flip.errors import CheckFailed
 from flip.programs.call import Hook
-from flip.reconciler.eligibility import Eligibility
-from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.local.hook_queue import PassScheduler
 from flip.service_check import failed_checks
 from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership

@@ -7,8 +7,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.checks.check import STUCK_AFTER, HealthCheck
 from flip.errors import CheckFailed, CheckTimedOut, NoAnswer
-from flip.reconciler.eligibility import Eligibility
-from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.local.hook_queue import PassScheduler
 from flip.wire.eligibility import EligibilityState
 from tests.checks.case import TIMEOUT, check
 from tests.checks.fakes import Prober

@@ -6,7 +6,7 @@ from shutil import rmtree
 from tempfile import mkdtemp
 from types import SimpleNamespace
 
-from flip.addresses import witness_routes
+from flip.addresses.diagnosis import witness_routes
 from flip.cli.installation import init_settings, subnet_warnings
 from flip.config import identity, paths
 from tests.cli.case import CommandCase

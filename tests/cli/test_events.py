@@ -14,7 +14,7 @@ from flip.control import client
 from flip.control.events_page import read_events
 from flip.errors import ControlUnavailable
 from flip.journal.journal import EventDetails
-from flip.monitoring.events import PAGE, EventLog
+from flip.monitoring.history.events import PAGE, EventLog
 from tests.cli.case import CommandCase
 from tests.reconciler.fakes import NOON, open_journal
 

@@ -7,7 +7,7 @@ python -m tests.cluster.change_sequences --count 500
 
 import random
 
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.method import Method

@@ -5,7 +5,7 @@ from collections import defaultdict
 from twisted.logger import formatEvent, globalLogPublisher
 
 from flip import log
-from flip.monitoring.events import plain
+from flip.monitoring.history.events import plain
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.world import World
 from tests.mail_filter import is_mailed

@@ -2,8 +2,8 @@
 
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 
-from flip.monitoring.events import plain
-from flip.monitoring.status import status
+from flip.monitoring.history.events import plain
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import read, schedule_faults
 from tests.cluster import role_case, witness_pair
 from tests.cluster.case import CHECK

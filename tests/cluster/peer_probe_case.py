@@ -4,7 +4,7 @@ from hamcrest import assert_that, empty
 
 from flip.alarms import AlarmCode
 from flip.kernel.interface import Address
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation import kernel
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.world import World

@@ -4,7 +4,7 @@ import copy
 
 from hamcrest import assert_that, equal_to, is_not, same_instance
 
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.invariants.convergence import Convergence

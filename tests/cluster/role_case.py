@@ -4,8 +4,8 @@ import copy
 
 from hamcrest import assert_that, equal_to
 
-from flip.monitoring.status import status
-from flip.reconciler.role_states import OVERLAP
+from flip.monitoring.reports.status import status
+from flip.reconciler.candidacy.role_states import OVERLAP
 from flip.simulation.faults import read
 from tests.cluster.case import holdings, larger
 from tests.cluster.command_line_case import CommandLineCase

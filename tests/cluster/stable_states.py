@@ -13,7 +13,7 @@ from multiprocessing import Pool
 from twisted.logger import globalLogBeginner
 
 from flip.config.sections.points import id_of
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import schedule_faults
 from flip.simulation.observer import WorldObserver
 from flip.simulation.schedules.schedule import Schedule

@@ -6,7 +6,7 @@ from functools import partial
 from hamcrest import assert_that, empty, equal_to, has_key, is_not
 from twisted.internet.defer import Deferred
 
-from flip.reconciler.active_units import ActiveUnits
+from flip.reconciler.per_system.active_units import ActiveUnits
 from flip.simulation import hooks
 from tests.cluster.service_case import ServiceCase
 

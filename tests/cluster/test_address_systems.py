@@ -11,9 +11,9 @@ from typing import Any
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.decision import Step
-from flip.reconciler.resource_table import Holding
-from flip.reconciler.situations import Situations
+from flip.reconciler.local.resource_table import Holding
+from flip.reconciler.per_system.decision import Step
+from flip.reconciler.per_system.situations import Situations
 from flip.simulation.schedules.clusters import crowded
 from flip.simulation.schedules.generator import CHANGING, generate
 from flip.simulation.schedules.play import play

@@ -17,9 +17,9 @@ from hamcrest import (
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.membership.roster import Roster
-from flip.monitoring import handovers
-from flip.reconciler import summary_exchange
+from flip.monitoring.movement import handovers
 from flip.reconciler.alarms import ROLLOUT
+from flip.reconciler.cluster import summary_exchange
 from flip.simulation.distributions import Uniform
 from flip.simulation.invariants.outdated import cannot_read_claims
 from flip.simulation.schedules import play

@@ -4,7 +4,7 @@ from hamcrest import assert_that, empty, equal_to
 
 from flip.membership.anti_entropy import RECHECK, RETEST
 from flip.membership.sync import TIME_LIMIT
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from tests.cluster.case import ALL_ACTIVE, SETTLING, ClusterTestCase, holdings
 
 PEERS = ["flip", "flip2"]

@@ -16,14 +16,14 @@ from hamcrest import (
 from twisted.logger import capturedLogs, formatEvent
 
 from flip.membership import service
-from flip.monitoring import impairments
-from flip.monitoring.status import status
-from flip.reconciler import voter_exit
-from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.exiting_voters import is_exiting
-from flip.reconciler.lifecycle import Departure
-from flip.reconciler.restart import RestartConditions
-from flip.reconciler.shutdown import RetryPolicy
+from flip.monitoring.reports import impairments
+from flip.monitoring.reports.status import status
+from flip.reconciler.candidacy.lifecycle import Departure
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.cluster.exiting_voters import is_exiting
+from flip.reconciler.departure import voter_exit
+from flip.reconciler.departure.restart import RestartConditions
+from flip.reconciler.departure.shutdown import RetryPolicy
 from tests.cluster.case import larger
 from tests.cluster.fence_case import Resets
 from tests.cluster.service_case import DB, MOUNT, UNITS, VIP, ServiceCase, Steps

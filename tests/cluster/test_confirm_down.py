@@ -17,7 +17,7 @@ from hamcrest import (
 from flip.errors import BadRequest, CannotConfirm
 from flip.membership.member import OPERATOR, OUTSIDERS
 from flip.membership.roster import State
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.world import World
 from tests import phrases
 from tests.cluster.case import (

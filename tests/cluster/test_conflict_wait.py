@@ -14,11 +14,11 @@ from hamcrest import (
     not_,
 )
 
-from flip.addresses.conflicts import WAIT_INTERVAL
+from flip.addresses.neighbours.conflicts import WAIT_INTERVAL
 from flip.kernel.interface import Address
-from flip.monitoring.impairments import PERIOD, impairments
-from flip.monitoring.problems import find_problems
-from flip.monitoring.status import status
+from flip.monitoring.assessment.problems import find_problems
+from flip.monitoring.reports.impairments import PERIOD, impairments
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.faults.links import FOREIGN_MAC
 from tests.cluster.command_line_case import NOT_SERVED, CommandLineCase

@@ -27,8 +27,8 @@ from flip.consensus.proposer import Decision, Outcome
 from flip.consensus.revision import Revision, first, shared
 from flip.consensus.successors import with_file, with_new_seal, without_old_key
 from flip.errors import CannotAgree
-from flip.monitoring.problems import find_problems
-from flip.monitoring.status import status
+from flip.monitoring.assessment.problems import find_problems
+from flip.monitoring.reports.status import status
 from flip.simulation import daemon
 from flip.simulation.distributions import Uniform
 from flip.simulation.world import World

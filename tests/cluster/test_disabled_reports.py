@@ -21,11 +21,11 @@ from flip.assembly import ReconfigurableNode
 from flip.checks import check
 from flip.cli.inspection.status import show, show_owners
 from flip.cli.page import Page
-from flip.monitoring import handovers
-from flip.monitoring.ownership import where
-from flip.monitoring.problems import find_problems, headline
-from flip.monitoring.status import status
-from flip.monitoring.systemd_reporter import StartupProgress, status_line
+from flip.monitoring.assessment.problems import find_problems, headline
+from flip.monitoring.movement import handovers
+from flip.monitoring.reports.ownership import where
+from flip.monitoring.reports.status import status
+from flip.monitoring.reports.systemd_reporter import StartupProgress, status_line
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.services import UnitState

@@ -7,7 +7,7 @@ from collections import defaultdict
 from flip.alarms import AlarmCode
 from flip.control import client
 from flip.errors import HookFailed, RequestRefused
-from flip.monitoring import impairments
+from flip.monitoring.reports import impairments
 from flip.simulation.distributions import Uniform
 from flip.wire.eligibility import ExclusionCause
 from flip.wire.impairments import Defects

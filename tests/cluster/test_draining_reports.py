@@ -14,8 +14,8 @@ from twisted.internet.defer import fail
 from flip.cli.inspection.status import show
 from flip.cli.page import Page
 from flip.errors import AddressError
-from flip.monitoring.status import status
-from flip.monitoring.status_types import read
+from flip.monitoring.assessment.status_types import read
+from flip.monitoring.reports.status import status
 from flip.web import openapi
 from tests.cluster.draining_case import SECONDS, VIP, VIP6, DrainingCase
 from tests.matchers import has_entries

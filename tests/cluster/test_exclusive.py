@@ -25,7 +25,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import AlarmCode
 from flip.exclusive.lease import DRIFT
-from flip.monitoring import lease_status
+from flip.monitoring.reports import lease_status
 from flip.simulation.faults.detector import BlindDetector
 from flip.simulation.world import World
 from flip.wire.claims import claims_hash

@@ -9,7 +9,7 @@ import copy
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, less_than
 
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from tests.cluster.case import ONE, TWO, system
 from tests.cluster.fence_case import FAILOVER, FENCED, HEIR, OWNER, STOP, FenceTestCase
 from tests.laws import changes

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import NamedTuple
 
-from flip.monitoring import impairments
-from flip.monitoring.handover_progress import HandoverStage, judge_handover
+from flip.monitoring.progress.handover_progress import HandoverStage, judge_handover
+from flip.monitoring.reports import impairments
 from flip.simulation.distributions import Uniform
 from flip.wire.impairments import Defects
 from tests.cluster.command_line_case import CommandLineCase

@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from twisted.internet.task import deferLater
 
 from flip.journal.disk import REGISTER
-from flip.reconciler.quarantine_states import PROVEN
+from flip.reconciler.candidacy.quarantine_states import PROVEN
 from flip.reconfiguration.reload import Reload
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants import Invariants

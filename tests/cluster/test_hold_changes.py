@@ -18,7 +18,7 @@ from hamcrest import (
 
 from flip.errors import LeasesPending
 from flip.exclusive.lease import kept
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import read
 from tests.cluster.case import confirm
 from tests.reconfiguration.case import (

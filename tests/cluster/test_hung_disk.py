@@ -6,7 +6,7 @@ from twisted.internet.defer import Deferred
 from flip.alarms import AlarmCode
 from flip.errors import CannotRestart
 from flip.journal.writer import OVERDUE
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from tests.cluster.case import SETTLING, holdings
 from tests.cluster.command_line_case import CommandLineCase
 

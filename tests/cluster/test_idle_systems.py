@@ -2,9 +2,9 @@
 
 from hamcrest import assert_that, close_to, empty, equal_to, has_length, less_than_or_equal_to
 
-from flip.addresses.announcer import Announcer
-from flip.addresses.conflicts import AT_ONCE
-from flip.addresses.duplicates import SWEEP
+from flip.addresses.neighbours.announcer import Announcer
+from flip.addresses.neighbours.conflicts import AT_ONCE
+from flip.addresses.peers.duplicates import SWEEP
 from flip.reconciler.reconciler import Reconciler
 from flip.simulation import kernel
 from flip.simulation.kernel import SimulatedKernel

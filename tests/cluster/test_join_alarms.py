@@ -6,7 +6,7 @@ from twisted.logger import capturedLogs, formatEvent
 
 from flip.membership.anti_entropy import RECHECK
 from flip.membership.sync import TIME_LIMIT
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import read, schedule_faults
 from tests.cluster.case import SETTLING, larger
 from tests.reconfiguration.case import ReconfigurationCase

@@ -11,7 +11,7 @@ from flip.alarms import AlarmCode
 from flip.consensus.history import RevisionHistory
 from flip.errors import RequestRefused
 from flip.membership.sync import TIME_LIMIT
-from flip.monitoring.problems import find_problems
+from flip.monitoring.assessment.problems import find_problems
 from flip.reconciler.alarms import ROLLOUT
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults

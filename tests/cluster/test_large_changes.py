@@ -7,9 +7,9 @@ from collections import Counter
 
 from hamcrest import assert_that, equal_to, greater_than, is_, less_than
 
-from flip.reconciler import former_holders
-from flip.reconciler.overlap import Overlap
-from flip.reconciler.succession import Succession
+from flip.reconciler.changes import former_holders
+from flip.reconciler.changes.overlap import Overlap
+from flip.reconciler.changes.succession import Succession
 from flip.simulation.distributions import Uniform
 from flip.wire.messages import FORMER_LISTS
 from tests.cluster.case import SETTLING, ClusterTestCase, is_converged, larger

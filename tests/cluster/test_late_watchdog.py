@@ -7,7 +7,7 @@ import copy
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, less_than
 
 from flip.journal.journal import Journal
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from tests.cluster.case import ONE, TWO, system
 from tests.cluster.fence_case import FENCED, HEIR, OWNER, STOP, FenceTestCase, Resets
 from tests.laws import changes

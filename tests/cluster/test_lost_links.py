@@ -4,9 +4,9 @@ from random import Random
 
 from hamcrest import assert_that, empty, equal_to, has_entries, string_contains_in_order
 
-from flip.addresses.duplicates import SWEEP
+from flip.addresses.peers.duplicates import SWEEP
 from flip.alarms import AlarmCode
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation import kernel
 from tests.cluster.peer_probe_case import OTHER, SIX, VIP, PeerProbeCase, described, give_addresses
 

@@ -19,7 +19,7 @@ from hamcrest import (
 from flip.exclusive.transport import LeaseTransport
 from flip.membership import service
 from flip.membership.quorum import QuorumTracker
-from flip.reconciler.voter_watch import VoterWatch
+from flip.reconciler.supervision.voter_watch import VoterWatch
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.world import Violation
 from flip.wire.messages import GrantPoll

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 from flip.alarms import Severity
 from flip.errors import AddressError
 from flip.kernel.interface import Address
-from flip.monitoring.problems import find_problems
-from flip.monitoring.status import status
+from flip.monitoring.assessment.problems import find_problems
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.kernel import SimulatedKernel

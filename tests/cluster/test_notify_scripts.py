@@ -2,7 +2,7 @@
 
 from hamcrest import assert_that, contains_exactly, empty, equal_to, has_key, has_length, not_
 
-from flip.reconciler.notify_scripts import MOST_WAITING
+from flip.reconciler.supervision.notify_scripts import MOST_WAITING
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults

@@ -17,11 +17,11 @@ from hamcrest import (
 )
 from twisted.logger import LogLevel, capturedLogs
 
-from flip.monitoring.drain_progress import drain_progress
-from flip.monitoring.outage_starts import OutageStarts
-from flip.monitoring.ownership import where
-from flip.monitoring.problems import headline
-from flip.monitoring.status import status
+from flip.monitoring.assessment.problems import headline
+from flip.monitoring.movement.outage_starts import OutageStarts
+from flip.monitoring.progress.drain_progress import drain_progress
+from flip.monitoring.reports.ownership import where
+from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.world import Violation

@@ -3,7 +3,7 @@
 from hamcrest import assert_that, empty, equal_to, has_item
 from msgspec.structs import replace
 
-from flip.monitoring.status import server_view
+from flip.monitoring.reports.status import server_view
 from flip.simulation.world import World
 from flip.wire.claims import claims_hash
 from flip.wire.eligibility import ExclusionCause

@@ -8,7 +8,7 @@ from hamcrest import assert_that, close_to, contains_string, empty, equal_to, ha
 from twisted.internet.defer import Deferred
 
 from flip.errors import CannotRestart
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.schedules.play import play

@@ -14,8 +14,8 @@ from hamcrest import (
     less_than_or_equal_to,
 )
 
-from flip.addresses.conflicts import AT_ONCE
-from flip.addresses.duplicates import SWEEP
+from flip.addresses.neighbours.conflicts import AT_ONCE
+from flip.addresses.peers.duplicates import SWEEP
 from flip.kernel.interface import Address
 from flip.membership import service
 from flip.simulation import kernel

@@ -14,11 +14,11 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import BadRequest, HookFailed
-from flip.monitoring.membership_log import MembershipLogger
-from flip.monitoring.notify import Notifier
+from flip.monitoring.history.membership_log import MembershipLogger
+from flip.monitoring.history.notify import Notifier
 from flip.programs.call import Hook, HookResult
 from flip.programs.listing import ResourceListing
-from flip.reconciler.eligibility import Eligibility
+from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults

@@ -20,8 +20,8 @@ from flip.errors import UnknownProtocolVersion
 from flip.membership.inquiry import Reaction
 from flip.membership.member import WITNESS
 from flip.membership.refusals import TEXTS
-from flip.monitoring.problems import find_problems
-from flip.monitoring.status import status
+from flip.monitoring.assessment.problems import find_problems
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from tests.cluster.case import DETECTION, confirm, holdings, larger

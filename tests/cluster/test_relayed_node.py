@@ -2,9 +2,9 @@
 
 from hamcrest import assert_that, calling, contains_string, empty, equal_to, is_in, raises
 
-from flip.monitoring.drain_progress import drain_progress
+from flip.monitoring.progress.drain_progress import drain_progress
+from flip.reconciler.per_system.system_gates import GivingWay
 from flip.reconciler.relay_watch import RelayWatch
-from flip.reconciler.system_gates import GivingWay
 from flip.simulation.world import Violation
 from flip.wire.claims import Phase
 from tests.cluster.case import CHECK, SETTLING, holdings, larger

@@ -6,7 +6,7 @@ from typing import Any
 
 from hamcrest import assert_that, contains_inanyorder, equal_to, less_than
 
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.world import World
 from tests.cluster.case import SETTLING, holdings, larger
 from tests.cluster.recorders import OutageTimer

@@ -4,7 +4,7 @@ from hamcrest import assert_that, empty, equal_to, has_item
 from twisted.internet.defer import succeed
 
 from flip.kernel.interface import Address
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.kernel import SimulatedKernel
 from tests.cluster.peer_probe_case import VIP, PeerProbeCase, described
 

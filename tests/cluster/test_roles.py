@@ -5,9 +5,9 @@ from twisted.internet.defer import fail
 
 from flip.config.values import VERIFY_NAME
 from flip.errors import CheckFailed
-from flip.monitoring.status import status
-from flip.reconciler import role_states
-from flip.reconciler.role_states import OVERLAP
+from flip.monitoring.reports.status import status
+from flip.reconciler.candidacy import role_states
+from flip.reconciler.candidacy.role_states import OVERLAP
 from flip.simulation.distributions import Uniform
 from flip.simulation.invariants.roles import FollowsPrimary
 from flip.simulation.world import Violation

@@ -15,9 +15,9 @@ from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
 
 from flip.alarms import Severity
-from flip.monitoring.status import status
-from flip.monitoring.systemd_reporter import SystemdReporter
-from flip.reconciler.shutdown import RetryPolicy
+from flip.monitoring.reports.status import status
+from flip.monitoring.reports.systemd_reporter import SystemdReporter
+from flip.reconciler.departure.shutdown import RetryPolicy
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults

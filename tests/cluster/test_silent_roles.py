@@ -2,7 +2,7 @@
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_item, is_not
 
-from flip.reconciler import role_states
+from flip.reconciler.candidacy import role_states
 from flip.simulation.world import Violation
 from tests.cluster.role_case import LIVE, QUIET, ROLE, RoleCase, describe
 from tests.laws.changes import apply

@@ -4,7 +4,7 @@ import re
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_key, is_not
 
-from flip.reconciler.slow_releases import LONGEST_ADVISED
+from flip.reconciler.local.slow_releases import LONGEST_ADVISED
 from flip.simulation.distributions import Uniform
 from tests.cluster.case import larger
 from tests.cluster.unit_watch_case import UNIT, UnitWatchCase

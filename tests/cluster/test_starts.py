@@ -6,7 +6,7 @@ from itertools import cycle
 
 from twisted.logger import LogLevel, capturedLogs
 
-from flip.monitoring import impairments
+from flip.monitoring.reports import impairments
 from flip.simulation.machine import Machine
 from flip.wire.impairments import Defects
 from tests.cluster.command_line_case import NOT_SERVED, CommandLineCase

@@ -4,7 +4,7 @@ from ipaddress import ip_network
 
 from hamcrest import assert_that, empty, equal_to
 
-from flip.addresses.subnet_mismatch import SETTLING
+from flip.addresses.diagnosis.subnet_mismatch import SETTLING
 from flip.kernel.interface import Address
 from flip.simulation.kernel import SimulatedKernel
 from flip.wire.subnets import MAX_SUBNETS, decode_subnets

@@ -6,7 +6,7 @@ from unittest.mock import patch
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, less_than
 
 from flip.journal.disk import REGISTER
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.method import Method
 from tests.cluster import change_sequences

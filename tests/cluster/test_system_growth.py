@@ -11,8 +11,8 @@ from hamcrest import assert_that, contains_string, equal_to, less_than
 
 from flip.cli.inspection.status import MOST_LINES, MOST_SYSTEMS, show
 from flip.cli.page import Page
-from flip.monitoring.problems import find_problems
-from flip.monitoring.status import status
+from flip.monitoring.assessment.problems import find_problems
+from flip.monitoring.reports.status import status
 from flip.simulation.health import true_health
 from flip.simulation.world import World
 from flip.wire.eligibility import ExclusionCause

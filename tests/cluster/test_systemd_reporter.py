@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hamcrest import assert_that, close_to, contains_string, empty, equal_to, has_item, less_than
 
-from flip.monitoring.systemd_reporter import QUORUM_WAIT, STARTUP_LIMIT, SystemdReporter
+from flip.monitoring.reports.systemd_reporter import QUORUM_WAIT, STARTUP_LIMIT, SystemdReporter
 from flip.wire.messages import Status
 from tests.cluster.case import ALL_ACTIVE, SETTLING, ClusterTestCase, holdings, larger, system
 from tests.cluster.recorders import RecordingLink

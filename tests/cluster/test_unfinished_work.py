@@ -13,8 +13,8 @@ from hamcrest import (
 
 from flip.alarms import AlarmCode
 from flip.durations import PLANNED_WORK
-from flip.monitoring.handovers import Handovers, HandoversMemory
-from flip.monitoring.status import status
+from flip.monitoring.movement.handovers import Handovers, HandoversMemory
+from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from tests.cluster.case import CHECK
 from tests.cluster.log_case import FILES, LogCase

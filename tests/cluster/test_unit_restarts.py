@@ -2,8 +2,8 @@
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
 
-from flip.monitoring.problems import find_problems
-from flip.monitoring.status import status
+from flip.monitoring.assessment.problems import find_problems
+from flip.monitoring.reports.status import status
 from flip.monitoring.unit_restarts import WINDOW
 from flip.monitoring.unit_watch import PERIOD
 from flip.simulation.faults import read

@@ -7,7 +7,7 @@ from twisted.internet.defer import succeed
 
 from flip.cli.inspection.status import show_addresses
 from flip.cli.page import Page
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.monitoring.unit_watch import PERIOD
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults

@@ -9,7 +9,7 @@ from twisted.internet.defer import fail
 
 from flip.addresses import on_demand
 from flip.errors import HookFailed
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.programs import services
 from flip.simulation import hooks
 from flip.simulation.distributions import Uniform

@@ -6,10 +6,10 @@ import itertools
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, matches_regexp
 
 from flip.kernel.interface import Address
-from flip.monitoring import problems
-from flip.monitoring.ownership import where
-from flip.monitoring.status import availability, status
-from flip.monitoring.verdict import ADD_VOTE
+from flip.monitoring.assessment import problems
+from flip.monitoring.assessment.verdict import ADD_VOTE
+from flip.monitoring.reports.ownership import where
+from flip.monitoring.reports.status import availability, status
 from flip.simulation.distributions import Uniform
 from flip.simulation.method import Method
 from tests.cluster import stable_states

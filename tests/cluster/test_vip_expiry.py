@@ -2,7 +2,7 @@
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_length
 
-from flip.monitoring.status import _guard
+from flip.monitoring.reports.status import _guard
 from flip.simulation.lifetimes import SimulatedLifetimes
 from flip.simulation.stack import Stack
 from tests.cluster.service_case import DB, PROVIDER, ServiceCase, described

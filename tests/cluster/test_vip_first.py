@@ -4,7 +4,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 from twisted.internet.defer import fail
 
 from flip.errors import HookFailed
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World

@@ -4,9 +4,9 @@ from dataclasses import replace
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, has_item
 
-from flip.addresses.witness_routes import WitnessRoutes
+from flip.addresses.diagnosis.witness_routes import WitnessRoutes
 from flip.kernel.interface import SelectedRoute
-from flip.monitoring.impairments import impairments
+from flip.monitoring.reports.impairments import impairments
 from tests.cluster.verdict_case import VerdictCase, codes, troubles
 from tests.cluster.witness_pair import FOUR, GATEWAY, OWNER, STANDBY, VIPS, described
 

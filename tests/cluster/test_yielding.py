@@ -8,13 +8,13 @@ from unittest.mock import patch
 
 from hamcrest import assert_that, empty, equal_to, has_item
 
-from flip.addresses.conflicts import REPORT_DELAY
-from flip.addresses.yielding import MISSES
+from flip.addresses.neighbours.conflicts import REPORT_DELAY
+from flip.addresses.peers.yielding import MISSES
 from flip.alarms import Severity
-from flip.monitoring.drain_progress import drain_progress
-from flip.monitoring.ownership import where
-from flip.monitoring.problems import find_problems
-from flip.monitoring.status import status
+from flip.monitoring.assessment.problems import find_problems
+from flip.monitoring.progress.drain_progress import drain_progress
+from flip.monitoring.reports.ownership import where
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.invariants import NoNeedlessMove, Served

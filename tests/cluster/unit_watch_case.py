@@ -2,8 +2,8 @@
 
 from twisted.internet.defer import Deferred
 
-from flip.monitoring.problems import find_problems
-from flip.monitoring.status import status
+from flip.monitoring.assessment.problems import find_problems
+from flip.monitoring.reports.status import status
 from flip.simulation.host import SimulatedHost
 from tests.cluster.case import holdings, larger
 from tests.reconfiguration.case import ReconfigurationCase

@@ -1,6 +1,6 @@
 """The base class of tests of the health verdict."""
 
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.world import World
 from tests.cluster.case import ClusterTestCase

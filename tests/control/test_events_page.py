@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.control.events_page import LONGEST_WAIT, MOST_DATA, read_events
 from flip.errors import BadRequest
 from flip.journal.journal import EventDetails
-from flip.monitoring.events import EventLog
+from flip.monitoring.history.events import EventLog
 from tests.reconciler.fakes import NOON, open_journal
 
 

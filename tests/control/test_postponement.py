@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.control.postponement import ExplainedWait
 from flip.control.server import ControlFactory
 from flip.errors import LeasesPending, StopInProgress
-from flip.monitoring.wording import countdown
+from flip.monitoring.history.wording import countdown
 
 LEASE_PATIENCE = 30
 COMMITTED = {"ok": True, "result": "committed"}

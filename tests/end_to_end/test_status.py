@@ -8,7 +8,7 @@ from hamcrest import assert_that, contains_string, equal_to, starts_with
 
 from flip.control.socket_discovery import VARIABLE
 from flip.demo.scenario import ALL_ACTIVE
-from flip.monitoring.problems import Severity, find_problems, severity
+from flip.monitoring.assessment.problems import Severity, find_problems, severity
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import Cluster
 

@@ -12,7 +12,7 @@ from hamcrest import assert_that, contains_string, equal_to, has_entries
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.settings import USUAL
-from flip.monitoring.systemd_reporter import INTERVAL, STARTUP_LIMIT
+from flip.monitoring.reports.systemd_reporter import INTERVAL, STARTUP_LIMIT
 from flip.tap import BAD_CONFIGURATION, Options
 from flip.wire.messages import RESTART_GRACE
 from tests.launcher import BIN

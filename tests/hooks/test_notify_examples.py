@@ -11,7 +11,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.journal.journal import Event, EventDetails
-from flip.monitoring.notify import variables
+from flip.monitoring.history.notify import variables
 from flip.programs.hooks import find_hook
 
 ETC = Path(__file__).resolve().parents[2] / "etc"

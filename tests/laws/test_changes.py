@@ -12,7 +12,7 @@ from contextlib import closing
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.host import validated

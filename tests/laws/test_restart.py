@@ -13,11 +13,11 @@ from typing import Any, NamedTuple
 from twisted.internet.task import LoopingCall
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.monitoring.status import status
-from flip.reconciler.eligibility import Exclusion
-from flip.reconciler.quarantine import Quarantine
-from flip.reconciler.restart import GracefulRestart, must_hand_over
-from flip.reconciler.system import SystemReconciler
+from flip.monitoring.reports.status import status
+from flip.reconciler.candidacy.eligibility import Exclusion
+from flip.reconciler.candidacy.quarantine import Quarantine
+from flip.reconciler.departure.restart import GracefulRestart, must_hand_over
+from flip.reconciler.per_system.system import SystemReconciler
 from flip.reconfiguration.restart_command import decode_ticket, encode_ticket
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.observer import WorldObserver

@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterator
 from typing import Any
 
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.world import World
 from tests.cli.statuses import STATUS
 

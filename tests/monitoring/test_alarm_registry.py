@@ -1,4 +1,4 @@
-"""Tests for `flip.monitoring.alarm_registry`."""
+"""Tests for `flip.monitoring.history.alarm_registry`."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import Alarm, AlarmCode, Severity
 from flip.log import LISTED
-from flip.monitoring.alarm_registry import DELAY, AlarmRegistry, AlarmsMemory
-from flip.monitoring.events import plain
-from flip.monitoring.notify import variables
+from flip.monitoring.history.alarm_registry import DELAY, AlarmRegistry, AlarmsMemory
+from flip.monitoring.history.events import plain
+from flip.monitoring.history.notify import variables
 from tests.reconciler.fakes import open_journal
 
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.monitoring.events`."""
+"""Tests for `flip.monitoring.history.events`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.journal.journal import Event, EventDetails
-from flip.monitoring.events import PAGE, EventLog, plain
+from flip.monitoring.history.events import PAGE, EventLog, plain
 from tests.reconciler.fakes import open_journal
 
 

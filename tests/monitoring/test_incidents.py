@@ -1,4 +1,4 @@
-"""Tests for `flip.monitoring.incidents`."""
+"""Tests for `flip.monitoring.history.incidents`."""
 
 from pathlib import Path
 
@@ -7,8 +7,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.journal.journal import EventDetails
-from flip.monitoring.events import plain
-from flip.monitoring.incidents import CRITICAL_PATIENCE, QUIET, REMEMBERED, Incidents
+from flip.monitoring.history.events import plain
+from flip.monitoring.history.incidents import CRITICAL_PATIENCE, QUIET, REMEMBERED, Incidents
 from flip.process import memories
 from flip.simulation.host import validated
 from tests.cluster.case import CHECK, larger, system

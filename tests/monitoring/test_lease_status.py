@@ -1,4 +1,4 @@
-"""Tests for `flip.monitoring.lease_status`, on real nodes in virtual time."""
+"""Tests for `flip.monitoring.reports.lease_status`, on real nodes in virtual time."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.monitoring.log_limit`."""
+"""Tests for `flip.monitoring.history.log_limit`."""
 
 from hamcrest import assert_that, contains_string, equal_to, has_item, has_length, less_than
 from twisted.internet.task import Clock
@@ -6,7 +6,7 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip import log
-from flip.monitoring.log_limit import ALLOWANCE, GRACE, HOUR, LIFTED, LogLimit
+from flip.monitoring.history.log_limit import ALLOWANCE, GRACE, HOUR, LIFTED, LogLimit
 
 _log = log.Logger()
 

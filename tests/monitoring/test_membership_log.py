@@ -1,4 +1,4 @@
-"""Tests for `flip.monitoring.membership_log`."""
+"""Tests for `flip.monitoring.history.membership_log`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.journal.journal import EventDetails
 from flip.membership.member import OPERATOR, WITNESS
-from flip.monitoring.membership_log import MembershipLogger
+from flip.monitoring.history.membership_log import MembershipLogger
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status

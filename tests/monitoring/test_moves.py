@@ -1,4 +1,4 @@
-"""Tests for `flip.monitoring.moves` and `flip.monitoring.move_causes`."""
+"""Tests for `flip.monitoring.movement.moves` and `flip.monitoring.movement.move_causes`."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config import Config
 from flip.journal.journal import Event, Held
 from flip.membership.roster import Claims
-from flip.monitoring.moves import LATE, PAUSE, MoveTracker
-from flip.reconciler.cluster_view import ClusterView
+from flip.monitoring.movement.moves import LATE, PAUSE, MoveTracker
+from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status

@@ -1,4 +1,4 @@
-"""Tests for `flip.monitoring.notify`."""
+"""Tests for `flip.monitoring.history.notify`."""
 
 from __future__ import annotations
 
@@ -14,9 +14,15 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.errors import NotifyTestFailed
 from flip.journal.journal import EventDetails
 from flip.journal.store import NOTHING
-from flip.monitoring.alarm_registry import AlarmRegistry
-from flip.monitoring.events import EventLog
-from flip.monitoring.notify import MOST_RUNNING, MOST_WAITING, STOP_TIMEOUT, TEST_TIMEOUT, Notifier
+from flip.monitoring.history.alarm_registry import AlarmRegistry
+from flip.monitoring.history.events import EventLog
+from flip.monitoring.history.notify import (
+    MOST_RUNNING,
+    MOST_WAITING,
+    STOP_TIMEOUT,
+    TEST_TIMEOUT,
+    Notifier,
+)
 from flip.programs.call import Hook
 from flip.programs.listing import NO_SYSTEMS, ResourceListing
 from flip.programs.queue import DELAY

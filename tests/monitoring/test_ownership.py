@@ -1,4 +1,4 @@
-"""Tests for `flip.monitoring.ownership`, on real nodes in virtual time."""
+"""Tests for `flip.monitoring.reports.ownership`, on real nodes in virtual time."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, empty, equal_to
 
 from flip.journal.journal import EventDetails
-from flip.monitoring.ownership import where
+from flip.monitoring.reports.ownership import where
 from flip.simulation.world import World
 from tests.cluster.case import ONE, TWO, ClusterTestCase, system
 from tests.matchers import has_entries

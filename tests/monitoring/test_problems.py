@@ -1,4 +1,4 @@
-"""Tests for `flip.monitoring.problems`."""
+"""Tests for `flip.monitoring.assessment.problems`."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alarms import Alarm, AlarmCode
-from flip.monitoring.problems import Severity, find_problems, headline, severity
+from flip.monitoring.assessment.problems import Severity, find_problems, headline, severity
 from tests.cli.statuses import MEMBER, STATUS
 from tests.cluster.case import ONE, TWO, ClusterTestCase
 from tests.matchers import all_of, contains_exactly, is_not

@@ -1,4 +1,4 @@
-"""Tests for `flip.monitoring.status`, on real nodes in virtual time."""
+"""Tests for `flip.monitoring.reports.status`, on real nodes in virtual time."""
 
 from __future__ import annotations
 

@@ -13,10 +13,10 @@ from flip.alarms import AlarmCode
 from flip.cli.inspection.status import show
 from flip.cli.page import Page
 from flip.errors import UnknownAnswer
-from flip.monitoring import status_types
-from flip.monitoring.ownership import where
-from flip.monitoring.status_types import NodeStatus, WhereAnswer, read
-from flip.monitoring.typed_json import converted
+from flip.monitoring.assessment import status_types
+from flip.monitoring.assessment.status_types import NodeStatus, WhereAnswer, read
+from flip.monitoring.assessment.typed_json import converted
+from flip.monitoring.reports.ownership import where
 from tests.cluster.case import ADDRESSES, CHECK, TWO, system
 from tests.cluster.draining_case import DrainingCase
 from tests.matchers import all_of

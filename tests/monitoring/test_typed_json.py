@@ -1,4 +1,4 @@
-"""`flip.monitoring.typed_json` agrees with msgspec on everything that it accepts."""
+"""`flip.monitoring.assessment.typed_json` agrees with msgspec on everything that it accepts."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ import msgspec
 from hamcrest import assert_that, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.monitoring.status_types import NodeStatus
-from flip.monitoring.typed_json import Nonconforming, converted
+from flip.monitoring.assessment.status_types import NodeStatus
+from flip.monitoring.assessment.typed_json import Nonconforming, converted
 from tests.monitoring.statuses import ODD_VALUES, full_status, places
 
 

@@ -1,11 +1,11 @@
-"""Tests for `flip.monitoring.verdict`, in states that a running cluster passes only briefly."""
+"""Tests for the verdict, in states that a running cluster passes only briefly."""
 
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.build import Layout
-from flip.monitoring.problems import _unserved
-from flip.monitoring.verdict import ServerView, Transitions, verdict
+from flip.monitoring.assessment.problems import _unserved
+from flip.monitoring.assessment.verdict import ServerView, Transitions, verdict
 from flip.simulation.host import validated
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause

@@ -10,11 +10,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import Config, System
 from flip.exclusive.permit import Permit, UnrestrictedPermit
-from flip.reconciler.claim_conflicts import ClaimConflictCheck
-from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.hook_queue import PassScheduler
-from flip.reconciler.resource_table import ResourceTable
-from flip.reconciler.system import SystemReconciler
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.local.hook_queue import PassScheduler
+from flip.reconciler.local.resource_table import ResourceTable
+from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck
+from flip.reconciler.per_system.system import SystemReconciler
 from flip.wire.claims import Phase
 from tests.configuration import config, system
 from tests.matchers import has_entries

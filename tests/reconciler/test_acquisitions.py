@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.acquisitions`."""
+"""Tests for `flip.reconciler.local.acquisitions`."""
 
 from dataclasses import replace
 
@@ -6,7 +6,7 @@ from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.values import Point
-from flip.reconciler.acquisitions import Acquisition, as_json, carries_over, outdated
+from flip.reconciler.local.acquisitions import Acquisition, as_json, carries_over, outdated
 from tests.configuration import system
 
 V4, V6, MAC = "192.0.2.1", "2001:db8::1", "02:00:00:00:00:aa"

@@ -2,8 +2,8 @@
 
 from hamcrest import assert_that, equal_to, same_instance
 
-from flip.reconciler.resource_table import ResourceTable
-from flip.reconciler.system import SystemReconciler
+from flip.reconciler.local.resource_table import ResourceTable
+from flip.reconciler.per_system.system import SystemReconciler
 from tests.reconciler.fakes import HOOKS, Hooks
 from tests.reconciler.system_case import SystemTestCase
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.cluster_view`."""
+"""Tests for `flip.reconciler.cluster.cluster_view`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.candidates import (
+from flip.allocation.candidates import (
     Candidates,
     PlacementMode,
     candidates,

@@ -3,11 +3,11 @@
 from hamcrest import assert_that, equal_to, has_entries, has_length, has_properties
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.mismatch_states import MismatchEvent
-from flip.reconciler.newest_config import ReceivedSummary
-from flip.reconciler.succession import Succession
-from flip.reconciler.summaries import summarize
+from flip.reconciler.changes.succession import Succession
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.outdated.mismatch_states import MismatchEvent
+from flip.reconciler.outdated.newest_config import ReceivedSummary
+from flip.reconciler.outdated.summaries import summarize
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import CONFIG_SUMMARIES, Status

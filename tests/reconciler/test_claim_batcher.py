@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.hook_queue`."""
+"""Tests for `flip.reconciler.local.hook_queue`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from hamcrest import assert_that, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.hook_queue import PASSES, PAUSE, ClaimBatcher, PassScheduler
+from flip.reconciler.local.hook_queue import PASSES, PAUSE, ClaimBatcher, PassScheduler
 from flip.wire.claims import Phase
 
 PUBLISHED = {"ip": {"a": Phase.TAKING, "b": Phase.TAKING}}

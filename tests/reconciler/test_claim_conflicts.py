@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.claim_conflicts`."""
+"""Tests for `flip.reconciler.per_system.claim_conflicts`."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler import claim_conflicts
-from flip.reconciler.claim_conflicts import ClaimConflictCheck, Question
-from flip.reconciler.cluster_view import ClusterView
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.per_system import claim_conflicts
+from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck, Question
 from flip.wire.messages import Status
 from tests.configuration import config
 from tests.reconciler.fakes import FakePeers, roster_of

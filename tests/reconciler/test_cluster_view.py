@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.cluster_view`."""
+"""Tests for `flip.reconciler.cluster.cluster_view`."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.config import System
 from flip.config.values import Point
 from flip.membership.roster import Change, Claims
-from flip.reconciler.cluster_view import ClusterView
+from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status

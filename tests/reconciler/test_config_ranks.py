@@ -1,9 +1,9 @@
-"""Tests for `flip.reconciler.config_ranks`."""
+"""Tests for `flip.reconciler.outdated.config_ranks`."""
 
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.config_ranks import ConfigRanks
+from flip.reconciler.outdated.config_ranks import ConfigRanks
 from tests.configuration import config
 from tests.reconciler.fakes import FakePeers, roster_of
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.decision`: the rules as invariants over all possible situations."""
+"""Tests for `decide`: the rules as invariants over all possible situations."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from hamcrest import assert_that, empty, equal_to, greater_than
 from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.decision import Situation, Step, decide
+from flip.reconciler.per_system.decision import Situation, Step, decide
 from flip.wire.claims import Phase
 
 FLAGS = tuple(name for name in Situation.__struct_fields__ if name != "phase")

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.eligibility`."""
+"""Tests for `flip.reconciler.candidacy.eligibility`."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.eligibility import Eligibility
-from flip.reconciler.hook_queue import PassScheduler
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.local.hook_queue import PassScheduler
 from flip.wire.eligibility import EligibilityState, eligibility_state
 from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership

@@ -9,10 +9,10 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.monitoring.move_causes import Cause, MoveCauses
-from flip.reconciler.candidates import Candidates, candidates
-from flip.reconciler.eligibility import Eligibility
-from flip.reconciler.hook_queue import PassScheduler
+from flip.allocation.candidates import Candidates, candidates
+from flip.monitoring.movement.move_causes import Cause, MoveCauses
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.local.hook_queue import PassScheduler
 from flip.web.metrics import MOVE_REASONS
 from flip.wire.eligibility import (
     ROLE_CAUSES,

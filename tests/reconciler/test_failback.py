@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.failback` in a complete reconciler: the node "me" of three."""
+"""Tests for failback in a complete reconciler: the node "me" of three."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_key
 from twisted.internet.task import Clock
 
 from flip.journal.journal import Held
-from flip.reconciler.failback import DRAINED, RETURNED
+from flip.reconciler.candidacy.failback import DRAINED, RETURNED
 from flip.wire.claims import Phase
 from flip.wire.eligibility import (
     SETTING_PENALTY,

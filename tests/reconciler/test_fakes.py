@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.exclusive.transport import LeaseChannel
 from flip.programs.runner import Runner
-from flip.reconciler.membership import ClusterMembership, PeerMonitor
+from flip.reconciler.cluster.membership import ClusterMembership, PeerMonitor
 from tests.configuration import config
 from tests.interfaces import verify
 from tests.reconciler.case import ReconcilerTestCase

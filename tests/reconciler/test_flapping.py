@@ -1,11 +1,11 @@
-"""Tests for the flapping penalty in `flip.reconciler.eligibility`."""
+"""Tests for the flapping penalty in `flip.reconciler.candidacy.eligibility`."""
 
 from __future__ import annotations
 
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.eligibility import penalty
+from flip.reconciler.candidacy.eligibility import penalty
 
 
 class PenaltyTests(SynchronousTestCase):

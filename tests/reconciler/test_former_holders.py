@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.former_holders`; tests/cluster/test_succession.py has whole nodes."""
+"""Tests for `FormerHolders`; tests/cluster/test_succession.py has whole nodes."""
 
 from itertools import count
 from types import SimpleNamespace
@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.membership.roster import Roster
-from flip.reconciler.former_holders import REACTION, FormerHolders
+from flip.reconciler.changes.former_holders import REACTION, FormerHolders
 from flip.simulation.host import validated
 from flip.wire.claims import Phase, claims_hash, encode_claims
 from flip.wire.eligibility import EligibilityState

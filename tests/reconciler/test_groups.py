@@ -9,7 +9,7 @@ from hamcrest import assert_that, contains_inanyorder, empty, equal_to
 from flip.config.values import Point
 from flip.journal.journal import Held
 from flip.programs.runner import HookCall
-from flip.reconciler.cohosts import Cohosts
+from flip.reconciler.cluster.cohosts import Cohosts
 from flip.wire.claims import Phase
 from tests.configuration import config, system
 from tests.reconciler.case import ReconcilerTestCase

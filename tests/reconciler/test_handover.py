@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.hook_queue`."""
+"""Tests for `flip.reconciler.local.hook_queue`."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from hamcrest import assert_that, empty, equal_to, has_length
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.hook_queue import PATIENCE, SLOW, Handover, PassScheduler
+from flip.reconciler.local.hook_queue import PATIENCE, SLOW, Handover, PassScheduler
 
 
 class HandoverTests(SynchronousTestCase):

@@ -12,8 +12,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip
 from flip.journal.journal import Held
-from flip.reconciler.holding import Holding, broken_rules
-from flip.reconciler.point_changes import ChangeEffect, PointChange, classify
+from flip.reconciler.local.holding import Holding, broken_rules
+from flip.reconciler.local.point_changes import ChangeEffect, PointChange, classify
 from flip.wire.claims import Phase
 
 SOURCE = Path(flip.__file__).parent
@@ -45,7 +45,7 @@ class OwnerTests(SynchronousTestCase):
         for path in sorted(SOURCE.rglob("*.py")):
             source = path.read_text()
             has_access = ACCESS.search(source)
-            if has_access and path != SOURCE / "reconciler" / "holding.py":
+            if has_access and path != SOURCE / "reconciler" / "local" / "holding.py":
                 self.assertEqual(assignments(source), [], path)
 
     def test_every_form_of_assignment_is_found(self):

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.attempts`."""
+"""Tests for `flip.reconciler.per_system.attempts`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.log import LISTED
-from flip.reconciler.attempts import GAP, HookLog
+from flip.reconciler.per_system.attempts import GAP, HookLog
 
 SHOWN = (LogLevel.info, LogLevel.error)
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.hook_queue`."""
+"""Tests for `flip.reconciler.local.hook_queue`."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.hook_queue import TIME_SLICE, HookPriority, HookQueue, PassScheduler
+from flip.reconciler.local.hook_queue import TIME_SLICE, HookPriority, HookQueue, PassScheduler
 
 
 class HookQueueTests(SynchronousTestCase):

@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.resources import origins
-from flip.reconciler import failback, lifecycle
-from flip.reconciler import quarantine_states as quarantine
-from flip.reconciler.drains import DrainState
+from flip.reconciler.candidacy import failback, lifecycle
+from flip.reconciler.candidacy import quarantine_states as quarantine
+from flip.reconciler.candidacy.drains import DrainState
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 from flip.wire.messages import Status
 

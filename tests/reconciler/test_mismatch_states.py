@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.mismatch_states`; tests/cluster has the timers and the outages."""
+"""Tests for the states of a mismatch; tests/cluster has the timers and the outages."""
 
 import math
 from itertools import product
@@ -6,7 +6,7 @@ from itertools import product
 from hamcrest import assert_that, equal_to, has_properties, is_in
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.mismatch_states import (
+from flip.reconciler.outdated.mismatch_states import (
     Activated,
     Compared,
     MismatchEvent,

@@ -9,7 +9,7 @@ from hamcrest import assert_that, empty, equal_to, has_entries, has_item
 from flip.errors import HookFailed
 from flip.journal.journal import Held
 from flip.programs.hooks import Hook, find_hook
-from flip.reconciler.attempts import NEVER_LIVE_FAILURES
+from flip.reconciler.per_system.attempts import NEVER_LIVE_FAILURES
 from flip.wire.claims import Phase
 from tests.reconciler.fakes import HOOKS, phases
 from tests.reconciler.system_case import SystemTestCase

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.orphaned`."""
+"""Tests for `flip.reconciler.changes.orphaned`."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.journal.journal import Held
 from flip.programs.call import Hook
 from flip.programs.runner import HookCall, HookResult
-from flip.reconciler.hook_queue import SHARE, PassScheduler
-from flip.reconciler.orphaned import OrphanedResources
+from flip.reconciler.changes.orphaned import OrphanedResources
+from flip.reconciler.local.hook_queue import SHARE, PassScheduler
 from flip.wire.claims import Phase
 from tests.reconciler.fakes import Hooks, open_journal, phases
 
@@ -131,7 +131,9 @@ class OrphanedResourcesTests(SynchronousTestCase):
 
     def end_with_bug(self, datum: str) -> None:
         """Fail a hook, and raise an exception while its result is examined."""
-        with patch("flip.reconciler.attempts.is_absent", side_effect=ZeroDivisionError("what")):
+        with patch(
+            "flip.reconciler.per_system.attempts.is_absent", side_effect=ZeroDivisionError("what")
+        ):
             self.end(datum, success=False)
 
     def test_bug_in_one_release_is_logged_reported_and_retried(self) -> None:

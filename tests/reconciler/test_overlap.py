@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.overlap`."""
+"""Tests for `flip.reconciler.changes.overlap`."""
 
 from types import SimpleNamespace
 
@@ -6,8 +6,8 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.journal.journal import Held
-from flip.reconciler.overlap import Overlap
-from flip.reconciler.resource_table import Holding
+from flip.reconciler.changes.overlap import Overlap
+from flip.reconciler.local.resource_table import Holding
 from flip.wire.claims import Phase
 from tests.addresses.case import ADDRESS
 from tests.configuration import system

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.placement`."""
+"""Tests for `flip.reconciler.per_system.placement`."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.membership.roster import Change
-from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.hook_queue import PassScheduler
-from flip.reconciler.placement import SystemPlacement
-from flip.reconciler.resource_table import Holding, ResourceTable
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.local.hook_queue import PassScheduler
+from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.per_system.placement import SystemPlacement
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import Status

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.quarantine`; tests/cluster covers complete clusters."""
+"""Tests for `flip.reconciler.candidacy.quarantine`; tests/cluster covers complete clusters."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from twisted.internet.defer import Deferred, fail, succeed
 from flip.errors import HookFailed
 from flip.journal.journal import Held, QuarantineRecord
 from flip.programs.hooks import Hook
-from flip.reconciler.quarantine import CALM, LOSSES, QuarantineMemory
-from flip.reconciler.quarantine_states import PROVEN
+from flip.reconciler.candidacy.quarantine import CALM, LOSSES, QuarantineMemory
+from flip.reconciler.candidacy.quarantine_states import PROVEN
 from flip.wire.claims import Phase
 from tests.reconciler.case import DELAY, ReconcilerTestCase
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.readiness`."""
+"""Tests for `flip.reconciler.candidacy.readiness`."""
 
 from __future__ import annotations
 
@@ -6,10 +6,10 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.eligibility import Eligibility
-from flip.reconciler.hook_queue import PassScheduler
-from flip.reconciler.lifecycle import GRACE_PERIODS
-from flip.reconciler.readiness import CANNOT_SETTLE, Readiness
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.candidacy.lifecycle import GRACE_PERIODS
+from flip.reconciler.candidacy.readiness import CANNOT_SETTLE, Readiness
+from flip.reconciler.local.hook_queue import PassScheduler
 from flip.wire.messages import Status
 from tests.configuration import config
 from tests.reconciler.fakes import FakeMembership, FakePeers

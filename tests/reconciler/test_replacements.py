@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.replacements`."""
+"""Tests for `flip.reconciler.local.replacements`."""
 
 from errno import EAGAIN, ENOENT
 
@@ -8,8 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import HookFailed
 from flip.programs.call import Hook, HookCall, HookResult, failed, not_started, why_not
-from flip.reconciler.attempts import release
-from flip.reconciler.replacements import Replacements
+from flip.reconciler.local.replacements import Replacements
+from flip.reconciler.per_system.attempts import release
 from tests import phrases
 from tests.configuration import system
 

@@ -17,8 +17,8 @@ from flip.config import System
 from flip.config.values import Point
 from flip.journal.journal import Held
 from flip.programs.hooks import Hook
-from flip.reconciler.acquisitions import outdated
-from flip.reconciler.resource_table import Holding, ResourceTable
+from flip.reconciler.local.acquisitions import outdated
+from flip.reconciler.local.resource_table import Holding, ResourceTable
 from flip.wire.claims import Phase
 from tests.addresses.case import ADDRESS, addresses
 from tests.configuration import system

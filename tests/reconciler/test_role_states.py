@@ -1,11 +1,11 @@
-"""The rules of `flip.reconciler.role_states`, on generated histories and on races."""
+"""The rules of `flip.reconciler.candidacy.role_states`, on generated histories and on races."""
 
 import random
 
 from hamcrest import assert_that, equal_to, is_in, none, not_
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.role_states import (
+from flip.reconciler.candidacy.role_states import (
     OVERLAP,
     RolePeer,
     RoleState,

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.roles`; tests/cluster/test_roles.py has whole clusters."""
+"""Tests for `flip.reconciler.candidacy.roles`; tests/cluster/test_roles.py has whole clusters."""
 
 from dataclasses import replace
 

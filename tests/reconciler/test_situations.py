@@ -7,9 +7,9 @@ from hamcrest import assert_that, empty, equal_to, less_than
 from twisted.internet.task import Clock
 
 from flip.config.build import ABOVE_FILES
-from flip.reconciler import situations
-from flip.reconciler.precedence import HiddenRival, Precedence
-from flip.reconciler.situations import Situations
+from flip.reconciler.outdated.precedence import HiddenRival, Precedence
+from flip.reconciler.per_system import situations
+from flip.reconciler.per_system.situations import Situations
 from flip.wire.claims import Phase
 from tests.configuration import config, system
 from tests.reconciler.case import ReconcilerTestCase

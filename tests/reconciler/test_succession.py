@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.succession`; tests/cluster has the whole handovers."""
+"""Tests for `flip.reconciler.changes.succession`; tests/cluster has the whole handovers."""
 
 from types import SimpleNamespace
 
@@ -6,7 +6,7 @@ from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.values import Point
-from flip.reconciler.succession import Succession
+from flip.reconciler.changes.succession import Succession
 from flip.wire.claims import Phase
 from tests.configuration import config, system
 

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.summaries`: which changes leave a data point unchanged (R7)."""
+"""Tests for summaries: which changes leave a data point unchanged (R7)."""
 
 from dataclasses import replace
 
@@ -6,7 +6,7 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.values import Check, NotifyScripts, Point
-from flip.reconciler.summaries import summarize, unchanged_data
+from flip.reconciler.outdated.summaries import summarize, unchanged_data
 from flip.wire.summaries import decode_summary, encode_summary
 from tests.configuration import config, system
 

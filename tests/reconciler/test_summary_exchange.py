@@ -1,13 +1,18 @@
-"""Tests for `flip.reconciler.summary_exchange`: one sender and one fetcher."""
+"""Tests for `flip.reconciler.cluster.summary_exchange`: one sender and one fetcher."""
 
 from hamcrest import assert_that, contains_string, equal_to, less_than_or_equal_to, none
 from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler import summary_exchange
-from flip.reconciler.cluster_view import ClusterView
-from flip.reconciler.summary_exchange import PART_OVERHEAD, REFRESH, SummaryFetcher, SummarySender
+from flip.reconciler.cluster import summary_exchange
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.cluster.summary_exchange import (
+    PART_OVERHEAD,
+    REFRESH,
+    SummaryFetcher,
+    SummarySender,
+)
 from flip.wire.messages import CONFIG_SUMMARIES, INCARNATIONS, SummaryPart, encode
 from flip.wire.seal import Seal
 from tests.configuration import config, system

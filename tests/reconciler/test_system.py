@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.system`."""
+"""Tests for `flip.reconciler.per_system.system`."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from twisted.logger import capturedLogs
 from flip.errors import HookFailed
 from flip.journal.journal import Held
 from flip.programs.runner import HookCall, HookResult
-from flip.reconciler.attempts import Attempts
-from flip.reconciler.hook_queue import BACKLOG, FEWEST, LINGER, MOST, PATIENCE, SHARE
+from flip.reconciler.local.hook_queue import BACKLOG, FEWEST, LINGER, MOST, PATIENCE, SHARE
+from flip.reconciler.per_system.attempts import Attempts
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
 from tests.addresses.case import addresses

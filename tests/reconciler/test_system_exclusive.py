@@ -1,4 +1,4 @@
-"""Tests for the use of a permit by `flip.reconciler.system` and `attempts`."""
+"""Tests for the use of a permit by `flip.reconciler.per_system.system` and `attempts`."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.hook_queue import SHARE, PassScheduler, UniqueQueue
+from flip.reconciler.local.hook_queue import SHARE, PassScheduler, UniqueQueue
 from tests.samples import examples
 
 

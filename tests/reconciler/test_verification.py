@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.verification` in a complete reconciler: the node "me" of three."""
+"""Tests for verification in a complete reconciler: the node "me" of three."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from flip.config.values import Check
 from flip.journal.journal import Held
 from flip.programs.call import UNITS_PROGRAM, VERIFY_SERVICE
 from flip.programs.hooks import Hook
-from flip.reconciler.verification import CONCURRENCY
+from flip.reconciler.per_system.verification import CONCURRENCY
 from flip.wire.claims import Phase
 from tests.configuration import config, system
 from tests.reconciler.verification_case import EVERY, VerificationCase

@@ -18,7 +18,7 @@ from twisted.internet.task import deferLater
 from flip.config import Problem
 from flip.errors import CheckFailed, ConfigError, SyncFailed
 from flip.membership.sync import TIME_LIMIT, Sync
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import read
 from flip.simulation.health import SimulatedProber
 from flip.simulation.host import SimulatedHost

@@ -16,7 +16,7 @@ from hamcrest import (
 from flip.consensus.acceptor_store import AGREEMENT, read
 from flip.consensus.history import MOST
 from flip.consensus.revision import file_digest
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from tests import phrases
 from tests.cluster.case import holdings, larger
 from tests.reconfiguration.case import ReconfigurationCase, data_of, with_data

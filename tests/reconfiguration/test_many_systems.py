@@ -6,9 +6,9 @@ from hamcrest import assert_that, empty, equal_to, has_item, less_than_or_equal_
 
 from flip.exclusive.voter import Voter
 from flip.journal.writer import Writer
-from flip.reconciler import system as system_module
-from flip.reconciler.attempts import RunTimes
-from flip.reconciler.resource_table import ResourceTable
+from flip.reconciler.local.resource_table import ResourceTable
+from flip.reconciler.per_system import system as system_module
+from flip.reconciler.per_system.attempts import RunTimes
 from flip.reconfiguration import forecast
 from flip.simulation.health import SimulatedProber
 from flip.simulation.hooks import SimulatedHooks

@@ -6,7 +6,7 @@ from functools import partial
 from hamcrest import assert_that, contains_string, empty, equal_to, has_key, is_, is_not
 from twisted.internet.defer import Deferred
 
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.reconfiguration.restart_command import served_systems
 from flip.simulation.machine import Machine
 from tests.cluster.case import holdings, larger

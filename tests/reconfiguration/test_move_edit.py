@@ -8,13 +8,13 @@ import random
 from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.allocation.candidates import compute_owners
 from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
 from flip.config.build import layout, with_revision
 from flip.consensus.revision import encode, first
 from flip.consensus.successors import after, with_file
 from flip.errors import CannotMove
-from flip.reconciler.candidates import compute_owners
 from flip.reconfiguration.move_edit import Selection, edit, select
 from flip.simulation.host import validated
 from tests.cluster.case import larger

@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from flip.addresses.announcer import Announcer
+from flip.addresses.assignment.maintainer import AddressMaintainer
+from flip.addresses.assignment.repair import Repair
+from flip.addresses.diagnosis.links import LinkMonitor
 from flip.addresses.lease_wait import LeaseWait
-from flip.addresses.lifetimes import Lifetimes
-from flip.addresses.links import LinkMonitor
-from flip.addresses.maintainer import AddressMaintainer
-from flip.addresses.repair import Repair
+from flip.addresses.neighbours.announcer import Announcer
+from flip.addresses.vips.lifetimes import Lifetimes
+from flip.allocation.candidates import Candidates, candidates
 from flip.checks.health import HealthCheck
 from flip.exclusive import lease
 from flip.guard.interface import Point
 from flip.programs.groups import GroupCall
-from flip.reconciler import cluster_view as cluster_view
-from flip.reconciler.candidates import Candidates, candidates
-from flip.reconciler.failback import Failback
+from flip.reconciler.candidacy.failback import Failback
+from flip.reconciler.cluster import cluster_view as cluster_view
 from flip.wire.eligibility import EligibilityState
 from tests.simulation.rule import Rule, Settings, false, nothing
 

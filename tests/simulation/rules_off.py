@@ -17,7 +17,7 @@ from unittest.mock import patch
 import flip.membership.probe
 import flip.membership.roster
 import flip.node
-import flip.reconciler.eligibility
+import flip.reconciler.candidacy.eligibility
 from flip.config import Config
 from flip.exclusive import hold_down, lease, promises
 from flip.exclusive.claimant import Claimant
@@ -42,19 +42,19 @@ from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Change, Roster
 from flip.membership.service import Membership
 from flip.membership.triggered_probes import Sweep
-from flip.reconciler.attempts import AttemptResult, Attempts
-from flip.reconciler.claim_conflicts import ClaimConflictCheck
-from flip.reconciler.cluster_view import NO_RIVALS, ClusterView
-from flip.reconciler.config_ranks import ConfigRanks
-from flip.reconciler.orphaned import OrphanedResources
-from flip.reconciler.placement import SystemPlacement
-from flip.reconciler.quarantine import Quarantine
-from flip.reconciler.readiness import Readiness
+from flip.reconciler.candidacy.quarantine import Quarantine
+from flip.reconciler.candidacy.readiness import Readiness
+from flip.reconciler.changes.orphaned import OrphanedResources
+from flip.reconciler.cluster.cluster_view import NO_RIVALS, ClusterView
+from flip.reconciler.departure.shutdown import Shutdown
+from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.outdated.config_ranks import ConfigRanks
+from flip.reconciler.per_system.attempts import AttemptResult, Attempts
+from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck
+from flip.reconciler.per_system.placement import SystemPlacement
+from flip.reconciler.per_system.situations import Situations
 from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.reconciler import Reconciler
-from flip.reconciler.resource_table import Holding, ResourceTable
-from flip.reconciler.shutdown import Shutdown
-from flip.reconciler.situations import Situations
 from flip.wire.claims import Phase
 from flip.wire.messages import ClaimNumber, GrantRequest, Record, Status, Update
 from tests.simulation.address_rules_off import ADDRESS_RULES
@@ -454,7 +454,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "R8": Rule(
         "A flapping node stays ineligible for an increasing time.",
-        [(flip.reconciler.eligibility, "penalty", _no_penalty)],
+        [(flip.reconciler.candidacy.eligibility, "penalty", _no_penalty)],
     ),
     "isolation": Rule(
         "An isolated node releases the systems that are configured for that.",

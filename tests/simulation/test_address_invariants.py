@@ -7,13 +7,13 @@ from unittest.mock import patch
 from hamcrest import assert_that, empty, equal_to, greater_than
 from hamcrest.core.matcher import Matcher
 
-from flip.addresses.maintainer import AddressMaintainer
-from flip.addresses.repair import Repair
+from flip.addresses.assignment.maintainer import AddressMaintainer
+from flip.addresses.assignment.repair import Repair
 from flip.exclusive.lease import LeaseTerms
 from flip.kernel.interface import AddAddress
 from flip.membership.roster import State
 from flip.programs.call import Hook, HookCall
-from flip.reconciler.failback import Failback
+from flip.reconciler.candidacy.failback import Failback
 from flip.simulation.faults import schedule_faults
 from flip.simulation.faults.hooks import FailHook
 from flip.simulation.faults.operators import Drain

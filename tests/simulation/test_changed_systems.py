@@ -2,17 +2,17 @@
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 
-import flip.reconciler.situations
+import flip.reconciler.per_system.situations
 from flip.addresses.lease_wait import LeaseWait
-from flip.addresses.lifetimes import Lifetimes
+from flip.addresses.vips.lifetimes import Lifetimes
 from flip.config.resources import ResourceSlot
 from flip.kernel.interface import AddAddress
 from flip.membership.roster import Roster
 from flip.programs.call import Hook, HookCall
-from flip.reconciler.caretaking import Caretaking
-from flip.reconciler.decision import Step
-from flip.reconciler.former_holders import FormerHolders
-from flip.reconciler.succession import Succession
+from flip.reconciler.changes.former_holders import FormerHolders
+from flip.reconciler.changes.succession import Succession
+from flip.reconciler.outdated.caretaking import Caretaking
+from flip.reconciler.per_system.decision import Step
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants.convergence import state_hook_mismatches
@@ -154,7 +154,7 @@ class DrainTests(PlantedFaultCase):
 
 class ServedTests(PlantedFaultCase):
     def stop_deciding(self):
-        self.patch(flip.reconciler.situations, "decide", lambda now: Step.REST)
+        self.patch(flip.reconciler.per_system.situations, "decide", lambda now: Step.REST)
 
     def test_newer_file_on_a_dead_node_excuses_no_unserved_resource(self):
         world = self.begin(system())
@@ -242,7 +242,7 @@ class OwnerTests(PlantedFaultCase):
         self.change(system(), "flip", "flip1")
         self.await_holdings(world, ALL_ACTIVE)
         world.run(5)
-        self.patch(flip.reconciler.situations, "decide", lambda now: Step.TAKE)
+        self.patch(flip.reconciler.per_system.situations, "decide", lambda now: Step.TAKE)
         reconciler = world["flip"].running_node.parts.reconciler.systems["ip"]
         caretaking = world["flip"].running_node.parts.reconciler.cluster_view.caretaking
         self.patch(caretaking, "without_macs_in_use", lambda system, data: frozenset({TWO}))

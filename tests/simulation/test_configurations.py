@@ -6,8 +6,8 @@ from typing import Any
 
 from hamcrest import assert_that, empty, equal_to
 
-import flip.reconciler.situations
-from flip.reconciler.decision import Step
+import flip.reconciler.per_system.situations
+from flip.reconciler.per_system.decision import Step
 from flip.simulation.invariants.configurations import Configurations
 from flip.simulation.schedules.play import play
 from flip.simulation.schedules.schedule import Schedule
@@ -75,7 +75,7 @@ class NewConfigurationTests(ClusterTestCase):
         world.start()
         world.run(5)
         self.change(world, larger(3, 4, config_version=1))
-        self.patch(flip.reconciler.situations, "decide", lambda now: Step.REST)
+        self.patch(flip.reconciler.per_system.situations, "decide", lambda now: Step.REST)
         with self.assertRaises(Violation) as caught:
             world.run(20)
         assert_that(caught.exception, violation_of("Served", "d3 .* unserved"))

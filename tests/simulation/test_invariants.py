@@ -15,12 +15,12 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-import flip.reconciler.situations
+import flip.reconciler.per_system.situations
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
 from flip.programs.call import Hook, HookCall
-from flip.reconciler.decision import Step
-from flip.reconciler.resource_table import Holding
+from flip.reconciler.local.resource_table import Holding
+from flip.reconciler.per_system.decision import Step
 from flip.simulation.distributions import Uniform
 from flip.simulation.invariants.claims import BreakBeforeMake
 from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
@@ -301,7 +301,7 @@ class UnguardedOverlapTests(SynchronousTestCase):
         world["flip"].serve(("ip", TWO))
         world.run(1)
         assert_that(exclusive.unguarded, close_to(1.0, 0.1))
-        self.patch(flip.reconciler.situations, "decide", lambda now: Step.REST)
+        self.patch(flip.reconciler.per_system.situations, "decide", lambda now: Step.REST)
         owner.start()
         began = world.now
         with self.assertRaises(Violation) as caught:

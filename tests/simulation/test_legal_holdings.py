@@ -3,7 +3,7 @@
 from hamcrest import assert_that
 from twisted.internet.task import Clock
 
-from flip.reconciler.holding import Holding
+from flip.reconciler.local.holding import Holding
 from flip.simulation.faults import language
 from flip.simulation.world import Violation
 from tests.cluster.case import ClusterTestCase

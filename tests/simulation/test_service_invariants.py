@@ -7,8 +7,9 @@ from hamcrest import assert_that, equal_to, greater_than
 from flip.hooks import units
 from flip.kernel.interface import AddAddress
 from flip.programs import services
-from flip.reconciler import attempts, resource_table, verification
-from flip.reconciler.vip_first import VipFirst
+from flip.reconciler.local import resource_table
+from flip.reconciler.per_system import attempts, verification
+from flip.reconciler.per_system.vip_first import VipFirst
 from flip.simulation import hooks
 from flip.simulation.services import UnitState
 from flip.simulation.world import Violation

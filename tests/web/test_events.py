@@ -12,7 +12,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.values import Http
-from flip.monitoring.events import LARGEST, PAGE, EventLog
+from flip.monitoring.history.events import LARGEST, PAGE, EventLog
 from flip.web.connection import CLIENT_TIMEOUT, MOST_STREAMS
 from flip.web.events import HEARTBEAT
 from flip.web.site import Site

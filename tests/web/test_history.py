@@ -6,8 +6,8 @@ import json
 import random
 import subprocess
 
-from flip.monitoring.events import plain
-from flip.monitoring.status import status
+from flip.monitoring.history.events import plain
+from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.world import World
 from tests.cluster.case import ClusterTestCase, larger

@@ -11,9 +11,9 @@ from hamcrest import assert_that, close_to, contains_string, equal_to, greater_t
 
 from flip.durations import BOUNDS, Durations
 from flip.journal.journal import EventDetails
-from flip.monitoring import move_causes, moves
-from flip.monitoring.problems import find_problems, severity
-from flip.monitoring.status import status
+from flip.monitoring.assessment.problems import find_problems, severity
+from flip.monitoring.movement import move_causes, moves
+from flip.monitoring.reports.status import status
 from flip.simulation.faults import read
 from tests.cluster.case import ADDRESSES, CHECK, ONE, TWO, ClusterTestCase, is_converged, larger
 from tests.matchers import has_entries

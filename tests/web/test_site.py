@@ -12,7 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionDone
 from twisted.internet.task import Clock
 
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.web.response import BRIEF, SHARE, AnswerQueue, Response, TimedCache
 from tests.cluster.case import ClusterTestCase
 from tests.matchers import has_entries

@@ -6,7 +6,7 @@ import gc
 
 from hamcrest import assert_that, equal_to, has_length
 
-from flip.monitoring.status import status
+from flip.monitoring.reports.status import status
 from flip.web import metrics
 from flip.web.response import BRIEF
 from tests.cluster.case import ClusterTestCase

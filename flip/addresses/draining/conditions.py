@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.addresses.view import ViewHolder
+from flip.addresses.vips.view import ViewHolder
 from flip.guard.interface import Point
 from flip.reconciler.reconciler import Reconciler
 from flip.wire.claims import Phase

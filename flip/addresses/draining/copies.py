@@ -19,7 +19,7 @@ from flip.addresses.draining.interfaces import DrainingInterfaces, copy_of
 from flip.addresses.draining.offers import PeerOffers
 from flip.addresses.draining.progress import DrainingVips
 from flip.addresses.draining.reports import DrainingReports
-from flip.addresses.jobs import AddressJob
+from flip.addresses.vips.jobs import AddressJob
 from flip.config.packet_size import DRAINING_SIZE
 from flip.errors import AddressError
 from flip.guard.interface import Point

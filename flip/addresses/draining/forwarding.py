@@ -16,7 +16,7 @@ from flip.addresses.draining.conditions import DrainingConditions
 from flip.addresses.draining.offers import OldOwner, PeerOffers
 from flip.addresses.draining.progress import ForwardedVips
 from flip.addresses.draining.reports import DrainingReports
-from flip.addresses.jobs import AddressJob
+from flip.addresses.vips.jobs import AddressJob
 from flip.errors import AddressError
 from flip.guard.interface import Point
 from flip.kernel.draining.interface import DrainingKernel, Forward

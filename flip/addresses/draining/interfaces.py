@@ -6,9 +6,9 @@ from collections.abc import Iterable, Iterator
 from functools import cache, lru_cache
 from ipaddress import ip_address, ip_network
 
-from flip.addresses.jobs import AddressJob
-from flip.addresses.managed import placed
-from flip.addresses.view import AddressView, ViewHolder
+from flip.addresses.vips.jobs import AddressJob
+from flip.addresses.vips.managed import placed
+from flip.addresses.vips.view import AddressView, ViewHolder
 from flip.errors import AddressError
 from flip.kernel.draining.interface import DrainingKernel
 from flip.kernel.interface import Address, Kernel, link_problem

@@ -20,8 +20,8 @@ from flip.addresses.draining.interfaces import DrainingInterfaces
 from flip.addresses.draining.offers import PeerOffers
 from flip.addresses.draining.progress import DrainingProgress
 from flip.addresses.draining.reports import DrainingLog, DrainingReports
-from flip.addresses.jobs import AddressJob
-from flip.addresses.view import ViewHolder, data_of
+from flip.addresses.vips.jobs import AddressJob
+from flip.addresses.vips.view import ViewHolder, data_of
 from flip.guard.interface import Point
 from flip.kernel.interface import Kernel
 from flip.log import Logger

@@ -52,8 +52,8 @@ def run(args: argparse.Namespace) -> int:
 
 def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
     """Return the exit status, the summary and the performance data."""
-    from flip.monitoring.problems import find_problems, headline, severity
-    from flip.monitoring.status_types import read
+    from flip.monitoring.assessment.problems import find_problems, headline, severity
+    from flip.monitoring.assessment.status_types import read
 
     errors = io.StringIO()
     try:
@@ -86,7 +86,7 @@ def _without_node(reason: str) -> tuple[int, str, str]:
 
 def _performance_data(status: Any) -> str:
     """Return the plugin's measurements, each as ``name=value;warning;critical;min;max``."""
-    from flip.monitoring.problems import failing_data, online_count
+    from flip.monitoring.assessment.problems import failing_data, online_count
 
     data = status.get("data", {}).values()
     points = sum(system["points"] for system in data)

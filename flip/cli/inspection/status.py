@@ -1,7 +1,8 @@
 """``flip status``: show the health, peers and resources of a running node.
 
-The node answers with a JSON document, whose fields `flip/monitoring/status_types.py` defines.
-Fields that older nodes lack are read with `get`. Some fields have other names than in the manual:
+The node answers with a JSON document, whose fields `flip/monitoring/assessment/status_types.py`
+defines. Fields that older nodes lack are read with `get`. Some fields have other names than in the
+manual:
 
 - `in_touch` means that the node has quorum, and `settled` that it is ready.
 - A member's `state` is the failure detector's verdict, and its `status` is what it reports itself.
@@ -35,12 +36,12 @@ from flip.cli.page import Cell, Page, Row, lasted, listing, when
 from flip.config.quorum import nodes_needed
 from flip.control import client
 from flip.errors import ControlUnavailable
-from flip.monitoring.check_status import checks_of, demotion, title
-from flip.monitoring.wording import countdown
+from flip.monitoring.assessment.check_status import checks_of, demotion, title
+from flip.monitoring.history.wording import countdown
 from flip.plurals import quantity
 
 if TYPE_CHECKING:
-    from flip.monitoring.status_types import NodeStatus
+    from flip.monitoring.assessment.status_types import NodeStatus
 
 STYLES = {"alive": "green", "probably_down": "yellow", "down": "red", "left": "dim"}
 MOST_LINES = 10  # alarms per code; per system, failed or waiting data points and address problems
@@ -119,7 +120,7 @@ def _ask(path: Path, what: str | None) -> Any:
 
 def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
     """Print the answer to `_ask` in the requested form, and return the exit status."""
-    from flip.monitoring.status_types import read
+    from flip.monitoring.assessment.status_types import read
 
     if args.json:
         print(json.dumps(answer, indent=None if args.watch else 2))  # --watch: one object per line
@@ -136,7 +137,7 @@ def show(status: Status, page: Page, *, verbose: bool = False) -> None:
     :param verbose: also print the incarnation, boot ID and configuration digest, and the details
         that are omitted with many systems.
     """
-    from flip.monitoring.problems import unreached
+    from flip.monitoring.assessment.problems import unreached
 
     systems = {*status["systems"], *status["voting"]["granted"]}
     brief = len(systems) > MOST_SYSTEMS and not verbose
@@ -157,7 +158,7 @@ def show(status: Status, page: Page, *, verbose: bool = False) -> None:
 def _show_verdict(status: Status, page: Page, *, verbose: bool) -> None:
     """Print that the cluster is healthy, or each problem with its remedy, worst first."""
     from flip.alarms import Severity
-    from flip.monitoring.problems import find_problems, headline
+    from flip.monitoring.assessment.problems import find_problems, headline
 
     problems = find_problems(status)
     if not problems:

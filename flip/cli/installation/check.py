@@ -103,7 +103,7 @@ def _warnings(config: Config, *, valid: bool) -> list[Problem]:
 
 def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each thing that this host lacks to run the node."""
-    from flip.addresses.witness_routes import witness_warnings
+    from flip.addresses.diagnosis.witness_routes import witness_warnings
     from flip.cli.installation.subnet_warnings import subnet_warnings
 
     address = config.bind or config.me.ip
@@ -301,8 +301,8 @@ def _vip_problems(config: Config) -> Iterator[ValidationIssue]:
 
 def _unmanaged_addresses(systems: Collection[System]) -> Iterator[ValidationIssue]:
     """Yield a warning for configured VIPs that are on this host but were not added by flip."""
-    from flip.addresses.unmanaged import is_identical, unmanaged_here, unmanaged_warning
-    from flip.addresses.view import data_of
+    from flip.addresses.neighbours.unmanaged import is_identical, unmanaged_here, unmanaged_warning
+    from flip.addresses.vips.view import data_of
     from flip.cutover.daemons import PROGRAMS, runs_here
     from flip.kernel.blocking import listed
 
@@ -328,7 +328,7 @@ def _unmanaged_addresses(systems: Collection[System]) -> Iterator[ValidationIssu
 
 def _exposed_routes(config: Config) -> list[ValidationIssue]:
     """Return a warning for each interface that would lose its routes when a lease expires."""
-    from flip.addresses.exposed_routes import exposed_routes
+    from flip.addresses.diagnosis.exposed_routes import exposed_routes
 
     systems = [config.systems[name] for name in config.me.systems]
     try:

@@ -496,7 +496,7 @@ def write(config: Config, files: Mapping[Path, str]) -> None:
 
 def _report(config: Config, key_file: Path, remarks: Sequence[str]) -> None:
     """Print what was written and detected; standard output is kept for the command line."""
-    from flip.addresses.witness_routes import witness_warnings
+    from flip.addresses.diagnosis.witness_routes import witness_warnings
     from flip.cli.installation.ipv6_prefixes import advertisement_note
     from flip.cli.installation.subnet_warnings import subnet_warnings
 

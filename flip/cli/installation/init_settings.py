@@ -15,7 +15,7 @@ from copy import deepcopy
 from ipaddress import ip_address, ip_interface, ip_network
 from typing import Any
 
-from flip.addresses.witness_routes import needs_vip_source
+from flip.addresses.diagnosis.witness_routes import needs_vip_source
 from flip.config.locations import JsonPath, shown
 from flip.config.parsing.formatting import WIDTH as WIDTH
 from flip.config.parsing.formatting import format_value

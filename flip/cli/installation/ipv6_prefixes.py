@@ -6,7 +6,7 @@ VIP lives for seconds, and so would the address of every client on the LAN.
 
 from __future__ import annotations
 
-from flip.addresses.managed import placed
+from flip.addresses.vips.managed import placed
 from flip.config import Config
 
 SINGLE_ADDRESS = 128  # prefix length

@@ -1,7 +1,7 @@
 """The warnings of ``flip init`` and ``flip check`` about a server outside the subnet of a VIP.
 
 These commands see only this host and the servers' addresses. Running nodes know more; see
-`flip.addresses.subnet_mismatch`.
+`flip.addresses.diagnosis.subnet_mismatch`.
 """
 
 from __future__ import annotations
@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from ipaddress import ip_address, ip_network
 
-from flip.addresses.links import vips_by_interface
-from flip.addresses.subnet_mismatch import HostNetwork, mismatch
-from flip.addresses.view import data_of
+from flip.addresses.diagnosis.links import vips_by_interface
+from flip.addresses.diagnosis.subnet_mismatch import HostNetwork, mismatch
+from flip.addresses.vips.view import data_of
 from flip.alarms import AlarmCode, with_remedy
 from flip.config import Config
 from flip.config.locations import ValidationIssue

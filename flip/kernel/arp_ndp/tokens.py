@@ -2,7 +2,7 @@
 
 The token follows the ARP packet, like padding, or is in an experimental option (RFC 4727). Other
 hosts ignore both. With tokens, a node challenges its peer to prove that it still serves a VIP; see
-`flip.addresses.yielding`.
+`flip.addresses.peers.yielding`.
 """
 
 from __future__ import annotations

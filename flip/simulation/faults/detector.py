@@ -11,7 +11,7 @@ from flip.config.locations import shown
 from flip.simulation.faults.fault import NodeFault
 
 if TYPE_CHECKING:
-    from flip.reconciler.cluster_view import ClusterView
+    from flip.reconciler.cluster.cluster_view import ClusterView
     from flip.simulation.machine import Machine
 
 
@@ -42,7 +42,7 @@ class BlindDetector(NodeFault):
         self._install_view(machine, BlindView)
 
     def clear(self, machine: Machine) -> None:
-        from flip.reconciler.cluster_view import ClusterView
+        from flip.reconciler.cluster.cluster_view import ClusterView
 
         machine.blind = False
         self._install_view(machine, ClusterView)

@@ -135,7 +135,9 @@ class Pause(Scoped):
 
 def _pause(machine: Machine, name: str) -> None:
     """Retry a pause or resume command until a running node has accepted the wanted one."""
-    from flip.reconciler.pauses import LONGEST  # late, because flip --help imports the faults
+    from flip.reconciler.candidacy.pauses import (
+        LONGEST,  # late, because flip --help imports the faults
+    )
 
     paused = machine.check_faults.paused
     # `paused` maps each paused system's current name to its name when the pause began, because a

@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flip.allocation import plan
+from flip.allocation.candidates import candidates
 from flip.allocation.plan import Plan
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import System
 from flip.exclusive.lease import kept
 from flip.membership.roster import State
-from flip.reconciler.candidates import candidates
 from flip.simulation.health import advertised_penalty, misjudged_penalty, misjudged_role
 from flip.simulation.invariants.fencing import lacks_device
 from flip.simulation.invariants.owners import Neighbours

@@ -10,7 +10,7 @@ from __future__ import annotations
 import math
 
 from flip.programs.runner import HookCall
-from flip.reconciler.voter_exit import LIMIT
+from flip.reconciler.departure.voter_exit import LIMIT
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from flip.membership.roster import Change
 from flip.programs.runner import HookCall
-from flip.reconciler.holding import broken_rules
+from flip.reconciler.local.holding import broken_rules
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
@@ -16,7 +16,7 @@ from flip.wire.claims import differing
 
 
 class LegalHoldings(Invariant):
-    """The fields of each `Holding` form a legal combination (`flip.reconciler.holding`).
+    """The fields of each `Holding` form a legal combination (`flip.reconciler.local.holding`).
 
     A holding is checked after a step that starts one of its hooks, delivers a hook's result, or
     publishes a change of its claim. All of a node's holdings are checked after it starts, pauses,

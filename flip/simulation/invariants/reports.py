@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from flip.journal.journal import EventDetails
 from flip.membership.detector import rotation
-from flip.monitoring.move_messages import TAKEN
+from flip.monitoring.movement.move_messages import TAKEN
 from flip.programs.runner import HookCall
 from flip.simulation.health import true_health
 from flip.simulation.invariants.invariant import Invariant

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 from flip.config import System
 from flip.membership.roster import Change, State
 from flip.programs.runner import HookCall
-from flip.reconciler.role_states import OVERLAP
+from flip.reconciler.candidacy.role_states import OVERLAP
 from flip.simulation.health import role_may_deny, role_passes
 from flip.simulation.invariants.eligibility import begins, diagnosis_bound
 from flip.simulation.invariants.invariant import Invariant

@@ -20,8 +20,8 @@ from collections.abc import Collection, Iterator
 from flip.config.values import Config, System
 from flip.exclusive.lease import kept
 from flip.programs.runner import HookCall
-from flip.reconciler.caretaking import virtual_mac
-from flip.reconciler.mismatch import ROLLOUT, VACANCY
+from flip.reconciler.cluster.mismatch import ROLLOUT, VACANCY
+from flip.reconciler.outdated.caretaking import virtual_mac
 from flip.simulation.health import advertised_penalty
 from flip.simulation.invariants.claims import CALM
 from flip.simulation.invariants.configurations import resources

@@ -30,12 +30,12 @@ from functools import partial
 from itertools import combinations
 from typing import NamedTuple, TypeVar
 
+from flip.allocation.candidates import candidates
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.errors import BadFault
 from flip.membership.roster import Change, State
 from flip.programs.runner import HookCall
-from flip.reconciler.candidates import candidates
 from flip.simulation.faults import Fault, read
 from flip.simulation.health import advertised_penalty, service_fails
 from flip.simulation.machine import Machine

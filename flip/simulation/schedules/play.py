@@ -16,7 +16,7 @@ from flip.config import Config
 from flip.errors import BadFault
 from flip.membership.detector import rotation
 from flip.programs.call import LONGEST_PAUSE
-from flip.reconciler.eligibility import LONGEST_PENALTY
+from flip.reconciler.candidacy.eligibility import LONGEST_PENALTY
 from flip.simulation.faults import Fault, schedule_faults
 from flip.simulation.invariants import Invariants
 from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit

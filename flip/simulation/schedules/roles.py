@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from flip.reconciler.role_states import OVERLAP
+from flip.reconciler.candidacy.role_states import OVERLAP
 from flip.simulation.scaling import configured
 from flip.simulation.schedules.schedule import Schedule
 

@@ -6,7 +6,7 @@ import random
 from collections.abc import Sequence
 from typing import Any
 
-from flip.reconciler.role_states import OVERLAP
+from flip.reconciler.candidacy.role_states import OVERLAP
 from flip.simulation.schedules.roles import add_role
 
 WITH_STANDBY = 0.7  # share of the role checks that have the `standby` setting

@@ -1,0 +1,1 @@
+"""The addition, renewal, repair and removal of this host's addresses and routes."""

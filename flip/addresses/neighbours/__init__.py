@@ -1,0 +1,1 @@
+"""Announcements of VIPs to the neighbours, and conflicts with other hosts (R10)."""

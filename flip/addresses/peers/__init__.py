@@ -1,0 +1,1 @@
+"""The checks that nodes make of each other's VIPs: peer probes and owner proofs (R12)."""

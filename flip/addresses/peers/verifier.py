@@ -1,0 +1,139 @@
+"""The peer's side of peer probes: asks for a VIP as a client would, and reports the responder.
+
+The owner's side is `flip.addresses.peers.peer_probes`. A request names some VIPs and a *control*,
+one of the owner's own addresses on the link, whose reply shows that the link works.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from ipaddress import ip_address
+
+from twisted.internet.defer import Deferred, DeferredList
+
+from flip.addresses.peers.probe_paths import ProbePath, ProbePaths
+from flip.addresses.peers.resolution import UNHEARD, is_on_link, source_for
+from flip.addresses.vips.managed import assignment
+from flip.addresses.vips.view import ViewHolder, is_probed
+from flip.errors import HookFailed
+from flip.kernel.interface import Address, Kernel, Link, can_probe
+from flip.log import Logger
+from flip.wire.messages import ProbeReport, ProbeRequest
+
+_log = Logger()
+
+
+class Verifier:
+    """Handles a `ProbeRequest`, on the interface where this node would put the VIPs itself.
+
+    :param configured: returns a data point's members, and its config with an interface.
+    :param send: sends a message to a peer.
+    :param paths: learns the way back from an owner whose VIP has replied.
+    """
+
+    def __init__(
+        self,
+        kernel: Kernel,
+        view: ViewHolder,
+        configured: Callable[[str, str], tuple[tuple[str, ...], str]],
+        send: Callable[[str, ProbeReport], None],
+        paths: ProbePaths | None = None,
+    ) -> None:
+        self._kernel = kernel
+        self._view = view
+        self._configured = configured
+        self._send = send
+        self._paths = paths or ProbePaths(can_ask=lambda peer: False)
+
+    def requested(self, owner: str, request: ProbeRequest) -> None:
+        """Probe, and send the report; send nothing if this node cannot probe."""
+        Deferred.fromCoroutine(self._probe(owner, request)).addErrback(
+            lambda failure: _log.failure("unexpected error while verifying a VIP", failure)
+        )
+
+    def own_addresses(self, interface: str) -> list[Address]:
+        """Return an interface's addresses that answer and are not VIPs, and so never move."""
+        return [
+            address
+            for address, assigned in self._kernel.addresses().items()
+            if not assigned.marked
+            and assigned.serving
+            and address.interface == interface
+            and address.ip not in self._view.current.cluster_vips
+            and not address.ip.startswith("127.")  # the anchor of a shared lease
+        ]
+
+    async def _probe(self, owner: str, request: ProbeRequest) -> None:
+        interface = self._interface(request)
+        link = self._kernel.links().get(interface)
+        if link is None or not (link.up and can_probe(link)):
+            return
+        if (sources := self._sources(interface, request)) is None:
+            return
+        # The control is last, so that a rate limit or a full queue drops it before any VIP.
+        asked = (
+            self._kernel.resolve(Address(interface, ip, 128 if ":" in ip else 32), source)
+            for ip, source in sources
+        )
+        results = await DeferredList(list(asked), consumeErrors=True)
+        if not all(sent for sent, _ in results):
+            return  # the conflict probes log why nothing can be sent
+        responders = [mac for _, mac in results]
+        macs = tuple(
+            bytes.fromhex(mac.replace(":", "")) if mac else self._no_reply(ip, link)
+            for (ip, _source), mac in zip(sources, responders, strict=True)
+        )
+        path = ProbePath(request.system, interface, ip_address(request.vips[0]).version, owner)
+        report = ProbeReport(  # `send` fills in the incarnation and the digest
+            incarnation=0,
+            digest=0,
+            nonce=request.nonce,
+            asker=link.mac,
+            macs=macs,
+            has_worked=path in self._paths.proven,
+        )
+        self._send(owner, report)
+        if any(responders[: len(request.vips)]):
+            self._paths.reached(path)
+
+    def _no_reply(self, ip: str, link: Link) -> bytes:
+        """Return what to report for an IP that has not replied: `UNHEARD` or, if certain, b"".
+
+        A neighbour advertisement comes from the VIP and, unlike ARP, passes this host's firewall.
+        A reverse path filter, which firewalld has by default, drops it if there is no route back.
+        """
+        hears = (
+            ":" not in ip
+            or is_on_link(ip, self.own_addresses(link.name))
+            or self._kernel.outgoing(ip) == link.number
+        )
+        return b"" if hears else UNHEARD
+
+    def _interface(self, request: ProbeRequest) -> str:
+        """Return this node's interface for the requested data point, or "" if there is none."""
+        system = self._view.current.systems.get(request.system)
+        if system is None or not is_probed(system) or request.place >= len(system.data):
+            return ""
+        try:
+            return assignment(*self._configured(system.name, system.data[request.place])).interface
+        except HookFailed:
+            return ""
+
+    def _sources(
+        self, interface: str, request: ProbeRequest
+    ) -> list[tuple[str, str | None]] | None:
+        """Return each IP to ask for, with the source to ask from; None if that is impossible."""
+        packed = (*request.vips, request.control) if request.control else request.vips
+        if any(len(packed_ip) not in (4, 16) for packed_ip in packed):  # bytes in IPv4 and IPv6
+            return None
+        ips = [str(ip_address(packed_ip)) for packed_ip in packed]
+        own_addresses = self.own_addresses(interface)
+        source = source_for(ips[: len(request.vips)], own_addresses)
+        # A control of the same IP version is asked for in exactly the same way.
+        vip_length = len(packed[0])
+        pairs = [
+            (ip, source if len(packed_ip) == vip_length else source_for([ip], own_addresses))
+            for ip, packed_ip in zip(ips, packed, strict=True)
+        ]
+        # A solicitation without a source is duplicate address detection, and could fail another's.
+        return None if any(":" in ip and not source for ip, source in pairs) else pairs

@@ -1,0 +1,1 @@
+"""The VIPs that this node manages, with their interfaces, lifetimes and pending calls."""

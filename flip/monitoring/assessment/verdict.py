@@ -1,0 +1,523 @@
+"""The health verdict as a pure function, which asks three questions about every data point.
+
+Is it served? By exactly one node, or by all that should in a replicated system? Would it still be
+served after the loss of any one host? The placement and the quorum rules are those of the nodes.
+
+`service` answers the first two, and `ClusterOutlook.obstacle` the third. A *gap* is a data point
+that no host serves, from the start of its release: it is *moving* during a planned handover that is
+on schedule, and otherwise *unserved*. A *failing* data point has an owner whose health check fails.
+The *defects* of a host are the faults that it reports and that its claims do not show
+(`flip.wire.impairments.Defects`).
+
+A disabled system has no gaps and no risks; `flip.monitoring.conditions.disabled_systems` has its
+alarms.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Mapping
+from types import MappingProxyType
+from typing import NamedTuple
+
+from flip.alarms import Alarm, AlarmCode
+from flip.allocation.topology import TOPOLOGIES
+from flip.config import Config, System
+from flip.config.build import Layout
+from flip.log import few
+from flip.monitoring.assessment.outlook import ADD_VOTE as ADD_VOTE
+from flip.monitoring.assessment.outlook import NAMED, ClusterOutlook, data_in, exclusion_of
+from flip.monitoring.assessment.outlook import ServerView as ServerView
+from flip.monitoring.assessment.status_types import DataStatus
+from flip.wire import impairments
+from flip.wire.claims import Phase
+from flip.wire.eligibility import (
+    ExclusionCause,
+    has_failing_check,
+    is_excluded_by_setting,
+)
+from flip.wire.impairments import Impairments, Point
+
+
+class Transitions(NamedTuple):
+    """The changes under way in one system; all but `overdue` are on schedule.
+
+    :ivar moving: the data points that are released or added. If the placement was the reason, the
+        value is the previous owner, whose acquisition would be a repair instead.
+    :ivar releasing: the owners that have started a release, and may still have the resource. Any
+        other releasing claim is the cleanup after a failed `alive` or an earlier run.
+    :ivar overtaken: the data points for which news of a release may still be on its way.
+    :ivar arriving: the nodes that have just become active or eligible, or been reconfigured.
+    :ivar reconfigured: whether the system's configuration has just changed.
+    :ivar overdue: the data points whose release should have ended by now.
+    :ivar starting: the nodes that have just started or been reconfigured, and may still clean up.
+    :ivar narrowed: whether the system was replicated until its latest change.
+    :ivar activating: whether a running node has just activated a configuration, as others will.
+    :ivar warming: whether a planned start is so recent that its verification may still fail.
+    :ivar initial: the data points that await their first owner since this node started.
+    """
+
+    moving: Mapping[str, str | None] = MappingProxyType({})
+    releasing: Mapping[str, str] = MappingProxyType({})
+    overtaken: frozenset[str] = frozenset()
+    arriving: frozenset[str] = frozenset()
+    reconfigured: bool = False
+    overdue: frozenset[str] = frozenset()
+    starting: frozenset[str] = frozenset()
+    narrowed: bool = False
+    activating: bool = False
+    warming: bool = False
+    initial: frozenset[str] = frozenset()
+
+
+class Assessment(NamedTuple):
+    """The answers: `data` has the first two by system, and `risks` is empty if the third is yes."""
+
+    data: dict[str, DataStatus]
+    risks: list[Alarm]
+
+
+def verdict(
+    config: Config,
+    configured: Layout,
+    hosts: Mapping[str, ServerView],
+    transitions: Mapping[str, Transitions],
+) -> Assessment:
+    """Judge a cluster.
+
+    :param config: the active configuration, which has only the members.
+    :param configured: the configuration as written, which also has servers that are not members.
+    :param hosts: the servers of both.
+    """
+    data = service(config, configured, hosts, transitions)
+    # A system with a single server is not meant to survive its loss.
+    redundant = [
+        system
+        for name, system in config.systems.items()
+        if system.data and not system.disabled and _server_count(configured, name) > 1
+    ]
+    risks: dict[tuple[AlarmCode, str], Alarm] = {}
+    # While a configuration is being activated, the outdated nodes are about to follow.
+    activating = any(changes.activating for changes in transitions.values())
+    # Owners first: a message about the loss of an idle host would be less helpful.
+    running = (id for id in config.servers if hosts[id].absence is None)
+    order = sorted(running, key=lambda id: not any(hosts[id].claims.values()))
+    if redundant:
+        for lost in order:
+            after = ClusterOutlook(config, configured, hosts, lost, ignore_outdated=activating)
+            for system in redundant:
+                if (risk := after.obstacle(system)) is not None:
+                    risks.setdefault((risk.code, risk.subject), risk)
+    failures = [*_overdue_starts(config, hosts), *_peer_failures(config, hosts, transitions)]
+    return Assessment(data, [*failures, *risks.values()])
+
+
+def service(
+    config: Config,
+    configured: Layout,
+    hosts: Mapping[str, ServerView],
+    transitions: Mapping[str, Transitions],
+) -> dict[str, DataStatus]:
+    """Answer only the first two questions of `verdict`, which costs much less."""
+    # An outdated configuration (R7) counts only as a risk, not against the present service.
+    current = ClusterOutlook(config, configured, hosts, ignore_outdated=True)
+    return {
+        name: _service(current, system, transitions.get(name, Transitions()))
+        for name, system in {**configured.systems, **config.systems}.items()
+    }
+
+
+def _server_count(configured: Layout, system: str) -> int:
+    return sum(system in server.systems for server in configured.servers.values())
+
+
+def _overdue_starts(config: Config, hosts: Mapping[str, ServerView]) -> Iterator[Alarm]:
+    """Yield an alarm for each node with a service that is still starting, or has died at once."""
+    for id, host in hosts.items():
+        overdue = host.impairments.defects.overdue
+        if data := sorted(datum for name, datum in overdue if not config.is_disabled(name)):
+            text = f"{id} has started {few(data, NAMED)}, but no verification has passed yet"
+            yield Alarm(AlarmCode.START_UNCONFIRMED, text, id)
+
+
+def _peer_failures(
+    config: Config, hosts: Mapping[str, ServerView], transitions: Mapping[str, Transitions]
+) -> Iterator[Alarm]:
+    """Yield the failures of peers that their claims do not show."""
+    for id, host in hosts.items():
+        if id == config.id:
+            continue  # it has more detailed alarms of its own
+        yield from _reported_failures(config, id, host.impairments)
+        yield from _stuck_releases(config, id, host, transitions)
+
+
+def _reported_failures(config: Config, id: str, reported: Impairments) -> Iterator[Alarm]:
+    """Yield an alarm for each failure that a peer reports in its record."""
+    defects = reported.defects
+    action = f"See 'flip status' on {id}"
+    if contested := _sorted_data(defects.contested):
+        text = f"a different host also answers for an address of {few(contested, NAMED)} on {id}"
+        yield Alarm(AlarmCode.ADDRESS_CONFLICT, text, id, action=action)
+    if stray := _sorted_data(defects.stray):
+        text = f"{id} has an address of {few(stray, NAMED)} that flip did not add"
+        yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
+    if stray := _sorted_data(defects.stray_units):
+        systems = {name for name, _ in defects.stray_units}
+        text = f"{id} runs a unit of {few(stray, NAMED)}, but is not its owner"
+        if all(map(config.is_disabled, systems)):
+            text = f"{id} runs a unit of {few(stray, NAMED)}, whose system is disabled"
+        yield Alarm(AlarmCode.UNIT_STRAY, text, id, action=action)
+    if dead := _sorted_data(defects.unanswered):
+        more = " and perhaps more" if len(dead) >= impairments.NAMED else ""
+        text = f"{id} holds {few(dead, NAMED)}{more}, but peers get no ARP or neighbour reply"
+        yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, id, action=action)
+    if defects.unreachable:
+        yield _unreachable(config, id, min(defects.unreachable))
+    if reported.paused:
+        text = f"{id} is paused, and does not react to a failure of its service"
+        yield Alarm(AlarmCode.PAUSED, text, id)
+    if reported.failed_program:
+        text = f"a hook or notify script has failed on {id}"
+        yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)
+
+
+def _sorted_data(points: Iterable[Point]) -> list[str]:
+    return sorted(datum for _, datum in points)
+
+
+def _stuck_releases(
+    config: Config, id: str, host: ServerView, transitions: Mapping[str, Transitions]
+) -> Iterator[Alarm]:
+    """Yield an alarm for each system in which a peer's release is late, or its cleanup fails."""
+    defects = host.impairments.defects
+    action = f"See 'flip status' on {id}"
+    for name, changes in transitions.items():
+        claims = host.claims.get(name, {})
+        failing_cleanups = data_in(config.systems[name], defects.failing & defects.leftover)
+        late = changes.overdue.union(failing_cleanups)
+        if stuck := sorted(datum for datum in late if claims.get(datum) is Phase.RELEASING):
+            text = f"{name}: {id} has not managed to release {few(stuck, NAMED)}"
+            yield Alarm(AlarmCode.RELEASE_FAILED, text, f"{name}/{id}", name, action)
+
+
+def _unreachable(config: Config, owner: str, point: Point) -> Alarm:
+    """Return the alarm about a peer's lost link; its record names only the data point."""
+    name, datum = point
+    peers = [id for id in config.servers_of(name) if id != owner]
+    prober = peers[0] if len(peers) == 1 else "a peer"
+    listed = owner in config.servers_of(name) and datum in config.systems[name].points
+    interface = config.config_on(owner, name, datum).get("interface") if listed else None
+    text = (
+        f"{name}: {prober} no longer reaches {owner} or its VIP {datum} on"
+        f" {interface or 'that link'}, so clients may be cut off too"
+    )
+    action = f"See 'flip status' on {owner}"
+    return Alarm(AlarmCode.ADDRESS_UNREACHABLE, text, owner, action=action)
+
+
+def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) -> DataStatus:
+    """Return which data points of a system lack an owner or a replica, or have two owners."""
+    transitions = _unless_failed(cluster, system, transitions)
+    if system.disabled:
+        return _disabled(cluster, system, transitions)
+    stuck = _possibly_kept(cluster, system, transitions)
+    held = {id: cluster.served(id, system, stuck) for id in cluster.hosts}
+    # A harmful host setting may keep a node's VIPs from answering, so they do not count as served.
+    hindered = [
+        id for id, host in cluster.hosts.items() if is_excluded_by_setting(host.record, system.name)
+    ]
+    served = held | {id: set[str]() for id in hindered}
+    anywhere = set[str]().union(*served.values())
+    gaps = [datum for datum in system.data if datum not in anywhere]
+    twice: list[str] = []
+    unreleased: dict[str, list[str]] = {}
+    incomplete: dict[str, list[str]] = {}
+    if TOPOLOGIES[system.type].single_owner:
+        moving = _moving(cluster, system, gaps, transitions)
+        twice, unreleased = _twice(cluster, system, transitions)
+    else:
+        replicas = cluster.replicas(system)
+        # After a change, the replicas are expected to fill all gaps. Peers may have it first.
+        is_changing = transitions.reconfigured or transitions.activating
+        moving = set(gaps if is_changing and replicas else ())
+        incomplete = _incomplete(cluster, system, transitions, replicas, served)
+    moving |= _initial(cluster, system, gaps, transitions)
+    unserved = [datum for datum in gaps if datum not in moving]
+    # Without `verify`, an unconfirmed start may be a unit between two successful runs.
+    failing = _failing(cluster, system, served, counts_starts=system.has_verify)
+    if failing and transitions.warming:
+        moving.update(*failing.values())
+        failing = _failing(cluster, system, served, counts_starts=False)
+        moving.difference_update(*failing.values())
+    return {
+        "points": len(system.data),
+        "unserved": unserved,
+        "twice": twice,
+        "unreleased": unreleased,
+        "moving": [datum for datum in system.data if datum in moving],
+        "incomplete": incomplete,
+        "hindered": _hindered(hindered, held, gaps),
+        "blocked": _blocked(cluster, system, anywhere),
+        "starting": _starting_by_node(cluster, system, unserved),
+        "failing": failing,
+        "shortages": _shortages(cluster, system, unserved, [*failing]),
+        "behind_barrier": [datum for datum in unserved if datum in system.fenced],
+        "disabled": False,
+        "stopping": {},
+    }
+
+
+def _disabled(cluster: ClusterOutlook, system: System, transitions: Transitions) -> DataStatus:
+    """Return the state of a disabled system, which lacks nothing."""
+    has_one_owner = TOPOLOGIES[system.type].single_owner
+    twice, unreleased = _twice(cluster, system, transitions) if has_one_owner else ([], {})
+    claims = {id: host.claims.get(system.name) for id, host in cluster.hosts.items()}
+    return {
+        "points": len(system.data),
+        "unserved": [],
+        "twice": twice,
+        "unreleased": unreleased,
+        "moving": [],
+        "incomplete": {},
+        "hindered": {},
+        "blocked": {},
+        "starting": {},
+        "failing": {},
+        "shortages": [],
+        "behind_barrier": [],
+        "disabled": True,
+        "stopping": {id: list(data) for id, data in claims.items() if data},
+    }
+
+
+def _shortages(
+    cluster: ClusterOutlook, system: System, unserved: list[str], failing: list[str]
+) -> list[str]:
+    """Describe the causes of an outage, if any; the `failing` owners are reported separately."""
+    if system.fenced.intersection(unserved):
+        # A server that has yet to join could not pass the barrier either.
+        others = cluster.shortages(system, omitted=[*failing, *cluster.non_members])
+        return ["after a change, the old resource must stop or its lease must end first", *others]
+    return cluster.shortages(system, omitted=failing) if unserved or failing else []
+
+
+def _possibly_kept(
+    cluster: ClusterOutlook, system: System, transitions: Transitions
+) -> dict[str, str]:
+    """Return the owner of each data point whose release has failed or is late, and may serve on."""
+    kept = {}
+    for datum, owner in transitions.releasing.items():
+        defects = cluster.hosts.get(owner, ServerView()).impairments.defects
+        if datum in transitions.overdue or (system.name, datum) in defects.failing:
+            kept[datum] = owner
+    return kept
+
+
+def _failing(
+    cluster: ClusterOutlook, system: System, served: Mapping[str, set[str]], *, counts_starts: bool
+) -> dict[str, list[str]]:
+    """Return, by owner, the data points that fail a check on every owner.
+
+    :param counts_starts: whether a start that fails its verifications counts too.
+    """
+    broken = {}
+    for id, host in cluster.hosts.items():
+        overdue = host.impairments.defects.overdue
+        if has_failing_check(host.record, system.name):
+            broken[id] = served[id]
+        elif overdue and counts_starts:
+            broken[id] = served[id] & data_in(system, overdue)
+    if not broken:
+        return {}
+    working = set[str]().union(
+        *(data.difference(broken.get(id, ())) for id, data in served.items())
+    )
+    lost = {id: data - working for id, data in broken.items()}
+    return {
+        id: [datum for datum in system.data if datum in data] for id, data in lost.items() if data
+    }
+
+
+def _incomplete(
+    cluster: ClusterOutlook,
+    system: System,
+    transitions: Transitions,
+    replicas: list[str],
+    served: Mapping[str, set[str]],
+) -> dict[str, list[str]]:
+    """Return, by replica, the data points that it lacks although a different node serves them."""
+    anywhere = set[str]().union(*served.values())
+    incomplete = {}
+    for id in replicas:
+        lacking = [datum for datum in system.data if datum in anywhere and datum not in served[id]]
+        if transitions.reconfigured or id in transitions.arriving:
+            # It is still acquiring them, so count only those that it has had and lost.
+            lost = data_in(system, cluster.hosts[id].impairments.defects.missing)
+            lacking = [datum for datum in lacking if datum in lost]
+        if lacking:
+            incomplete[id] = lacking
+    return incomplete
+
+
+def _hindered(
+    nodes: list[str], held: Mapping[str, set[str]], gaps: list[str]
+) -> dict[str, list[str]]:
+    """Return the `gaps` that each of `nodes` holds; omit the nodes that hold nothing at all."""
+    return {id: [datum for datum in gaps if datum in held[id]] for id in nodes if held[id]}
+
+
+def _blocked(cluster: ClusterOutlook, system: System, served: set[str]) -> dict[str, list[str]]:
+    """Return, by node, the unserved data points that an address conflict keeps from it."""
+    return {
+        id: blocked
+        for id, host in cluster.hosts.items()
+        if (blocked := sorted(data_in(system, host.impairments.defects.blocked) - served))
+    }
+
+
+def _starting_by_node(
+    cluster: ClusterOutlook, system: System, unserved: list[str]
+) -> dict[str, list[str]]:
+    return {
+        id: starting
+        for id, host in cluster.running.items()
+        if (starting := _starting(host, system, unserved))
+    }
+
+
+def _starting(host: ServerView, system: System, data: list[str]) -> list[str]:
+    """Return those of some data points whose service a host is starting or restarting."""
+    if not system.runs_programs:
+        return []
+    claims = host.claims.get(system.name, {})
+    lost = data_in(system, host.impairments.defects.missing)
+    return [datum for datum in data if claims.get(datum) is Phase.TAKING or datum in lost]
+
+
+def _unless_failed(
+    cluster: ClusterOutlook, system: System, transitions: Transitions
+) -> Transitions:
+    """Return the transitions without those in which a hook has already failed."""
+    failing = {
+        (id, datum)
+        for id, host in cluster.hosts.items()
+        for datum in data_in(system, host.impairments.defects.failing)
+    }
+    if not failing:
+        return transitions
+    ids = {id for id, _ in failing}
+    data = {datum for _, datum in failing}
+    return transitions._replace(
+        moving={datum: owner for datum, owner in transitions.moving.items() if datum not in data},
+        releasing={
+            datum: owner
+            for datum, owner in transitions.releasing.items()
+            if (owner, datum) not in failing or not has_parts(system, datum)
+        },
+        arriving=transitions.arriving - ids,
+        reconfigured=False,
+        activating=False,
+        narrowed=False,
+    )
+
+
+def has_parts(system: System, datum: str) -> bool:
+    """Return whether a data point has several parts, which a stuck release leaves incomplete."""
+    if len(system.units) > 1 or (system.provider is not None and system.runs_programs):
+        return True
+    return datum in system.special and len(system.special[datum].members) > 1
+
+
+def _twice(
+    cluster: ClusterOutlook, system: System, transitions: Transitions
+) -> tuple[list[str], dict[str, list[str]]]:
+    """Return the data points that several hosts hold, or have failed to clean up in time.
+
+    :returns: also, by node, those of them for which its pending `down` is the only evidence.
+    """
+    holders, pending = _claimed_copies(cluster, system, transitions)
+    # The claims of an absent server are unknown, but its answers on the link are not. While all
+    # servers are present, an answer can also come from a router that proxies ARP.
+    absent = any(host.absence for host in cluster.hosts.values())
+    for host in cluster.hosts.values():
+        defects = host.impairments.defects
+        # An address that a host has without a claim is one more copy.
+        holders.update(data_in(system, defects.stray) - host.claims.get(system.name, {}).keys())
+        if absent:
+            holders.update(data_in(system, defects.contested))
+    twice = [
+        datum
+        for datum in system.data
+        if holders[datum] + len(pending.get(datum, ())) > 1 and datum not in transitions.overtaken
+    ]
+    unreleased: dict[str, list[str]] = {}
+    for datum in twice:
+        if holders[datum] > 1:
+            continue  # the split brain is certain
+        for id in pending[datum]:
+            unreleased.setdefault(id, []).append(datum)
+    return twice, unreleased
+
+
+def _claimed_copies(
+    cluster: ClusterOutlook, system: System, transitions: Transitions
+) -> tuple[Counter[str], dict[str, list[str]]]:
+    """Return, by data point, the number of holders and the nodes that have yet to release it."""
+    holders: Counter[str] = Counter()
+    pending: dict[str, list[str]] = {}
+    for id, host in cluster.hosts.items():
+        leftover = data_in(system, host.impairments.defects.leftover)
+        # A starting node also runs `down` as a precaution, for resources that it never had.
+        cleaning = id in transitions.starting
+        claims: Mapping[str, Phase] = host.claims.get(system.name, {})
+        if leftover and exclusion_of(host, system) is ExclusionCause.PROGRAM:
+            # A program is missing there, so its leftovers count even if it has given up the claims.
+            claims = {**dict.fromkeys(leftover, Phase.RELEASING), **claims}
+        elif cleaning and system.fence is not None:
+            # A peer has taken over only after the reset of this host, which ended the resource.
+            leftover &= data_in(system, host.impairments.defects.failing)
+        for datum, phase in claims.items():
+            unreleased = datum in leftover or (phase is Phase.RELEASING and not cleaning)
+            if phase is Phase.HELD:
+                holders[datum] += 1
+            elif unreleased and not transitions.narrowed:  # former replicas get time to release
+                pending.setdefault(datum, []).append(id)
+    return holders, pending
+
+
+def _initial(
+    cluster: ClusterOutlook, system: System, gaps: list[str], transitions: Transitions
+) -> set[str]:
+    """Return the data points whose first acquisition can be expected to complete."""
+    awaited = set(transitions.initial.intersection(gaps) - system.fenced)
+    if not awaited or not cluster.can_start(system):
+        return set()
+    for host in cluster.hosts.values():
+        defects = host.impairments.defects
+        awaited -= data_in(system, defects.failing | defects.blocked)
+    return awaited
+
+
+def _moving(
+    cluster: ClusterOutlook, system: System, gaps: list[str], transitions: Transitions
+) -> set[str]:
+    """Return the data points without an owner whose handover can be expected to complete."""
+    planned = transitions.moving.keys() & gaps
+    if not planned:
+        return set()
+    for host in cluster.hosts.values():
+        defects = host.impairments.defects
+        planned -= data_in(system, defects.missing | defects.blocked)  # it had arrived, or cannot
+    if any(host.absence for host in cluster.hosts.values()):
+        # These data points wait for a lease under a former name; `fenced` does not refer to the
+        # watchdog device here. An absent host cannot report its release, so its lease must expire.
+        planned -= system.fenced
+    if not planned or cluster.obstacle(system) is not None:
+        return set()
+    # A data point that would return to the owner that has given it up is a repair, not a move.
+    return {
+        datum
+        for owner, data in cluster.placement(system).items()
+        for datum in data
+        if datum in planned and transitions.moving[datum] != owner
+    }

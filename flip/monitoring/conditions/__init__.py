@@ -1,0 +1,1 @@
+"""The alarms that are derived from the state of a running node."""

@@ -1,0 +1,173 @@
+"""Alarms that are derived from the current state of a node's components."""
+
+from __future__ import annotations
+
+import math
+import shlex
+from collections.abc import Iterator
+
+from msgspec.structs import replace
+
+from flip.alarms import Alarm, AlarmCode
+from flip.consensus.older_nodes import outdated
+from flip.consensus.stopping import obstructing
+from flip.log import few
+from flip.monitoring.conditions import disabled_systems, service_alarms
+from flip.monitoring.parts import NodeParts
+from flip.monitoring.reports import address_status, lease_status
+from flip.reconciler.departure.shutdown import RetryPolicy
+from flip.reconciler.local import slow_releases
+from flip.wire.claims import Phase
+
+RELEASE_FAILURES = 3  # consecutive failures of a `down` hook that raise an alarm
+STILL_ACTIVE = "it may still be active here"
+
+
+def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
+    """Yield an alarm for each condition that holds now."""
+    yield from service_alarms.alarms(node)
+    yield from disabled_systems.alarms(node)
+    yield from _configuration(node)
+    yield from _eligibility(node)
+    yield from _membership(node)
+    yield from _dependent_witnesses(node)
+    yield from _releases(node)
+    yield from slow_releases.alarms(node.journal, node.config)
+    if node.units is not None:
+        yield from node.units.alarms()
+    yield from address_status.alarms(node)
+    yield from lease_status.alarms(node)
+    yield from node.reconciler.former_holders.alarms()
+    if node.journal.error:
+        message = f"the state database is unreliable: {node.journal.error}"
+        yield Alarm(AlarmCode.STATE_UNWRITABLE, message)
+    if node.journal.grant_store_alarm:
+        yield Alarm(AlarmCode.GRANTS_UNWRITABLE, node.journal.grant_store_alarm)
+
+
+def _configuration(node: NodeParts) -> Iterator[Alarm]:
+    if (mismatch := node.reconciler.config_mismatch).alarm:
+        yield Alarm(AlarmCode.CONFIG_MISMATCH, mismatch.alarm, action=mismatch.remedy)
+    if node.consensus is not None:
+        # These peers run a release that is too old for the active settings.
+        for id, message in outdated(node.membership.roster, node.consensus.shared):
+            yield Alarm(AlarmCode.NODE_OUTDATED, message, id)
+    # Only the first of these is raised.
+    if node.consensus is not None and node.consensus.alarm is not None:
+        yield node.consensus.alarm
+    elif (refused := node.membership.refusals.alarm) is not None:
+        yield refused
+    elif node.config.joining:
+        message = "join incomplete: this node has not yet received the cluster configuration"
+        yield Alarm(AlarmCode.JOIN_INCOMPLETE, message)
+    elif stopping := _stops_before_join(node):
+        message = f"this node becomes a lease voter, so it joins after the stop of {few(stopping)}"
+        yield Alarm(AlarmCode.JOIN_POSTPONED, message)
+
+
+def _stops_before_join(node: NodeParts) -> list[str]:
+    """Return the fenced systems whose stop keeps this node from becoming a member (E15)."""
+    revision = None if node.consensus is None else node.consensus.revision
+    if revision is None or node.config.id in revision.members:
+        return []
+    joined = replace(revision, members=revision.members | {node.config.id: ""})
+    return [barrier.system for barrier in obstructing(revision, joined, frozenset())]
+
+
+def _eligibility(node: NodeParts) -> Iterator[Alarm]:
+    for name, message in node.reconciler.no_healthy_node.alarms.items():
+        has_role_check = name in node.reconciler.roles.states
+        promote = "Promote a node, or fix the primary" if has_role_check else None
+        yield Alarm(AlarmCode.NO_HEALTHY_NODE, message, name, name, promote)
+    yield from node.reconciler.roles.alarms()
+    for name, system in node.reconciler.systems.items():
+        if (seconds_left := node.reconciler.pauses.left(name)) is not None:
+            message = (
+                f"{name}: paused for another {math.ceil(seconds_left / 60)} min, so this node does"
+                " not react to a failure of the service"
+            )
+            yield Alarm(
+                AlarmCode.PAUSED, message, name, name, "Run 'flip resume' when you are done"
+            )
+        if system.quarantine.alarm:
+            action = f"Fix the cause, then run 'flip retry {name}'"
+            yield Alarm(AlarmCode.QUARANTINED, system.quarantine.alarm, name, name, action)
+
+
+def _membership(node: NodeParts) -> Iterator[Alarm]:
+    missing_address = node.membership.own_address.alarm(has_quorum=node.membership.has_quorum)
+    if missing_address is not None:
+        yield missing_address
+    for id in sorted(node.membership.roster.confirmed - {node.config.id}):
+        message = f"an operator confirmed that {id} is down; this applies until {id} rejoins"
+        yield Alarm(AlarmCode.NODE_CONFIRMED_DOWN, message, id)
+    witness = node.membership.witness
+    if witness is not None and witness.missing:
+        detail = f" ({witness.trouble})" if witness.trouble else ""
+        message = (
+            f"no witness responds{detail}: if a node fails, there may be no quorum to fail over"
+        )
+        if not node.config.witness_counts:
+            message = f"no witness responds{detail}; this cluster needs none, and can remove it"
+        yield Alarm(AlarmCode.WITNESS_UNREACHABLE, message)
+
+
+def _dependent_witnesses(node: NodeParts) -> Iterator[Alarm]:
+    witness = node.membership.witness
+    if witness is None or node.witness_routes is None:
+        return
+    dependent = node.witness_routes.dependent(node.config)
+    consequence = "this node cannot take over if its peer fails"
+    if witness.answering() - dependent.keys():
+        consequence = "a failover relies on the other witnesses"
+    for address, cause in dependent.items():
+        yield Alarm(AlarmCode.WITNESS_DEPENDENT, f"{cause}, so {consequence}", address)
+
+
+def _releases(node: NodeParts) -> Iterator[Alarm]:
+    shutdown = node.shutdown
+    if shutdown is not None and shutdown.policy is RetryPolicy.HOST_STOPPING and shutdown.failing:
+        message = (
+            "a release fails while the host is shutting down, so this node is about to exit"
+            " although the resource may still be active"
+        )
+        yield Alarm(AlarmCode.SHUTDOWN_UNCLEAN, message)
+    for (name, datum), error in node.reconciler.orphaned.errors.items():
+        cause = f"left over from an earlier configuration; {error}"
+        yield _release_failed(name, datum, cause, STILL_ACTIVE)
+    for name, reconciler in node.reconciler.systems.items():
+        permit = node.lease_client.permits.get(name)  # None unless the system needs leases
+        # A lease leaves no time to retry, so there the error is enough, also after `flip retry`.
+        threshold = RELEASE_FAILURES if permit is None else 0
+        # Peers wait only for a claim that they see, and never for a replica.
+        blocks_peers = reconciler.single_owner and node.membership.has_quorum
+        is_awaited = blocks_peers and not reconciler.system.disabled
+        consequence = "no other node can acquire it" if is_awaited else STILL_ACTIVE
+        for datum, holding in reconciler.holdings.items():
+            if holding.error is None or holding.failures < threshold:
+                continue
+            # With a `fence`, the watchdog device resets the host before a peer can serve.
+            if permit is not None and permit.lapsed(datum) and reconciler.system.fence is None:
+                yield _lease_expired(name, datum, holding.error)
+            elif holding.phase is Phase.RELEASING:
+                yield _release_failed(name, datum, holding.error, consequence)
+
+
+def _release_failed(system: str, datum: str, error: str | None, consequence: str) -> Alarm:
+    message = f"{system}: {datum} cannot be released, so {consequence} ({error})"
+    action = f"Fix the down hook, or stop the resource and run {_force(system, datum)}"
+    return Alarm(AlarmCode.RELEASE_FAILED, message, f"{system}/{datum}", system, action)
+
+
+def _lease_expired(system: str, datum: str, error: str | None) -> Alarm:
+    # Released clients recognize this alarm as critical by the words "may be served TWICE".
+    message = (
+        f"{system}: {datum} may be served TWICE: its lease was not renewed, and its down hook has"
+        f" not succeeded on this node ({error})"
+    )
+    action = f"{AlarmCode.LEASE_EXPIRED.remedy}, then run {_force(system, datum)}"
+    return Alarm(AlarmCode.LEASE_EXPIRED, message, f"{system}/{datum}", system, action)
+
+
+def _force(system: str, datum: str) -> str:
+    return f"'flip release {shlex.join((system, datum))} --force'"

@@ -1,0 +1,97 @@
+"""The alarms of disabled systems, which are healthy if they run nowhere.
+
+An alarm that says only that such a system could not be served is *suspended*: it is not active, and
+is raised when the system is enabled, if its cause remains.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from flip.abbreviation import few
+from flip.alarms import Alarm, AlarmCode
+from flip.config import Config, System
+from flip.membership.roster import NO_CLAIMS, Member, State
+from flip.monitoring.assessment.outlook import NAMED, data_in
+from flip.monitoring.parts import NodeParts
+from flip.monitoring.reports.status import server_view
+from flip.wire.claims import Phase
+
+# Each of these has a system as its subject.
+SUSPENDED = frozenset(
+    {
+        AlarmCode.HOST_SETTING,
+        AlarmCode.INTERFACE_UNDETECTED,
+        AlarmCode.LEASE_NOT_SHARED,
+        AlarmCode.NO_HEALTHY_NODE,
+        AlarmCode.QUARANTINED,
+        AlarmCode.SERVICE_DOWN,
+        AlarmCode.SUBNET_MISMATCH,
+        AlarmCode.UNIT_RESTARTING,
+        AlarmCode.UNIT_UNUSABLE,
+        AlarmCode.VOTERS_UNREACHABLE,
+    }
+)
+
+
+def is_suspended(config: Config, alarm: Alarm) -> bool:
+    """Return whether an alarm does not apply, because its system is disabled."""
+    return alarm.code in SUSPENDED and config.is_disabled(alarm.subject)
+
+
+def alarms(node: NodeParts) -> Iterator[Alarm]:
+    """Yield an alarm for each member on which a disabled system runs, or may run."""
+    roster = node.membership.roster
+    for system in node.config.systems.values():
+        if not system.disabled:
+            continue
+        # An outdated node judges only itself, because its peers may have enabled the system.
+        is_current = node.reconciler.cluster_view.ranks.planning()
+        members = list(roster) if is_current else [roster[roster.me]]
+        for member in members:
+            is_down = member.id != roster.me and roster.state(member.id) is State.DOWN
+            judge = _unconfirmed if is_down else _still_active
+            if alarm := judge(node, system, member):
+                yield alarm
+
+
+def _still_active(node: NodeParts, system: System, member: Member) -> Alarm | None:
+    """Return an alarm if a member has claims that no orderly stop explains."""
+    id = member.id
+    name = system.name
+    subject = f"{name}/{id}"
+    view = server_view(node, member)
+    claims = view.claims.get(name)
+    if not claims:
+        return None
+    data = few(list(claims), NAMED)
+    ranks = node.reconciler.cluster_view.ranks
+    is_outdated = ranks.mismatch_persists and id in ranks.differing()
+    failing = data_in(system, view.impairments.defects.failing)
+    # Neither a restart nor a further change gives a reported stop more time.
+    is_raised = subject in node.alarms.published(AlarmCode.DISABLED_ACTIVE)
+    action = f"Do not work on its data yet. See 'flip status' on {id}"
+    if is_outdated and Phase.HELD in claims.values():
+        text = f"{id} runs an outdated configuration, and still serves {data}"
+        action += ", or stop flip there"
+    elif failed := sorted(datum for datum in failing if claims.get(datum) is Phase.RELEASING):
+        text = f"{id} has failed to stop {few(failed, NAMED)}"
+    elif is_raised or node.moves.handovers.is_stop_overdue(system, id):
+        text = f"{id} has not stopped {data} in time"
+    else:
+        return None
+    message = f"{name} is disabled, but {text}"
+    return Alarm(AlarmCode.DISABLED_ACTIVE, message, subject, name, action)
+
+
+def _unconfirmed(node: NodeParts, system: System, member: Member) -> Alarm | None:
+    """Return an alarm if a member that is down had claims that may have outlasted the contact."""
+    id = member.id
+    name = system.name
+    claims = (member.claims or NO_CLAIMS).get(name)
+    ends_with_lease = system.exclusive and system.on_isolation == "release"
+    if not claims or ends_with_lease or id in node.membership.roster.confirmed:
+        return None
+    text = f"{name} is disabled, but {id} is down, and may still serve {few(list(claims), NAMED)}"
+    action = f"Reconnect or start {id}. Or power it off, and run 'flip confirm-down {id}'"
+    return Alarm(AlarmCode.DISABLED_UNCONFIRMED, text, f"{name}/{id}", name, action)

@@ -1,0 +1,76 @@
+"""The alarms that planned work explains.
+
+Such an *expected* alarm counts for `flip health` like any other, but is logged as information, and
+its events are routine. No explanation hides a problem permanently: either it ends, or a different
+alarm takes over (`flip.monitoring.conditions.absences`).
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from flip.alarms import Alarm, AlarmCode
+from flip.durations import PLANNED_WORK
+from flip.monitoring.conditions.disabled_systems import is_suspended
+from flip.monitoring.parts import NodeParts
+from flip.monitoring.reports.lease_status import unreachable_voters
+from flip.wire.messages import Status
+
+JOINING = 30.0  # seconds for a starting node to fetch the cluster's configuration
+AFTER_REMOVAL = (AlarmCode.CONFIG_MISMATCH, AlarmCode.VOTERS_UNREACHABLE)
+
+
+def explain_alarms(node: NodeParts) -> None:
+    """Tell a node's registry which alarms are expected, and which are suspended."""
+    node.alarms.is_expected = partial(is_expected, node)
+    node.alarms.is_suspended = lambda alarm: is_suspended(node.config, alarm)
+
+
+def is_expected(node: NodeParts, alarm: Alarm) -> bool:
+    """Return whether planned work explains an active alarm."""
+    if alarm.code in AFTER_REMOVAL and node.consensus is not None and node.consensus.is_removed:
+        return True  # `node-removed` takes over
+    is_recent = node.alarms.expected_for(alarm) < PLANNED_WORK
+    match alarm.code:
+        case AlarmCode.VOTER_HOLD_DOWN | AlarmCode.PAUSED:  # these end at a set time
+            return True
+        case AlarmCode.NODE_REMOVED | AlarmCode.JOIN_POSTPONED | AlarmCode.SERVER_ADDRESS_OUTDATED:
+            return is_recent
+        case AlarmCode.NO_WATCHDOG | AlarmCode.UNIT_UNUSABLE:
+            # On an invited host, `flip allow` can follow only once the node has joined.
+            return node.invited and _uptime(node) < PLANNED_WORK
+        case AlarmCode.JOIN_INCOMPLETE | AlarmCode.CONFIG_MISMATCH | AlarmCode.NODE_REJECTED:
+            return _uptime(node) < JOINING
+        case AlarmCode.VOTERS_UNREACHABLE if alarm.system is not None:
+            return all(_is_excused(node, id) for id in unreachable_voters(node, alarm.system))
+        case AlarmCode.NO_HEALTHY_NODE if alarm.system is not None:
+            return is_recent and _awaits_primary(node, alarm.system)
+    return False
+
+
+def _awaits_primary(node: NodeParts, name: str) -> bool:
+    """Return whether the last primary of a system is excused or, without one, any server."""
+    state = node.reconciler.roles.states.get(name)
+    if state is None:
+        return False
+    if state.term.owner:
+        return _is_excused(node, state.term.owner)
+    servers = (id for id, server in node.config.servers.items() if name in server.systems)
+    return any(_is_excused(node, id) for id in servers)
+
+
+def _is_excused(node: NodeParts, id: str) -> bool:
+    """Return whether a node was stopped gracefully, is starting, or may be yet to start."""
+    roster = node.membership.roster
+    if id not in roster:
+        return False
+    record = roster[id].record
+    if record is None:
+        return True
+    if record.status == Status.LEFT:
+        return True
+    return record.status != Status.ACTIVE and roster.present(id)
+
+
+def _uptime(node: NodeParts) -> float:
+    return node.clock.seconds() - node.started

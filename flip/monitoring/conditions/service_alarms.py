@@ -1,0 +1,87 @@
+"""The alarm for data points whose service works on no node, although no move is due."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from flip.abbreviation import few
+from flip.alarms import Alarm, AlarmCode
+from flip.config.declarations import ONE_OWNER
+from flip.membership.roster import Member
+from flip.monitoring.assessment.outlook import ServerView
+from flip.monitoring.assessment.problems import NAMED, failing_data, with_shortages
+from flip.monitoring.assessment.status_types import DataStatus
+from flip.monitoring.parts import NodeParts
+from flip.monitoring.reports.status import data_status, server_view
+from flip.wire.eligibility import has_failing_check
+from flip.wire.impairments import Point
+
+
+def alarms(node: NodeParts) -> Iterator[Alarm]:
+    """Yield `service-down` for each affected system; only a working owner ends it."""
+    raised = node.alarms.published(AlarmCode.SERVICE_DOWN)
+    views = [server_view(node, member) for member in _troubled_members(node)]
+    impaired = {point for view in views for point in _impaired(view)}
+    impaired.update(_stopped_replicas(node))
+    if not (raised or impaired):
+        return
+    unverified = {point for view in views for point in _unverified(node, view)}
+    for name, system in data_status(node).items():
+        # No move event reports these, because the node keeps its claim or they are replicas.
+        dead = [datum for datum in system["unserved"] if (name, datum) in impaired]
+        if name in raised:
+            started = sorted(datum for system_name, datum in unverified if system_name == name)
+            dead = list(dict.fromkeys(system["unserved"] + system["moving"] + started))
+        if system["failing"]:
+            text = _describe(system, has_quorum=node.membership.has_quorum)
+        elif dead and (node.membership.knows_all_owners or name in raised):
+            text = with_shortages(f"no working owner is known for {few(dead, NAMED)}", system)
+        else:
+            continue
+        yield Alarm(AlarmCode.SERVICE_DOWN, f"{name}: {text}", name, name)
+
+
+def _stopped_replicas(node: NodeParts) -> Iterator[Point]:
+    """Yield the data points of the replicated systems that a graceful stop left without servers."""
+    roster = node.membership.roster
+    stopped = roster.left - {roster.me}
+    if not stopped:
+        return
+    for name, system in node.config.systems.items():
+        servers = node.config.servers_of(name)
+        is_deserted = not stopped.isdisjoint(servers) and not any(map(roster.present, servers))
+        if is_deserted and system.type not in ONE_OWNER:
+            yield from ((name, datum) for datum in system.data)
+
+
+def _troubled_members(node: NodeParts) -> Iterator[Member]:
+    """Yield the members that report anything unusual, so that a healthy cluster costs little."""
+    for member in node.membership.roster:
+        if member.record is not None and (member.record.ineligible or member.record.impairments):
+            yield member
+
+
+def _impaired(view: ServerView) -> Iterator[Point]:
+    """Yield the data points that a member claims although they do not work there."""
+    defects = view.impairments.defects
+    yield from defects.missing | defects.failing | defects.overdue
+    for name, claims in view.claims.items():
+        if has_failing_check(view.record, name):
+            yield from ((name, datum) for datum in claims)
+
+
+def _unverified(node: NodeParts, view: ServerView) -> Iterator[Point]:
+    """Yield the data points that a member holds without evidence from `verify` that they work."""
+    yield from view.impairments.defects.unconfirmed
+    if view.impairments.paused:
+        for name, system in node.config.systems.items():
+            if system.has_verify:
+                yield from ((name, datum) for datum in view.claims.get(name, ()))
+
+
+def _describe(system: DataStatus, *, has_quorum: bool) -> str:
+    data = few(failing_data(system), NAMED)
+    owners = few(list(system["failing"]), NAMED)
+    nodes = "no node" if has_quorum else "no reachable node"
+    text = f"the service of {data} works on {nodes}: it fails its check on {owners}"
+    return with_shortages(text, system)

@@ -1,0 +1,1 @@
+"""The recording, limiting and delivery of events, alarms and log lines."""

@@ -1,0 +1,1 @@
+"""The progress of a drain, a move or a start, for the commands that wait for it."""

@@ -1,0 +1,125 @@
+"""The progress of a handover: the one judgement that a drain and a move share.
+
+Each command adds its preconditions, words the result, and decides how long a stage may last.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+from flip.monitoring.parts import NodeParts
+from flip.monitoring.progress.arrivals import Arrivals, arrivals
+from flip.monitoring.reports.status import server_view
+from flip.wire.claims import Phase
+from flip.wire.impairments import Point
+
+PointsByNode = dict[str, list[Point]]  # without empty lists
+
+
+class HandoverStage(enum.Enum):
+    """What a handover waits for. The first that applies to any of its data points counts."""
+
+    RELEASE_FAILING = enum.auto()
+    RELEASING = enum.auto()
+    CONFLICT = enum.auto()  # a different host answers for a VIP
+    START_FAILING = enum.auto()
+    UNANSWERED = enum.auto()  # a VIP is held, but peers get no answer for it
+    ACQUIRING = enum.auto()
+    CONFIRMING = enum.auto()
+    SERVED = enum.auto()
+
+
+class HandoverProgress(NamedTuple):
+    """The data points that hold up a handover.
+
+    :ivar unreleased: those that a former owner still claims.
+    :ivar failing_releases: those of `unreleased` whose release has failed.
+    :ivar pending: those that no acceptable owner serves yet.
+    :ivar conflicts: the vacant ones that an address conflict keeps an owner from acquiring.
+    :ivar failing_starts: the vacant ones that an owner has failed to start, or has lost.
+    :ivar unanswered: the vacant ones that an owner holds without answering for them.
+    """
+
+    unreleased: PointsByNode
+    failing_releases: PointsByNode
+    pending: Arrivals
+    conflicts: PointsByNode
+    failing_starts: PointsByNode
+    unanswered: PointsByNode
+
+    @property
+    def stage(self) -> HandoverStage:
+        """What the handover waits for."""
+        awaited = {
+            HandoverStage.RELEASE_FAILING: self.failing_releases,
+            HandoverStage.RELEASING: self.unreleased,
+            HandoverStage.CONFLICT: self.conflicts,
+            HandoverStage.START_FAILING: self.failing_starts,
+            HandoverStage.UNANSWERED: self.unanswered,
+            HandoverStage.ACQUIRING: self.pending.vacant,
+            HandoverStage.CONFIRMING: self.pending.unconfirmed,
+        }
+        return next((stage for stage, points in awaited.items() if points), HandoverStage.SERVED)
+
+    @property
+    def steps(self) -> int:
+        """The number of releases, acquisitions and confirmations that remain."""
+        return sum(map(len, self.unreleased.values())) + self.pending.steps
+
+
+def judge_handover(
+    node: NodeParts,
+    points: Sequence[Point],
+    former_owners: Iterable[str],
+    owners: Sequence[str],
+    since: float,
+) -> HandoverProgress:
+    """Return how far `points` have moved from `former_owners` to any of `owners`.
+
+    A data point that is no longer configured only has to be released.
+
+    :param since: the time after which an owner must have responded.
+    """
+    systems = node.config.systems
+    configured = [
+        (name, datum) for name, datum in points if name in systems and datum in systems[name].points
+    ]
+    pending = arrivals(node, configured, owners, since)
+    progress = HandoverProgress(
+        unreleased={},
+        failing_releases={},
+        pending=pending,
+        conflicts={},
+        failing_starts={},
+        unanswered={},
+    )
+    for id in former_owners:
+        view = server_view(node, node.membership.roster[id])
+        claims = view.claims
+        if id == node.config.id:
+            claims = {**node.reconciler.claims(), **claims}  # the view omits removed systems
+        claimed = [(name, datum) for name, datum in points if datum in claims.get(name, ())]
+        releasing = {
+            (name, datum) for name, datum in claimed if claims[name][datum] is Phase.RELEASING
+        }
+        _add(progress.unreleased, id, claimed)
+        _add(progress.failing_releases, id, sorted(releasing & view.impairments.defects.failing))
+    vacant = set(pending.vacant)
+    for id in owners:
+        defects = server_view(node, node.membership.roster[id]).impairments.defects
+        _add(progress.conflicts, id, sorted(vacant & defects.blocked))
+        _add(progress.failing_starts, id, sorted(vacant & (defects.failing | defects.missing)))
+        _add(progress.unanswered, id, sorted(vacant & defects.unanswered))
+    return progress
+
+
+def data_of(points: Iterable[Point]) -> list[str]:
+    """Return the data points without their systems."""
+    return [datum for _, datum in points]
+
+
+def _add(by_node: PointsByNode, id: str, points: list[Point]) -> None:
+    if points:
+        by_node[id] = points

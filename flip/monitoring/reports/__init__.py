@@ -1,0 +1,1 @@
+"""Descriptions of a running node: for commands, for its peers and for systemd."""

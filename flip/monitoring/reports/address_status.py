@@ -1,0 +1,89 @@
+"""The part of the status document that covers the addresses managed by flip itself."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from flip.alarms import Alarm, AlarmCode
+from flip.log import few
+from flip.monitoring.assessment.status_types import KeptStatus
+from flip.monitoring.parts import NodeParts
+from flip.reconciler.cluster.cluster_view import by_system
+
+if TYPE_CHECKING:
+    from flip.addresses.neighbours.gate import AnnouncementGate
+
+
+def address_states(node: NodeParts, system: str) -> dict[str, KeptStatus] | None:
+    """Return the state of a system's addresses by data point, or None if it uses hooks."""
+    configured = node.reconciler.systems[system].system  # `node.config` lacks a removed one
+    if configured.provider != "address" or node.addresses is None:
+        return None
+    return {
+        datum: KeptStatus(
+            interface=state["interface"],
+            left=state["left"],
+            missing=state["missing"],
+            conflict=state["conflict"],
+            verified=state["verified"],
+            unanswered=state["unanswered"],
+        )
+        for datum in configured.data
+        if (state := node.addresses.status(system, datum)) is not None
+    }
+
+
+def muted(node: NodeParts) -> list[str]:
+    """Return the VIPs for which this node does not answer, because another host has them."""
+    return sorted({ip for gate in _gates(node) for ip in gate.muted})
+
+
+def yielded(node: NodeParts) -> dict[str, list[str]]:
+    """Return, by system, the data points that the peer serves although gossip fails (R12)."""
+    if not node.membership.has_quorum:
+        return {}  # they then stay yielded even if the peer no longer proves that it serves
+    return by_system(sorted(node.reconciler.cluster_view.yielded))
+
+
+def alarms(node: NodeParts) -> Iterator[Alarm]:
+    """Yield the alarms for VIPs that answer although they should not, and the reverse."""
+    for gate in _gates(node):
+        if message := gate.problem:
+            yield Alarm(AlarmCode.ADDRESS_NOT_MUTED, message)
+            break  # the alarm has no subject, so there can be only one
+    # Both nodes raise this alarm: the one that has kept its VIPs, and the one that has yielded.
+    kept = node.addresses.proofs.kept() if node.addresses else ()
+    for name in sorted({*kept, *yielded(node)}):
+        text = (
+            f"{name}: gossip with {few(node.membership.roster.others)} fails, but that node is"
+            " running; the nodes agree on the owners of the VIPs over their link"
+        )
+        yield Alarm(AlarmCode.ADDRESS_YIELDED, text, name, name)
+    unanswered = node.addresses.unanswered() if node.addresses else {}
+    for name, ips in unanswered.items():
+        text = (
+            f"{name}: {node.config.id} holds {few(ips)}, but peers get no ARP or neighbour reply"
+            f" for {'them' if len(ips) > 1 else 'it'}, although the host answers on that link"
+        )
+        yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, name, name)
+    yield from _lost_paths(node)
+
+
+def _lost_paths(node: NodeParts) -> Iterator[Alarm]:
+    """Yield an alarm for each system with a link on which a peer's probes no longer arrive."""
+    findings: dict[str, list[str]] = {}
+    lost = node.addresses.lost_paths() if node.addresses else {}
+    for path, (system, datum) in sorted(lost.items()):
+        findings.setdefault(system, []).append(
+            f"{path.peer} no longer reaches {node.config.id} or its VIP {datum} on {path.interface}"
+        )
+    for system, texts in findings.items():
+        text = f"{system}: {few(list(dict.fromkeys(texts)))}, so clients may be cut off too"
+        yield Alarm(AlarmCode.ADDRESS_UNREACHABLE, text, system, system)
+
+
+def _gates(node: NodeParts) -> list[AnnouncementGate]:
+    """Return the gates that decide for which VIPs this node announces and answers (R10)."""
+    gates = [hooked.gate for hooked in node.hooked_addresses if hooked.gate is not None]
+    return gates if node.addresses is None else [node.addresses.gate, *gates]

@@ -1,0 +1,132 @@
+"""The ``where`` query: a data point's owner, how it became the owner, and the next owner."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from flip.allocation.preferences import preferences_of
+from flip.allocation.topology import TOPOLOGIES
+from flip.config import Config, System
+from flip.config.declarations import ONE_OWNER
+from flip.monitoring.assessment.problems import failing_data
+from flip.monitoring.assessment.status_types import ArrivalFields, OwnershipFields, WhereAnswer
+from flip.monitoring.movement.move_messages import is_takeover
+from flip.monitoring.parts import NodeParts
+from flip.monitoring.reports.status import data_status, why_waiting
+from flip.wire.claims import Phase
+
+MOST = 10_000  # data points per response
+RECENT = 2000  # events to search; more would stall the event loop
+
+
+def where(node: NodeParts, name: str) -> WhereAnswer:
+    """Return the ownership of the named data point, or of those of the named system or server."""
+    config = node.config
+    cluster_view = node.reconciler.cluster_view
+    own_claims = node.reconciler.claims()
+    points: list[OwnershipFields] = []
+    more = 0  # matches beyond `MOST`
+    for system, datum in _named(config, name):
+        claims = {
+            id: phase
+            for id, phase in cluster_view.claimants(system.name, datum).items()
+            if node.membership.roster.present(id)
+        }
+        # The peer of a pair proves on the link that it holds these, although gossip fails (R12).
+        if (system.name, datum) in cluster_view.yielded and node.membership.has_quorum:
+            claims |= dict.fromkeys(node.membership.roster.others, Phase.HELD)
+        if datum in own_claims.get(system.name, {}):
+            claims[config.id] = own_claims[system.name][datum]
+        if name in config.servers and name not in claims:
+            continue
+        if len(points) == MOST:
+            more += 1
+            continue
+        points.append(
+            {
+                "system": system.name,
+                "datum": datum,
+                "disabled": system.disabled,
+                "servers": {id: phase.name.lower() for id, phase in claims.items()},
+                "unreached": [
+                    id for id in claims if node.membership.quorum_tracker.reachable.get(id) is False
+                ],
+            }
+        )
+    _mark_broken(node, points)
+    if len(points) == 1:
+        _add_details(node, config.systems[points[0]["system"]], points[0])
+    is_server_or_system = name in config.servers or name in config.systems
+    return {
+        "in_touch": node.membership.has_quorum,
+        "points": points,
+        "more": more,
+        "known": is_server_or_system,
+    }
+
+
+def _mark_broken(node: NodeParts, points: list[OwnershipFields]) -> None:
+    """Add the reachable owners of the data points that the verdict counts as an outage."""
+    outages = {
+        name: {*system["unserved"], *failing_data(system)}
+        for name, system in data_status(node).items()
+    }
+    for point in points:
+        point["broken"] = []
+        if point["datum"] in outages.get(point["system"], ()):
+            holders = (id for id, phase in point["servers"].items() if phase == "held")
+            point["broken"] = [id for id in holders if id not in point["unreached"]]
+
+
+def _named(config: Config, name: str) -> Iterator[tuple[System, str]]:
+    """Yield the candidate data points for a name; all of them for the name of a server.
+
+    A data point also matches by a member of its group, or by its address without a prefix length.
+    """
+    for system in config.systems.values():
+        if name == system.name or name in config.servers:
+            yield from ((system, datum) for datum in system.data)
+            continue
+        for datum in system.data:
+            point = system.special.get(datum)
+            address, _, _ = datum.partition("/")
+            if name in (datum, address) or (point is not None and name in point.members):
+                yield system, datum
+
+
+def _add_details(node: NodeParts, system: System, point: OwnershipFields) -> None:
+    """Add the fields that are reported only when a single data point matches."""
+    datum = point["datum"]
+    reconciler = node.reconciler.systems.get(system.name)
+    holder = next((id for id, phase in point["servers"].items() if phase == "held"), None)
+    reason = None
+    if reconciler is not None:
+        reason = reconciler.failures().get(datum) or why_waiting(node, reconciler, datum)
+    point["since"] = _arrival(node, system, datum, holder) if holder else None
+    point["next"] = _next_owner(node, system, datum, holder)
+    point["why"] = reason
+
+
+def _arrival(node: NodeParts, system: System, datum: str, holder: str) -> ArrivalFields | None:
+    """Return the event in which `holder` acquired the data point, or None if it is not recent."""
+    for event in reversed(node.journal.events(RECENT)):
+        about = event.about
+        if is_takeover(event) and about.system == system.name and datum in about.data:
+            if about.target != holder:  # its own acquisition has not been recorded here
+                return None
+            return {"time": event.time, "text": event.text, "reason": about.reason}
+    return None
+
+
+def _next_owner(node: NodeParts, system: System, datum: str, holder: str | None) -> str | None:
+    """Return the node to which the placement would assign the data point without `holder`."""
+    if system.type not in ONE_OWNER or system.disabled:
+        return None
+    candidates = node.reconciler.cluster_view.successors(system.name, holder)
+    placement = TOPOLOGIES[system.type].place(
+        system.data,
+        node.config.servers_of(system.name),
+        candidates,
+        preferences_of(node.config, system.name),
+    )
+    return next((id for id, data in placement.items() if datum in data), None)

@@ -1,0 +1,566 @@
+"""Failback: keeps a node that was down or unhealthy from taking back what its peers now serve.
+
+Unless `failback` is "auto", such a node declares itself returned and is used only as a last resort.
+It becomes eligible again when all peers that it found serving are gone, after the configured time,
+on `flip undrain`, or when `flip move` names it. When a whole cluster starts, no node finds a peer
+serving, so none is excluded.
+
+A node whose penalty falls has recovered in the same sense. It never waits for a peer with a higher
+penalty than its own, because a move away from that peer is a failover. A host setting counts as a
+penalty here, so nodes that all have one wait for each other as usual.
+
+`step` is the state machine of one system. `Failback` feeds it, applies the result, and decides in
+which stage a new system begins.
+
+    from                 to         when
+    any                  ABSENT     this node cannot serve, unless it is merely slow to start
+    ABSENT               RETURNING  it can serve again
+    any but ABSENT       RETURNING  it was voted down, or its penalty has fallen
+    STARTING, RETURNING  WAITING    it finds peers serving, the *incumbents*
+    STARTING, RETURNING  ELIGIBLE   it finds none, or `failback` is "auto"
+    WAITING              ELIGIBLE   no incumbent is fit any more, or the time has passed
+    any but ABSENT       ELIGIBLE   an operator undrains it, or moves a data point to it
+
+A state holds only facts: when this node returned, and which peers it found serving. Whether these
+exclude it follows from the present `failback` setting, so a changed setting applies at once, and
+the state can be handed to the next run unchanged.
+"""
+
+from __future__ import annotations
+
+import enum
+import math
+from collections.abc import Callable, Iterable, Mapping
+
+import msgspec
+from msgspec import field
+from msgspec.structs import replace
+from twisted.internet.defer import Deferred
+
+from flip.config import Config, System
+from flip.config.resources import system_origins
+from flip.journal.journal import EventDetails, Journal
+from flip.log import Logger
+from flip.membership.roster import Change
+from flip.process.memories import Memory
+from flip.reconciler.candidacy.drains import Drains
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.cluster.cluster_view import SERVING, ClusterView
+from flip.reconciler.cluster.membership import ClusterMembership
+from flip.wire.claims import Phase
+from flip.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCause
+from flip.wire.messages import Status, active_revision
+
+SOON = 5.0  # seconds; a preview treats a wait that ends within this time as ended
+
+_log = Logger()
+
+
+EARLY = 1e-6  # seconds by which rounding may make a timer fire before its deadline
+
+
+class FailbackStage(enum.IntEnum):
+    """How far this node is from being eligible. The values are stored in restart tickets."""
+
+    ELIGIBLE = 0
+    STARTING = 1  # it is not known yet whether peers were serving before this run began
+    ABSENT = 2  # this node cannot serve
+    RETURNING = 3  # it can again, and it is not known yet which peers serve
+    WAITING = 4  # it leaves the resources to the peers that it found serving
+
+
+class FailbackState(msgspec.Struct, frozen=True, omit_defaults=True):
+    """This node's failback state for one system.
+
+    :ivar penalty: this node's penalty, as last seen.
+    :ivar since: when the wait began.
+    :ivar incumbents: the peers that were serving then.
+    """
+
+    stage: FailbackStage = FailbackStage.ELIGIBLE
+    penalty: int = 0
+    since: float = 0.0
+    incumbents: frozenset[str] = frozenset()
+
+    def at(self, stage: FailbackStage) -> FailbackState:
+        """Return the state in a stage without a wait."""
+        return FailbackState(stage, self.penalty)
+
+
+class PeerKnowledge(enum.Enum):
+    """How far this node can rely on what it knows of the cluster."""
+
+    STALE = "stale"  # the initial sync has not finished
+    UNHEARD = "unheard"  # a witness has made this node ready before any peer's record arrived
+    OUTRANKED = "outranked"  # a peer runs a newer configuration, whose settings will apply
+    CURRENT = "current"
+
+
+class FailbackEvent(enum.Enum):
+    """An input without details."""
+
+    VOTED_DOWN = "voted down"
+    UNDRAINED = "undrained"  # by `flip undrain` or `flip move`
+
+
+class OwnHealth(msgspec.Struct, frozen=True):
+    """An input: this node's own eligibility state and penalty."""
+
+    eligibility: EligibilityState
+    penalty: int
+    view: PeerKnowledge
+
+
+class Peers(msgspec.Struct, frozen=True):
+    """An input: the state of the peers, and the setting that is in force.
+
+    :ivar failback: the seconds to wait: 0 for "auto", infinity for "manual".
+    :ivar able: whether this node is known to be able to serve.
+    :ivar fit: the eligible peers and stand-ins whose penalty is not higher than this node's.
+    :ivar serving: the peers that serve, or may.
+    :ivar senior: the peers that were active before this run joined.
+    :ivar equals: the returned peers, if this node is a stand-in. They may be waiting for it, so it
+        does not wait for them; otherwise both would remain ineligible.
+    """
+
+    now: float
+    failback: float
+    view: PeerKnowledge
+    able: bool
+    fit: frozenset[str]
+    serving: frozenset[str]
+    senior: frozenset[str]
+    equals: frozenset[str] = frozenset()
+
+
+Input = FailbackEvent | OwnHealth | Peers
+
+# The stages that `Peers` can end.
+PENDING = frozenset({FailbackStage.STARTING, FailbackStage.RETURNING, FailbackStage.WAITING})
+
+
+def step(state: FailbackState, input: Input) -> FailbackState:
+    """Return the state that follows an input."""
+    if isinstance(input, OwnHealth):
+        return _after_health(state, input)
+    if isinstance(input, Peers):
+        return _after_peers(state, input)
+    if state.stage is FailbackStage.ABSENT:
+        return state  # the policy applies when this node recovers
+    if input is FailbackEvent.VOTED_DOWN:
+        return state.at(FailbackStage.RETURNING)
+    return state.at(FailbackStage.ELIGIBLE)
+
+
+def _after_health(state: FailbackState, health: OwnHealth) -> FailbackState:
+    """Follow this node's own health: a failure is an absence, and its end is a return."""
+    promoted = health.penalty < state.penalty
+    state = replace(state, penalty=health.penalty)
+    if health.eligibility is EligibilityState.UNKNOWN:
+        return state
+    if state.stage is FailbackStage.STARTING and (
+        health.view is PeerKnowledge.STALE or health.eligibility is EligibilityState.FAILING
+    ):
+        return state  # a slow start is not an absence, because the peers may be starting too
+    if health.eligibility >= EligibilityState.FAILING:
+        return state.at(FailbackStage.ABSENT)
+    if promoted or state.stage is FailbackStage.ABSENT:
+        return state.at(FailbackStage.RETURNING)
+    return state
+
+
+def _after_peers(state: FailbackState, peers: Peers) -> FailbackState:
+    """Begin a wait if peers are serving, or end one whose time or peers are gone."""
+    if state.stage not in PENDING or peers.view in (PeerKnowledge.STALE, PeerKnowledge.UNHEARD):
+        return state
+    state = replace(state, incumbents=state.incumbents - peers.equals)
+    if state.stage is FailbackStage.WAITING:
+        return _while_waiting(state, peers)
+    if not peers.able:
+        return state
+    incumbents = (peers.serving & peers.fit) - peers.equals
+    if state.stage is FailbackStage.STARTING:
+        incumbents &= peers.senior
+    # Only the prevailing configuration can tell that there is nothing to wait for.
+    is_current = peers.view is PeerKnowledge.CURRENT
+    if is_current and (not incumbents or not peers.failback):
+        return state.at(FailbackStage.ELIGIBLE)
+    if not incumbents:
+        return state
+    return FailbackState(FailbackStage.WAITING, state.penalty, peers.now, incumbents)
+
+
+def _while_waiting(state: FailbackState, peers: Peers) -> FailbackState:
+    """End a wait whose incumbents are gone, or whose time has passed."""
+    if state.incumbents.isdisjoint(peers.fit):
+        return state.at(FailbackStage.ELIGIBLE)
+    # A newer configuration may have a longer `failback`, so the time counts only under this one.
+    has_elapsed = peers.now >= state.since + peers.failback - EARLY
+    if has_elapsed and peers.view is PeerKnowledge.CURRENT:
+        return state.at(FailbackStage.ELIGIBLE)
+    return state
+
+
+def excluded_until(state: FailbackState, failback: float, view: PeerKnowledge) -> float:
+    """Return the time until which this node declares itself returned.
+
+    That is infinity for no limit, and minus infinity if it is not excluded.
+    """
+    if failback and state.stage is FailbackStage.WAITING:
+        return state.since + failback
+    undecided = (state.stage, view) in (
+        (FailbackStage.RETURNING, PeerKnowledge.STALE),
+        (FailbackStage.RETURNING, PeerKnowledge.UNHEARD),
+        (FailbackStage.STARTING, PeerKnowledge.UNHEARD),
+    )
+    return math.inf if failback and undecided else -math.inf
+
+
+def inherit(origins: Iterable[FailbackState], node: FailbackStage) -> FailbackState:
+    """Return a system's state after a configuration change, which is never a return by itself.
+
+    :param origins: the states of the systems that it continues; none if it is new.
+    :param node: the stage of this node as a whole, which is not `ELIGIBLE` while it catches up
+        with the changes of an absence.
+    """
+    return max(origins, key=lambda state: (state.stage, state.since), default=FailbackState(node))
+
+
+class FailbackMemory(Memory, frozen=True):
+    """The attributes of `Failback` that have these names."""
+
+    states: dict[str, FailbackState] = field(default_factory=dict)
+    node: FailbackStage = FailbackStage.STARTING
+    senior: frozenset[str] = frozenset()
+    unassigned: dict[str, FailbackState] = field(default_factory=dict)
+
+
+class Failback:
+    """Applies the failback policy, and the operator's drains, to this node's systems.
+
+    :param systems: all systems configured for this node.
+    :param eligibility: receives the resulting exclusions.
+    :param claims: returns this node's claims in a system, which it may not have published yet.
+    :ivar states: the failback state of each system.
+    """
+
+    def __init__(
+        self,
+        config: Config,
+        systems: Iterable[str],
+        eligibility: Eligibility,
+        cluster_view: ClusterView,
+        journal: Journal,
+        membership: ClusterMembership,
+        claims: Callable[[str], Mapping[str, Phase]] = lambda system: {},
+    ) -> None:
+        self._me = config.id
+        self._revision = config.revision
+        self._systems = {name: config.systems[name] for name in systems}
+        self._eligibility = eligibility
+        self._cluster_view = cluster_view
+        self._journal = journal
+        self._membership = membership
+        self._claims = claims
+        self.drains = Drains(config.id, eligibility, journal)
+        self.states = dict.fromkeys(self._systems, FailbackState(FailbackStage.STARTING))
+        self._node = FailbackStage.STARTING  # the stage in which an added system begins
+        self._senior: set[str] = set()  # peers that were active before this node joined
+        self._unassigned: dict[str, FailbackState] = {}  # waits in systems taken from this node
+        self._resumed = False  # whether the previous run has left a memory
+        self._excluded: dict[str, float] = {}  # the end of each exclusion that was imposed
+
+    def memory(self) -> FailbackMemory:
+        """Return the state for the next run."""
+        senior = frozenset(self._senior)
+        return FailbackMemory(dict(self.states), self._node, senior, dict(self._unassigned))
+
+    def resume(self, memory: FailbackMemory) -> None:
+        """Continue the previous run, which the peers have waited for."""
+        self._node = memory.node
+        self._senior = set(memory.senior)
+        self._resumed = True
+        self._unassigned = dict(memory.unassigned)
+        self.states = {
+            name: memory.states.get(name, FailbackState(self._node)) for name in self._systems
+        }
+
+    def start(self, resumed: Iterable[str] = ()) -> None:
+        """Impose the drains and waits of the previous run.
+
+        :param resumed: the systems for which this node was eligible before a graceful restart. A
+            previous run that left no memory says only this.
+        """
+        if not self._resumed:
+            self.states |= {name: FailbackState() for name in resumed if name in self.states}
+        self.drains.switch(self._systems)
+        self._impose()
+
+    def switch(self, config: Config, systems: Iterable[str]) -> None:
+        """Apply a new configuration; a system's state follows its resources."""
+        before = self._systems
+        self._systems = {name: config.systems[name] for name in systems}
+        previous_states = self._unassigned | self.states
+        self.states = {
+            name: self._inherit(name, origins)
+            for name, origins in system_origins(before, self._systems).items()
+        }
+        self._unassigned = {
+            name: state
+            for name, state in previous_states.items()
+            if state.stage is FailbackStage.WAITING
+            and name in config.systems
+            and name not in self.states
+        }
+        self._excluded = {name: end for name, end in self._excluded.items() if name in self.states}
+        # `is_ended_by` compares with `_revision`, which must still be the previous one.
+        moved = [name for name in self.states if self.is_ended_by(config, name)]
+        for name in moved:
+            self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
+            self._note(name, "undrained", f"{name}: failback to {self._me}, because of 'flip move'")
+        # The first revision only records the file that the nodes run, so missing it skips nothing.
+        skipped = config.revision > max(1, self._revision) + 1
+        self._revision = config.revision
+        self.drains.switch(self._systems, skipped=skipped)
+        self._impose()
+        if moved:
+            self._eligibility.declare()  # peers must not see the new revision with the old wait
+
+    def is_ended_by(self, config: Config, name: str) -> bool:
+        """Return whether a new configuration brings a move that ends the wait in a system."""
+        waits = name in self.states and self.states[name].stage is FailbackStage.WAITING
+        incarnation = self._membership.own.record.incarnation
+        return waits and config.fails_back(name, self._me, incarnation, self._revision)
+
+    def _inherit(self, name: str, origins: Iterable[str]) -> FailbackState:
+        """Return a system's state after a change; a wait resumes if the system is given back."""
+        states = [self.states[origin] for origin in origins]
+        if not states and name in self._unassigned:
+            return self._unassigned[name]
+        return inherit(states, self._node)
+
+    def foresee(
+        self, systems: Mapping[str, System], health: Mapping[str, tuple[EligibilityState, int]]
+    ) -> dict[str, frozenset[str]]:
+        """Return the peers that this node would defer to after `switch`, if they stay as healthy.
+
+        :param health: its eligibility state and penalty then, by system.
+        """
+        now = self._eligibility.clock.seconds()
+        awaited = {}
+        peers = frozenset(self._membership.roster.others)
+        senior = frozenset(self._senior)
+        for name, origins in system_origins(self._systems, systems).items():
+            failback = systems[name].failback
+            eligibility, penalty = health[name]
+            serving = frozenset[str]().union(*map(self._cluster_view.may_serve, origins))
+            able = eligibility < EligibilityState.FAILING
+            state = self._inherit(name, origins)
+            state = step(state, OwnHealth(eligibility, penalty, PeerKnowledge.CURRENT))
+            state = step(
+                state,
+                Peers(
+                    now=now,
+                    failback=failback,
+                    view=PeerKnowledge.CURRENT,
+                    able=able,
+                    fit=peers,
+                    serving=serving,
+                    senior=senior,
+                ),
+            )
+            waits = excluded_until(state, failback, PeerKnowledge.CURRENT) > now + SOON
+            awaited[name] = state.incumbents if waits else frozenset()
+        return awaited
+
+    def member_changed(self, change: Change) -> None:
+        """Record whether a newly seen peer was active before this node joined."""
+        if change.record_before is not None or change.record is None:
+            return
+        # Nodes of a starting cluster have only unsure claims. A peer with firm claims was active
+        # earlier, even if it has since lost quorum, perhaps until this node joined.
+        claims = (change.claims or {}).values()
+        serves = any(phase in SERVING for phases in claims for phase in phases.values())
+        if change.record.status == Status.ACTIVE or serves:
+            self._senior.add(change.member)
+
+    def fell_behind(self) -> None:
+        """Treat all peers as active before this node, which started but could not join them."""
+        self._senior.update(self._membership.roster.others)
+
+    def voted_down(self) -> None:
+        """Apply the failback policy after this node was voted down."""
+        starting = self._node is FailbackStage.STARTING  # the votes are against the previous run
+        if not starting:
+            self._node = FailbackStage.RETURNING
+        for name, state in self.states.items():
+            if not (starting and state.stage is FailbackStage.STARTING):
+                self._advance(name, FailbackEvent.VOTED_DOWN)
+        self._impose()
+
+    def update(self) -> None:
+        """Follow this node's health and its peers; call once per pass."""
+        for name in self.states:
+            self._advance(name)
+        if self._membership.ready and self._cluster_view.ranks.planning():
+            self._node = FailbackStage.ELIGIBLE
+        self._impose()
+
+    def drain(self, systems: Iterable[str] | None = None) -> Deferred[bool]:
+        """Make this node a last resort for these systems, or for any system, until `undrain`.
+
+        :returns: fires with whether the drain would survive a power failure.
+        """
+        self.drains.add(systems)
+        return self._journal.durable()
+
+    def undrain(self, systems: Iterable[str] | None = None) -> Deferred[bool]:
+        """End any drain or deferred failback; the result is the same as for `drain`."""
+        systems = None if systems is None else list(systems)
+        selected = [name for name in self.states if systems is None or name in systems]
+        for name in selected:
+            self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
+            causes = ExclusionCause.DRAINED, ExclusionCause.RETURNED
+            if any(self._eligibility.has(cause, name) for cause in causes):
+                self._note(name, "undrained", f"{name}: {self._me} is no longer drained")
+        if systems is None:
+            self._unassigned.clear()
+        else:
+            for name in systems:
+                self._unassigned.pop(name, None)
+        self.drains.remove(systems)
+        self._impose()
+        self._eligibility.declare()
+        return self._journal.durable()
+
+    def _advance(self, name: str, event: FailbackEvent | None = None) -> None:
+        """Give a system's state machine its inputs, and report the beginning or end of a wait."""
+        before = self.states[name]
+        state = before if event is None else step(before, event)
+        eligibility = self._eligibility.state_without_setting(name)
+        penalty = self._eligibility.penalty(name)
+        if self._eligibility.has(ExclusionCause.SETTING, name):
+            penalty += SETTING_PENALTY
+        view = self._view(name, state)
+        state = step(state, OwnHealth(eligibility, penalty, view))
+        if state.stage in PENDING and view is not PeerKnowledge.STALE:
+            state = step(state, self._peers(name, state, view, eligibility))
+        self.states[name] = state
+        if self._systems[name].failback and state != before:
+            self._report(name, before, state)
+
+    def _view(self, name: str, state: FailbackState) -> PeerKnowledge:
+        """Return how far this node can rely on what it knows of a system's peers."""
+        if not self._membership.ready:
+            return PeerKnowledge.STALE
+        if state.stage is FailbackStage.STARTING and self._cluster_view.may_serve(name):
+            # `may_serve` includes the peers of which nothing is known.
+            roster = self._membership.roster
+            if all(roster[id].record is None for id in roster.others):
+                return PeerKnowledge.UNHEARD
+        if self._cluster_view.caretaking.duty(name).caretaker:
+            return PeerKnowledge.CURRENT  # its own settings apply for as long as it serves
+        outranked = not self._cluster_view.ranks.planning() or (
+            state.stage in PENDING and self._lags()
+        )
+        return PeerKnowledge.OUTRANKED if outranked else PeerKnowledge.CURRENT
+
+    def _lags(self) -> bool:
+        """Return whether a peer has a later revision; a new `failback` keeps the same digest."""
+        roster = self._membership.roster
+        records = (roster[id].record for id in roster.others if roster.present(id))
+        return any((active_revision(record) or 0) > self._revision for record in records)
+
+    def _peers(
+        self, name: str, state: FailbackState, view: PeerKnowledge, eligibility: EligibilityState
+    ) -> Peers:
+        """Collect what the state machine needs to know of a system's peers."""
+        cluster = self._cluster_view
+        returned = cluster.returned(name)
+        stand_ins = cluster.returned_stand_ins(name)
+        usable = cluster.fit(name) | stand_ins
+        fit = (id for id in usable if cluster.penalty(id, name) <= state.penalty)
+        waiting = state.stage is FailbackStage.WAITING
+        serving = frozenset[str]()
+        # A wait can last for months, and does not need this scan of all claims.
+        if not waiting and not self._has_kept_all_leases(name):
+            serving = cluster.may_serve(name) | stand_ins
+        return Peers(
+            now=self._eligibility.clock.seconds(),
+            failback=self._systems[name].failback,
+            view=view,
+            able=eligibility < EligibilityState.FAILING,
+            fit=frozenset(fit),
+            serving=serving,
+            senior=frozenset(self._senior),
+            equals=returned if returned and self._stands_in(name, waiting) else frozenset(),
+        )
+
+    def _has_kept_all_leases(self, name: str) -> bool:
+        """Return whether this node holds all of an exclusive system that it keeps when isolated.
+
+        A peer that claims a data point is then only waiting for its lease, and serves nothing.
+        """
+        system = self._systems[name]
+        if not system.exclusive or system.on_isolation != "hold":
+            return False
+        claims = self._claims(name)
+        return all(claims.get(datum) is Phase.HELD for datum in system.data)
+
+    def _stands_in(self, name: str, waiting: bool) -> bool:
+        """Return whether this node serves a data point that no present peer claims."""
+        cluster = self._cluster_view
+        if waiting and self._me in cluster.candidates(name).servers:
+            return False  # a last resort only until the awaited peers notice the same loss
+        held = (datum for datum, phase in self._claims(name).items() if phase is Phase.HELD)
+        return any(not cluster.present_claimants(name, datum) for datum in held)
+
+    def _impose(self) -> None:
+        """Derive the exclusions from the states and the present settings."""
+        now = self._eligibility.clock.seconds()
+        for name, state in self.states.items():
+            end = excluded_until(state, self._systems[name].failback, self._view(name, state))
+            if now >= end - EARLY:
+                if self._excluded.pop(name, None) is not None:
+                    self._eligibility.remove(ExclusionCause.RETURNED, name)
+            elif end != self._excluded.get(name):
+                self._excluded[name] = end
+                seconds = None if math.isinf(end) else end - now
+                self._eligibility.add(ExclusionCause.RETURNED, (name,), seconds=seconds)
+
+    def _report(self, name: str, before: FailbackState, state: FailbackState) -> None:
+        """Log the beginning or the early end of a wait."""
+        seconds = self._systems[name].failback
+        waited = before.stage is FailbackStage.WAITING
+        same_wait = waited and state.since == before.since
+        if state.stage is FailbackStage.WAITING and not same_wait:
+            manual = math.isinf(seconds)
+            ends = "until 'flip move' or 'flip undrain'" if manual else f"for {seconds:g} s"
+            names = ", ".join(sorted(state.incumbents))
+            text = f"{name}: {self._me} has returned; resources stay on {names} {ends}"
+            self._note(name, "returned", text)
+        elif (
+            waited
+            and state.stage is FailbackStage.ELIGIBLE
+            and self._eligibility.has(ExclusionCause.RETURNED, name)
+        ):
+            reason = self._end_reason(name, before.incumbents, state.penalty)
+            if reason is not None:
+                self._note(name, "undrained", f"{name}: failback to {self._me}, because {reason}")
+
+    def _end_reason(self, name: str, incumbents: frozenset[str], own_penalty: int) -> str | None:
+        """Return why this node no longer waits for the incumbents, if their health is the cause."""
+        penalty = self._cluster_view.penalty
+        fit = incumbents & self._cluster_view.fit(name)
+        if own_penalty < SETTING_PENALTY:  # a peer with a host setting is unfit by comparison
+            fit = frozenset(id for id in fit if penalty(id, name) < SETTING_PENALTY)
+        names = ", ".join(sorted(fit or incumbents))
+        if not fit:
+            return f"{names} can no longer serve"
+        if all(penalty(id, name) > own_penalty for id in fit):
+            return f"the penalty of {names} is higher"
+        return None  # the time has passed, or the incumbents no longer serve anything
+
+    def _note(self, system: str, kind: str, text: str) -> None:
+        _log.info("{text}", text=text)
+        self._journal.note_event(kind, text, EventDetails(system))

@@ -1,0 +1,157 @@
+"""Delays the exit of a lease voter while a peer's watchdog device depends on its grants (E17).
+
+The voter announces that it is exiting. If no majority remains, the owner of a fenced system then
+stops it (`flip.reconciler.cluster.exiting_voters`), and the voter renews the lease until that has
+ended.
+
+A voter relies only on peers that have answered since its announcement. Of two voters that exit
+together, at least one thus knows of the other.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from flip.config import System
+from flip.exclusive.lease import kept, majority
+from flip.exclusive.voter import Voter
+from flip.log import Logger
+from flip.membership.service import Membership
+from flip.reconciler.cluster.exiting_voters import is_exiting, remaining_voters
+from flip.reconciler.outdated.whole_systems import SERVING
+from flip.wire.claims import Phase
+from flip.wire.impairments import withholds_grants
+from flip.wire.messages import MAINTENANCE, RestartState
+
+LIMIT = 600.0  # seconds for which a voter stays; systemd forces a poweroff after 30 minutes
+STEP = 0.02  # seconds between polls
+
+_log = Logger()
+
+
+class _Dependent(NamedTuple):
+    """A peer that needs this node's grants in a fenced system."""
+
+    id: str
+    system: str
+
+
+class VoterExit:
+    """The last stage of a shutdown. It does nothing on a node that votes in no fenced system."""
+
+    def __init__(self, clock: IReactorTime, membership: Membership, voter: Voter) -> None:
+        self._clock = clock
+        self._membership = membership
+        self._roster = membership.roster
+        self._tracker = membership.quorum_tracker
+        self._voter = voter
+        self._announced_at = math.inf
+        self._deadline = math.inf  # of `wait`
+        self._dependents: list[_Dependent] = []
+
+    @property
+    def awaited(self) -> list[str]:
+        """Descriptions of the peers for which `wait` is waiting."""
+        seconds_left = max(0.0, self._deadline - self._clock.seconds())
+        return [
+            f"{id}, which needs this node as a lease voter of {system}, and may be reset if that"
+            f" lasts another {seconds_left:.0f} s"
+            for id, system in self._dependents
+        ]
+
+    def announce(self) -> None:
+        """Tell the peers that this node is ready to exit, unless it has done so."""
+        if self._has_announced or not self._fenced_systems():
+            return
+        self._announced_at = self._clock.seconds()
+        self._membership.own.amend(restart=RestartState.EXITING)
+        for id in filter(self._roster.present, self._roster.others):
+            self._membership.consult(id)  # the quorum tracker records the answer
+
+    async def wait(self) -> None:
+        """Return when no peer depends on this node, or after `LIMIT`."""
+        self._deadline = self._clock.seconds() + LIMIT
+        self._review()
+        while self._dependents and self._clock.seconds() < self._deadline:
+            await deferLater(self._clock, STEP)
+            self._review()
+        for dependent in self._dependents:
+            _log.error(
+                "{system}: exiting after {seconds:.0f} s, although {peer} still needs this node as"
+                " a lease voter; its watchdog device may reset it. Its log shows why it has not"
+                " stopped the system",
+                system=dependent.system,
+                seconds=LIMIT,
+                peer=dependent.id,
+            )
+        self._dependents = []
+        if self._has_announced:
+            self._voter.retire()  # a peer that has missed the announcement must start nothing
+
+    @property
+    def _has_announced(self) -> bool:
+        return is_exiting(self._membership.own.record)
+
+    def _fenced_systems(self) -> list[System]:
+        systems = self._membership.config.systems.values()
+        return [system for system in systems if system.fence and self._roster.me in system.voters]
+
+    def _review(self) -> None:
+        self.announce()  # a change of configuration may have made this node a voter
+        self._dependents = sorted(set(self._find_dependents()))
+
+    def _find_dependents(self) -> Iterator[_Dependent]:
+        now = self._clock.seconds()
+        # The voters of an earlier configuration are unknown, so none of them is relied on (E13).
+        for name, datum in self._voter.outgoing(now):
+            holder = self._voter.holder((name, datum), now)
+            if holder is not None and not self._has_finished(holder):
+                yield _Dependent(holder, name)
+        for system in self._fenced_systems():
+            if not self._has_other_majority(system):
+                for id in self._holders(system, now):
+                    if not self._has_finished(id) and self._will_stop(id, system):
+                        yield _Dependent(id, system.name)
+
+    def _has_other_majority(self, system: System) -> bool:
+        remaining = remaining_voters(system, self._roster, self._tracker.reachable)
+        reliable = [id for id in remaining if self._will_renew(id, system)]
+        return len(reliable) >= majority(len(system.voters))
+
+    def _will_renew(self, id: str, system: System) -> bool:
+        """Return whether a voter has answered since the announcement, and is in no hold-down."""
+        if self._tracker.last_any_ack.get(id, -math.inf) < self._announced_at:
+            return False
+        # A voter with a failed disk also withholds new grants, but it renews the existing ones.
+        hold_down_is_over = self._clock.seconds() > self._announced_at + kept(system.lease)
+        return hold_down_is_over or not withholds_grants(self._roster[id].record)
+
+    def _holders(self, system: System, now: float) -> Iterator[str]:
+        """Yield the members that have a grant of this node, or are about to ask for one."""
+        for datum in system.data:
+            holder = self._voter.holder((system.name, datum), now)
+            if holder is not None and holder in self._roster:
+                yield holder
+        for id in self._roster.others:
+            if self._tracker.reachable.get(id) and self._phases(id, system).intersection(SERVING):
+                yield id
+
+    def _has_finished(self, id: str) -> bool:
+        """Return whether a node's shutdown has ended its releases, or has given them up."""
+        if id == self._roster.me or id in self._roster.left:
+            return True
+        return id in self._roster and is_exiting(self._roster[id].record)
+
+    def _will_stop(self, id: str, system: System) -> bool:
+        """Return False for an older node that keeps serving, because it ignores exiting voters."""
+        is_older = not self._roster[id].features & MAINTENANCE
+        return not is_older or self._phases(id, system) != {Phase.HELD}
+
+    def _phases(self, id: str, system: System) -> set[Phase]:
+        claims = self._roster[id].claims or {}
+        return set(claims.get(system.name, {}).values())

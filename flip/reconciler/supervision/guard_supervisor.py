@@ -1,0 +1,88 @@
+"""Starts and stops a node's guard, and yields the guarded systems while it is not running.
+
+The *guard*, or lease watchdog, is the process that runs the hooks of exclusive systems, and
+releases their resources when the daemon cannot.
+
+An exclusive system is *guarded* if it runs programs or has a fence. One of VIPs alone also runs
+without the guard, which only keeps the kernel from expiring them late. The guard's *trouble* raises
+an alarm, and its *absence* makes this node ineligible for the guarded systems.
+"""
+
+from __future__ import annotations
+
+from flip.alarms import AlarmCode, ReportAlarm
+from flip.config import Config, ConfigSource, System
+from flip.guard.interface import Guard
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.supervision.service_guard import ServiceGuard
+from flip.wire.eligibility import ExclusionCause
+
+
+class GuardSupervisor:
+    """Follows the guard that a node has from its start, or gets through a reconfiguration."""
+
+    def __init__(self, config: ConfigSource, eligibility: Eligibility, alarm: ReportAlarm) -> None:
+        self._config = config
+        self._eligibility = eligibility
+        self._alarm = alarm
+        self._guard: Guard | None = None
+        self._absent = False
+
+    def start(self, guard: Guard | None) -> None:
+        """Start the guard, unless there is none or it has been started."""
+        if guard is not None and self._guard is None:
+            self._guard = guard
+            guard.on_trouble(self._failed)
+            guard.on_absence(self._absence_changed)
+            guard.start()
+
+    def refresh(self) -> None:
+        """Yield the systems that have become guarded, after the reconciler has created them."""
+        if self._absent:
+            self._absence_changed(True)
+
+    async def stop(self) -> None:
+        """Stop the guard, and wait for it to exit."""
+        if self._guard is not None:
+            await self._guard.stop()
+
+    def _failed(self, reason: str | None) -> None:
+        """Raise the alarm, or end it if there is no reason."""
+        if self._guarded_systems():
+            consequence = "no alive hook starts until it runs"
+        else:
+            consequence = "until it runs, exclusive VIPs may expire late if flip dies or stalls"
+        message = reason and f"lease watchdog: {reason}; {consequence}"
+        self._alarm(AlarmCode.GUARD_UNAVAILABLE, message)
+
+    def _guarded_systems(self) -> list[str]:
+        config = self._config.current
+        systems = (config.systems[name] for name in config.me.systems)
+        return [system.name for system in systems if system.guarded]
+
+    def _absence_changed(self, absent: bool) -> None:
+        guarded = self._guarded_systems()
+        self._absent = absent
+        self._eligibility.remove(ExclusionCause.UNGUARDED)
+        if absent and guarded:
+            self._eligibility.add(ExclusionCause.UNGUARDED, guarded)
+
+
+def guards_of(config: Config, process: Guard | None, kernel: Guard | None) -> dict[str, Guard]:
+    """Return the guard of each exclusive system: the kernel for VIPs, the process for hooks."""
+    guards: dict[str, Guard] = {}
+    for name in config.me.systems:
+        system = config.systems[name]
+        guard = _guard_for(system, process, kernel)
+        if system.exclusive and guard is not None:
+            guards[name] = guard
+    return guards
+
+
+def _guard_for(system: System, process: Guard | None, kernel: Guard | None) -> Guard | None:
+    """Return the guard that a system needs if it is exclusive."""
+    if system.provider is None or kernel is None:
+        return process
+    if system.guarded and process is not None:
+        return ServiceGuard(process, kernel)  # VIPs with a service or a fence need both
+    return kernel
