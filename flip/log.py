@@ -12,10 +12,7 @@ from typing import Any
 from constantly import NamedConstant
 from twisted.logger import LogLevel, eventAsText
 
-from flip.abbreviation import LISTED, few
 from twisted import logger
-
-__all__ = ["LEVELS", "LISTED", "Logger", "debugging", "few", "set_level", "set_limit"]
 
 LEVELS = {
     "debug": LogLevel.debug,

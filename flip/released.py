@@ -746,6 +746,7 @@ flip.cli.node_commands
 flip.cli.orders
     Order NodeCommand
 flip.cli.ownership
+    Point Ownership
     found lookup_status
 flip.cli.plan
     Case PlanScenario
@@ -971,6 +972,7 @@ flip.exclusive.hold_down
     ClockJumpDetector flip.exclusive.lease_client.ClockJumpDetector
     TOLERANCE flip.exclusive.lease_client.TOLERANCE
 flip.exclusive.lease
+    Point flip.points.Point
     Terms LeaseTerms
 flip.exclusive.lease_client
     ClockJumpDetector.look check
@@ -1115,6 +1117,7 @@ flip.holdings.grants.asking
 flip.holdings.grants.granting
     Granting LeaseServer
 flip.holdings.grants.lease
+    Point flip.points.Point
     Terms LeaseTerms
 flip.holdings.grants.numbers
     Numbers ClaimNumberSource
@@ -1386,6 +1389,9 @@ flip.kernel.watch
     KernelWatch.heard notifications
     KernelWatch.sure in_sync
     Telling ChangeNotifier
+flip.log
+    LISTED flip.abbreviation.LISTED
+    few flip.abbreviation.few
 flip.membership.anti_entropy
     AntiEntropy.look start_due
     AntiEntropy.switch flip.adapters.anti_entropy.switch
@@ -1658,12 +1664,14 @@ flip.reconciler.situations
     Situations.division placement
 flip.reconciler.system
     SystemReconciler.__init__ turn=scheduler division=placement looker=verify_runner
+    SystemReconciler.acting flip.adapters.holdings_state.acting
     SystemReconciler.division placement
     SystemReconciler.doubt claim_unsure
     SystemReconciler.forsake force_release
     SystemReconciler.given_up flip.adapters.holdings_state.given_up
+    SystemReconciler.has_quorum flip.adapters.holdings_state.has_quorum
     SystemReconciler.heed claims_changed
-    SystemReconciler.in_touch has_quorum
+    SystemReconciler.in_touch flip.adapters.holdings_state.has_quorum
     SystemReconciler.look update standing=state
 flip.reconciler.verification
     Verification.__init__ turn=scheduler
@@ -2044,4 +2052,6 @@ WRITABLE = {
     "flip.adapters.address_parts.asked",
     "flip.adapters.address_parts.ends",
     "flip.adapters.cluster_view.divided",
+    "flip.adapters.holdings_state.acting",
+    "flip.adapters.holdings_state.has_quorum",
 }

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.log import few
+from flip.abbreviation import few
 
 
 class FewTests(SynchronousTestCase):

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 from pkgutil import resolve_name
+from types import SimpleNamespace
 
 from hamcrest import assert_that, contains_string, empty, equal_to, instance_of, not_, same_instance
 from twisted.python.reflect import namedAny
@@ -16,6 +17,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.membership.roster import Roster
 from flip.moved import ARGUMENTS, RENAMED
 from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.per_system.system import SystemReconciler
 from flip.released import MOVED, REPLACED, SIGNATURES, TAKE_NODE, WRITABLE
 from tests.configuration import config
 from tests.released import current_signature
@@ -69,6 +71,14 @@ class MovedTests(SynchronousTestCase):
         view = ClusterView(config(), Roster("me", ["me"], 1, {}), {})
         view.divided = True
         assert_that(view.ranks.mismatch_persists, equal_to(True))
+
+    def test_released_attributes_of_a_system_reach_its_gates(self):
+        system = object.__new__(SystemReconciler)
+        system.gates = SimpleNamespace(acting=False, has_quorum=False)
+        system.acting = True
+        system.in_touch = True
+        assert_that(vars(system.gates), equal_to({"acting": True, "has_quorum": True}))
+        assert_that(system.has_quorum, equal_to(True))
 
     def test_released_keywords_map_to_existing_parameters(self) -> None:
         for path, keywords in ARGUMENTS.items():

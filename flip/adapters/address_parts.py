@@ -22,9 +22,9 @@ from flip.addresses.vips.lifetimes import Lifetimes
 from flip.addresses.vips.managed import Assignment, LifetimeTerm, ManagedAddresses, ManagedPoint
 from flip.alarms import AlarmCode
 from flip.config import System
-from flip.guard.interface import Point
 from flip.kernel.interface import Address
 from flip.log import Logger
+from flip.points import Point
 
 _log = Logger()
 

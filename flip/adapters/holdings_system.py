@@ -334,9 +334,9 @@ class SystemKeeper(SystemReconciler):
         self._report_dropped()
 
     def _refresh(self) -> None:
-        self.acting = self._is_acting()
-        self.has_quorum = self._in_touch()
-        self._releases = self.released
+        self.gates.acting = self._is_acting()
+        self.gates.has_quorum = self._in_touch()
+        self.gates.releases = self.released
 
     def _drop(self, datum: str, holding: Holding) -> None:
         super()._drop(datum, holding)

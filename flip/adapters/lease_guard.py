@@ -13,11 +13,11 @@ import sys
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from flip.guard.interface import Point
 from flip.guard.lock import GuardLock
 from flip.guard.messages import Report, Started
 from flip.guard.running import RunningCall
 from flip.guard.takeover import LockWaiter, OrphanedHook
+from flip.points import Point
 from flip.programs.call import HookCall, no_executable, not_started
 
 if TYPE_CHECKING:  # a guard process does not load Twisted

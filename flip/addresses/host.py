@@ -24,8 +24,9 @@ from flip.addresses.vips.lifetimes import Lifetimes
 from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System
-from flip.guard.interface import CommonDeadline, Deadline, ForcedRelease, GuardHealth, Point
+from flip.guard.interface import CommonDeadline, Deadline, ForcedRelease, GuardHealth
 from flip.kernel.interface import Kernel
+from flip.points import Point
 from flip.programs.call import HookCall, HookResult
 
 

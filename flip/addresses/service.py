@@ -44,12 +44,12 @@ from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.addresses.vips.view import ViewHolder
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config, System
-from flip.guard.interface import Point
 from flip.kernel.interface import Address
 from flip.log import Logger
 from flip.membership.datagram import GossipProtocol
 from flip.membership.roster import Roster, State
 from flip.observers import isolated
+from flip.points import Point
 from flip.process.memories import Parts
 from flip.reconciler.cluster.cluster_view import SERVING
 from flip.reconciler.reconciler import Reconciler

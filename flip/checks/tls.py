@@ -22,9 +22,9 @@ from twisted.internet.ssl import CertificateOptions
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from flip.abbreviation import few
 from flip.config.locations import printable, shown
 from flip.errors import CheckFailed, NoAnswer
-from flip.log import few
 
 # OpenSSL's X509_V_ERR_ codes.
 NOT_YET_VALID = 9

@@ -12,12 +12,12 @@ from __future__ import annotations
 
 import msgspec
 
+from flip.abbreviation import few
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.rules import differences
 from flip.config.changes.withdrawn import given_up
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.revision import REMEMBERED, Revision, Values, decode, digest, file_digest
-from flip.log import few
 
 LISTED = 10  # changes in a report
 

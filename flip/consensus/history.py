@@ -11,11 +11,12 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredLock
 
+from flip.abbreviation import few
 from flip.config.build import layout
 from flip.config.changes.rules import differences
 from flip.consensus.revision import Revision, verified
 from flip.errors import NoSuchRevision
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.service_files import make_directory, open_file
 from flip.wire.claims import data_digest
 

@@ -18,10 +18,10 @@ from __future__ import annotations
 from collections.abc import Container, Iterator, Mapping
 from types import MappingProxyType
 
+from flip.abbreviation import few
 from flip.config.changes.additions import Generation, additions, introduced
 from flip.config.locations import ValidationIssue
 from flip.consensus.revision import Values
-from flip.log import few
 from flip.membership.roster import Roster
 from flip.wire.messages import (
     EXCLUSIVE_HOLD,

@@ -14,6 +14,7 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 
+from flip.abbreviation import few
 from flip.config import Config
 from flip.cutover.daemons import FlipDaemon, ManagedDaemon, processes
 from flip.cutover.firewall import may_masquerade
@@ -28,7 +29,6 @@ from flip.importer.keepalived.installed import Installed, read_installed
 from flip.importer.source import ImportRefused
 from flip.kernel.blocking import listed
 from flip.kernel.interface import Address
-from flip.log import few
 from flip.programs.hooks import find_hooks
 from flip.units.rehearsal import Rehearsal, rehearse
 

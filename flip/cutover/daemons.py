@@ -17,13 +17,13 @@ from pathlib import Path
 from subprocess import CompletedProcess
 from typing import Any
 
+from flip.abbreviation import few
 from flip.control.client import request
 from flip.cutover import service
 from flip.cutover.keepalived import options
 from flip.errors import ControlUnavailable, CutoverFailed, NoExitStatus, RequestRefused
-from flip.guard.interface import Point
 from flip.hooks import units
-from flip.log import few
+from flip.points import Point
 from flip.subprocesses import run_command
 
 # The program names of each daemon. That of vippy may follow one of the interpreters.

@@ -12,6 +12,7 @@ import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
+from flip.abbreviation import few
 from flip.addresses.neighbours.unmanaged import CUTOVER_INTERFACE
 from flip.addresses.vips.view import ConfiguredVip, listings
 from flip.allocation.plan import plan
@@ -23,10 +24,9 @@ from flip.consensus.active_config import stored
 from flip.consensus.base import base_of
 from flip.consensus.revision import decode, shared
 from flip.errors import CutoverFailed
-from flip.guard.interface import Point
 from flip.kernel.blocking import listed
 from flip.kernel.interface import Address, Link, is_copy
-from flip.log import few
+from flip.points import Point
 from flip.programs.hooks import Hook
 
 GUARD = f"[ -e /sys/class/net/{CUTOVER_INTERFACE} ] && exit 0"

@@ -41,6 +41,7 @@ from contextlib import ExitStack
 from functools import partial
 from typing import TypeVar
 
+from flip.abbreviation import few
 from flip.cutover.daemons import FlipDaemon, ManagedDaemon
 from flip.cutover.host import CutoverHost, LinuxHost
 from flip.cutover.peers import REPEAT, CutoverPeers
@@ -48,7 +49,6 @@ from flip.cutover.preflight import CutoverScope
 from flip.cutover.vrrp import Advertisers
 from flip.errors import AddressError, CutoverFailed, FlipError, RollbackFailed
 from flip.kernel.interface import Address
-from flip.log import few
 
 T = TypeVar("T")
 

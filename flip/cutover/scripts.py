@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from pathlib import Path
 
+from flip.abbreviation import few
 from flip.config import Config
 from flip.config.sections.keepalived_notify import programs_of
 from flip.config.values import Check, Program, System
@@ -22,7 +23,6 @@ from flip.importer.keepalived.installed import Installed, Script
 from flip.importer.script_control import may_concern
 from flip.importer.script_effects import effects
 from flip.importer.script_review import guard_status, lost_failovers, mentions, unwanted_starts
-from flip.log import few
 from flip.programs.hooks import find_hook, script_users
 from flip.programs.users import launcher
 from flip.subprocesses import run_command

@@ -21,9 +21,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from flip.abbreviation import few
 from flip.errors import CutoverFailed, SystemdUnavailable
 from flip.hooks.units import BOOTED, Unit
-from flip.log import few
 from flip.programs import queue
 from flip.units.systemd import Systemd
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection
 from typing import NamedTuple
 
-from flip.exclusive.lease import Point
+from flip.points import Point
 from flip.wire.messages import ClaimNumber, GrantRequest
 
 

@@ -22,7 +22,6 @@ from flip.wire.messages import ClaimNumber, Datum
 DRIFT = 0.05  # maximum rate error of any clock, relative to real time
 NOTICE = 0.05  # seconds before the guard's deadline at which the daemon starts the release itself
 RENEWALS = 4  # renewals per `LeaseTerms.permit` period
-Point = tuple[str, Datum]  # system, data point
 
 
 def kept(lease: float) -> float:

@@ -10,10 +10,10 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Collection, Iterator
 
+from flip.abbreviation import few
 from flip.exclusive.claimant import Claimant
 from flip.exclusive.lease import NOTICE
 from flip.guard.interface import CommonDeadline, Guard
-from flip.log import few
 from flip.programs.call import HookCall
 from flip.wire.messages import ClaimNumber
 

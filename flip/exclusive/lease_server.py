@@ -12,12 +12,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from flip.exclusive.lease import Point
 from flip.exclusive.outgoing import OutgoingMemory
 from flip.exclusive.transport import LeaseTransport
 from flip.exclusive.voter import PendingGrant, Voter
 from flip.journal.grant_store import Grant
 from flip.log import Logger
+from flip.points import Point
+from flip.throttle import Throttle
 from flip.timers import Timers
 from flip.wire.messages import (
     AllGranted,
@@ -53,7 +54,7 @@ class LeaseServer:
         self._transport = transport
         self._persist = persist
         self._timers = Timers(clock)
-        self._mismatch_logged_at: dict[tuple[str, str], float] = {}  # by sender and system
+        self._mismatch_throttle = Throttle(clock.seconds, MISMATCH_LOG_INTERVAL)
         # By owner and system: the nonces of the polls that wait for the disk.
         self._polls: dict[tuple[str, str], int] = {}
         transport.answer(GrantPoll, self._polled)
@@ -182,12 +183,10 @@ class LeaseServer:
             self._transport.send(to, GrantAnswer(0, 0, nonce, system, refused=chunk))
 
     def _log_mismatch(self, sender: str, system: str, objection: str) -> None:
-        now = self._clock.seconds()
-        last = self._mismatch_logged_at.get((sender, system))
-        if last is None or now - last >= MISMATCH_LOG_INTERVAL:
-            self._mismatch_logged_at[sender, system] = now
-            # Nodes differ for a moment during every change of the voters or the lease.
-            persists = last is not None and now - last < 2 * MISMATCH_LOG_INTERVAL
+        topic = sender, system
+        # Nodes differ for a moment during every change of the voters or the lease.
+        persists = self._mismatch_throttle.elapsed(topic) < 2 * MISMATCH_LOG_INTERVAL
+        if self._mismatch_throttle.allows(topic):
             log = _log.error if persists else _log.info
             log(
                 "{system}: {sender} {objection} than this node; its lease requests are ignored"

@@ -12,9 +12,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from flip.exclusive.lease import Point
 from flip.exclusive.voted_systems import VotedSystems, is_grantable
 from flip.journal.grant_store import Grant
+from flip.points import Point
 from flip.process.memories import Memory
 from flip.wire.messages import ClaimNumber, GrantRenewal, GrantRequest, Numbered
 

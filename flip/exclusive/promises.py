@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable, Sequence
 from typing import NamedTuple
 
-from flip.exclusive.lease import Point, kept
+from flip.exclusive.lease import kept
+from flip.points import Point
 
 
 def promise_end(lease: int, answered: float) -> float:

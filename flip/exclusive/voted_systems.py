@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from flip.config import Config
-from flip.exclusive.lease import LeaseTerms, Point, voters_hash
+from flip.exclusive.lease import LeaseTerms, voters_hash
+from flip.points import Point
 
 
 class VotedSystem(NamedTuple):

@@ -30,11 +30,12 @@ from typing import NamedTuple, Protocol
 
 from flip.config import Config, System
 from flip.exclusive.claim_queue import ClaimQueue, RequestedClaim
-from flip.exclusive.lease import LeaseTerms, Point, claims_hash
+from flip.exclusive.lease import LeaseTerms, claims_hash
 from flip.exclusive.outgoing import OutgoingClaims, OutgoingMemory
 from flip.exclusive.promises import Promises, promise_end
 from flip.exclusive.voted_systems import VotedSystems, is_grantable, voted_systems
 from flip.journal.grant_store import Grant
+from flip.points import Point
 from flip.wire.messages import ClaimNumber, GrantRenewal, GrantRequest, Numbered
 
 NONE = ClaimNumber(0, 0)  # lower than every real claim number

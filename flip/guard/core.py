@@ -22,7 +22,7 @@ from typing import assert_never
 from flip.guard.device_keeper import DeviceKeeper
 from flip.guard.expiry import ExpiryWatch, Scan
 from flip.guard.fence import WatchdogDevice
-from flip.guard.interface import ForcedRelease, Point, ReleaseStage
+from flip.guard.interface import ForcedRelease, ReleaseStage
 from flip.guard.messages import (
     Arm,
     ArmFenced,
@@ -43,6 +43,7 @@ from flip.guard.messages import (
 )
 from flip.guard.running import PASSED, SLACK, GuardedPoint, HookStarter, RunningCall, extended
 from flip.guard.takeover import LockWaiter
+from flip.points import Point
 from flip.programs.call import HookCall, failed, no_executable, not_started, pause
 
 BATCH = 8  # hooks started before orders are read again, so that pings get a prompt reply

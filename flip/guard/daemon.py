@@ -31,7 +31,7 @@ from flip.guard.fallback import FallbackGuard
 from flip.guard.fence import KEEPALIVES, DeviceState
 from flip.guard.fencing import DeviceAccess, Fencing, log_note
 from flip.guard.handle import GuardHandle, GuardLink
-from flip.guard.interface import PATIENCE, Deadline, ForcedRelease, GuardHealth, Point, ReleaseStage
+from flip.guard.interface import PATIENCE, Deadline, ForcedRelease, GuardHealth, ReleaseStage
 from flip.guard.messages import Ended, Kill, Note, Order, OutputLine, Report, Started
 from flip.guard.ordered_hooks import OrderedHooks
 from flip.guard.processes import GuardProcesses, ProcessCallbacks, WorkReport
@@ -39,6 +39,7 @@ from flip.guard.running import PASSED
 from flip.guard.takeover import TakeoverLock
 from flip.log import Logger
 from flip.observers import call_each
+from flip.points import Point
 from flip.programs.call import HookCall, HookResult
 from flip.programs.runner import Runner
 from flip.timers import Timers

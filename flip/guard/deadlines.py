@@ -16,7 +16,8 @@ from collections.abc import Iterable, Mapping
 
 from flip.guard.fence import LEFTOVER
 from flip.guard.fencing import Fencing
-from flip.guard.interface import Deadline, Point
+from flip.guard.interface import Deadline
+from flip.points import Point
 from flip.programs.call import HookCall
 
 

@@ -41,11 +41,11 @@ from flip.guard.fence import (
     Arming,
     DeviceState,
     Inspection,
-    Point,
     UnusableDevice,
     WatchdogDevice,
 )
 from flip.guard.notes import CRITICAL
+from flip.points import Point
 
 INSPECTION = 2.0  # seconds between inspections of a device that is not armed
 RETRY = 0.05  # seconds between attempts to open a device that this node has left armed

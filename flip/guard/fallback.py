@@ -17,9 +17,10 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.guard.fencing import Fencing
-from flip.guard.interface import ForcedRelease, Point, ReleaseStage
+from flip.guard.interface import ForcedRelease, ReleaseStage
 from flip.guard.running import SLACK, extended, grace
 from flip.guard.takeover import POLL, LockWaiter, TakeoverLock
+from flip.points import Point
 from flip.programs.call import HookCall, HookResult, pause
 from flip.programs.runner import Runner
 from flip.timers import Timers

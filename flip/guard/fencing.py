@@ -16,7 +16,6 @@ from flip.guard.fence import (
     LEFTOVER,
     DeviceState,
     Inspection,
-    Point,
     UnusableDevice,
     WatchdogDevice,
     wanted_timeout,
@@ -24,6 +23,7 @@ from flip.guard.fence import (
 from flip.guard.notes import CRITICAL, INFO, without_severity
 from flip.log import Logger
 from flip.observers import call_each
+from flip.points import Point
 
 _log = Logger()
 

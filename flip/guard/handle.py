@@ -9,8 +9,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.guard import messages
-from flip.guard.interface import Deadline, Point
+from flip.guard.interface import Deadline
 from flip.guard.messages import Arm, Begin, Disarm, GuardPing, Order
+from flip.points import Point
 from flip.programs.call import HookCall
 
 

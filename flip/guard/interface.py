@@ -11,6 +11,8 @@ import enum
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
+from flip.points import Point
+
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
@@ -22,8 +24,6 @@ RESTART = 0.1  # seconds that a new guard needs to become ready on a busy host
 # The longest delay between a deadline and the start of `down`, not counting timer lag: the guard
 # may stall or die at the last moment. An owner's safety margin is hook_timeout plus this value.
 RESOLUTION = PATIENCE + RESTART
-
-Point = tuple[str, str]  # a system and one of its data points
 
 
 class Deadline(NamedTuple):

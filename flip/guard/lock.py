@@ -22,8 +22,8 @@ import signal
 from collections.abc import Callable
 from contextlib import suppress
 
-from flip.guard.interface import Point
 from flip.guard.takeover import OrphanedHook
+from flip.points import Point
 from flip.service_files import open_file
 from flip.volatile import VolatileFile
 

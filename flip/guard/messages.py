@@ -10,7 +10,8 @@ import json
 from typing import Any, NamedTuple
 
 from flip.guard.fence import DeviceState
-from flip.guard.interface import ForcedRelease, Point, ReleaseStage
+from flip.guard.interface import ForcedRelease, ReleaseStage
+from flip.points import Point
 from flip.programs.call import Hook, HookCall
 
 

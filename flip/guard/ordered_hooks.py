@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from twisted.internet.defer import Deferred
 
 from flip.errors import HookFailed
-from flip.guard.interface import Point
 from flip.guard.messages import Run
+from flip.points import Point
 from flip.programs.call import HookCall, HookResult
 
 

@@ -18,13 +18,13 @@ from twisted.python.failure import Failure
 
 from flip.journal.disk import Disk
 from flip.log import Logger
+from flip.points import Point
 from flip.wire.messages import ClaimNumber
 
 STUCK = 10.0  # seconds after which a blocked write is reported to the operator
 MOST_WAITING = 1000  # callers behind a blocked write; further ones fail, as on a full disk
 BLOCKED = "the disk does not complete a write"
 
-Point = tuple[str, str]  # system, datum
 T = TypeVar("T")
 InThread = Callable[[Callable[[], Any]], Deferred[Any]]  # runs a function, e.g. in a thread
 

@@ -15,7 +15,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, maybeDeferred
 
 from flip.journal.disk import Disk
-from flip.journal.grant_store import DrainScope, Grant, GrantStore, InThread, Point, UnleasedClaims
+from flip.journal.grant_store import DrainScope, Grant, GrantStore, InThread, UnleasedClaims
 from flip.journal.store import (
     DOWNS_KEPT,
     NOTHING,
@@ -29,6 +29,7 @@ from flip.journal.store import (
     Store,
 )
 from flip.journal.writer import Background, Writer
+from flip.points import Point
 
 __all__ = ["Event", "EventDetails", "Held", "Journal", "QuarantineRecord"]
 

@@ -28,7 +28,7 @@ from flip.errors import JournalUnreadable, StateDirectoryInUse
 from flip.journal.database import Database
 from flip.journal.disk import Disk
 from flip.journal.event_history import EventHistory
-from flip.journal.grant_store import BLOCKED, InThread, Point
+from flip.journal.grant_store import BLOCKED, InThread
 from flip.journal.stale_mark import StaleMark
 from flip.journal.store import (
     EVENTS_KEPT,
@@ -43,6 +43,8 @@ from flip.journal.store import (
 )
 from flip.log import Logger
 from flip.observers import call_each
+from flip.points import Point
+from flip.throttle import Throttle
 from flip.timers import Timers
 
 RETRY = 5.0  # seconds between write attempts after a failure
@@ -124,7 +126,7 @@ class Writer:
         self._opened = False
         self._batching = False
         self._tried = float("-inf")  # when a write last failed; -inf allows a retry at once
-        self._reported = float("-inf")  # when a persistent error was last reported
+        self._report_throttle = Throttle(self._now, REPORT)
 
     def open(self) -> None:
         """Load `contents` and the events, and test whether the database is writable.
@@ -394,9 +396,7 @@ class Writer:
 
     def report_persistent(self, text: str) -> None:
         """Report a persistent error, at most once every `REPORT` seconds."""
-        now = self._now()
-        if abs(now - self._reported) >= REPORT:
-            self._reported = now
+        if self._report_throttle.allows():
             self.report(text)
 
     def report(self, text: str) -> None:

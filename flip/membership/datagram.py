@@ -22,6 +22,7 @@ from flip.errors import MalformedPacket, ReplayedPacket, UnknownSender, WireErro
 from flip.log import Logger
 from flip.membership.dissemination import SMALL, Dissemination
 from flip.membership.roster import Roster
+from flip.throttle import Throttle
 from flip.wire.messages import (
     INCARNATIONS,
     Ack,
@@ -113,7 +114,9 @@ class GossipProtocol(DatagramProtocol):
         self._largest_message = largest_message(addresses)
         self._digests: dict[str, int] = {}  # by peer: the digest in its last packet
         self.differing: dict[str, float] = {}
-        self._last_allowed: dict[str, float] = {}  # by rate-limited topic
+        self._log_throttle = Throttle(clock.seconds, LOG_PAUSE)
+        self._show_throttle = Throttle(clock.seconds, SHOW_PAUSE)
+        self._renumbering_throttle = Throttle(clock.seconds, RENUMBERING_PAUSE)
 
     def switch(self, addresses: Mapping[str, Address]) -> None:
         """Apply a new set of members and their addresses."""
@@ -142,7 +145,7 @@ class GossipProtocol(DatagramProtocol):
     def receive_failed(self, error: OSError) -> None:
         """Count and log a socket error that was returned instead of a datagram."""
         self.traffic["unreceived"] += 1
-        if self._rate_limit_allows(f"receive {error.errno}"):
+        if self._log_throttle.allows(f"receive {error.errno}"):
             _log.warn(
                 "cannot receive UDP packets: {error} ({name})", error=error, name=_errno_name(error)
             )
@@ -178,7 +181,7 @@ class GossipProtocol(DatagramProtocol):
 
     def _show_its_own_record(self, sender: str) -> None:
         """Send a member whose clock was set back its newer record, so it raises its incarnation."""
-        if sender != self._roster.me and self._rate_limit_allows(f"show {sender}", SHOW_PAUSE):
+        if sender != self._roster.me and self._show_throttle.allows(sender):
             update = self._dissemination.about(sender)
             if update is not None:
                 self._write(sender, Gossip(self._own.incarnation, self._roster.digest, (update,)))
@@ -209,7 +212,7 @@ class GossipProtocol(DatagramProtocol):
 
     def renumber(self) -> None:
         """Advance the packet counter, in case a peer rejects this node's packets as replays."""
-        if self._rate_limit_allows("numbers", RENUMBERING_PAUSE):
+        if self._renumbering_throttle.allows():
             self._seal.renumber()
 
     def ping(self, peer: str, nonce: int, response: int = 0) -> None:
@@ -282,7 +285,7 @@ class GossipProtocol(DatagramProtocol):
             # A full buffer, a missing route and a firewall all look like packet loss to the peer,
             # and the protocol tolerates loss.
             self.traffic["unsent"] += 1
-            if self._rate_limit_allows(f"send {peer} {error.errno}"):
+            if self._log_throttle.allows(f"send {peer} {error.errno}"):
                 _log.warn(
                     "cannot send to {peer} at {address}: {error} ({name})",
                     peer=peer,
@@ -306,7 +309,7 @@ class GossipProtocol(DatagramProtocol):
         cause = type(error).__name__
         self.traffic[f"dropped_{cause}"] += 1
         is_guest = isinstance(error, UnknownSender) and self._seal.is_guest(error.sender)
-        if self._rate_limit_allows("guest" if is_guest else cause):
+        if self._log_throttle.allows("guest" if is_guest else cause):
             # A packet that is overtaken when its sender calls `renumber` looks like a replay.
             log = _log.info if is_guest or isinstance(error, ReplayedPacket) else _log.warn
             log(
@@ -315,14 +318,6 @@ class GossipProtocol(DatagramProtocol):
                 error=error,
                 count=self.traffic[f"dropped_{cause}"],
             )
-
-    def _rate_limit_allows(self, topic: str, pause: float = LOG_PAUSE) -> bool:
-        now = self._clock.seconds()
-        last = self._last_allowed.get(topic)
-        if last is not None and now - last < pause:
-            return False
-        self._last_allowed[topic] = now
-        return True
 
 
 def _errno_name(error: OSError) -> str:

@@ -11,6 +11,8 @@ from __future__ import annotations
 import struct
 from typing import NamedTuple
 
+from flip.checksum import checksum
+
 TAG = b"flip"
 SEQUENCES = 1 << 16
 
@@ -67,11 +69,3 @@ def without_ip_header(packet: bytes) -> bytes:
         return b""
     length = (packet[0] & 0x0F) * 4  # the header's length is given in words
     return packet[length:] if length >= _IPV4_HEADER else b""
-
-
-def checksum(data: bytes) -> int:
-    """Return the Internet checksum (RFC 1071), which is 0 if `data` includes a valid one."""
-    total: int = sum(struct.unpack(f">{len(data) // 2}H", data))
-    while total >> 16:
-        total = (total & 0xFFFF) + (total >> 16)
-    return ~total & 0xFFFF

@@ -15,8 +15,8 @@ from collections.abc import Iterator, Mapping
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
-from flip.log import few
 from flip.reconciler.reconciler import Reconciler
 from flip.unit_names import instance
 from flip.units.findings import CrashSource, CrashSourceFactory, RestartingUnit

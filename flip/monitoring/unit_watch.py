@@ -13,9 +13,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
 from flip.config import ConfigSource, System
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.monitoring.unit_restarts import RestartHistory, UnitRestarts
 from flip.process.memories import Memory
 from flip.reconciler.reconciler import Reconciler

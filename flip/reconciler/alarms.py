@@ -11,11 +11,12 @@ from collections.abc import Callable, Mapping
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.alarms import AlarmCode
 from flip.allocation.candidates import Candidates, PlacementMode
 from flip.config import Config
 from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.process.memories import Memory
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.cluster.mismatch import ROLLOUT as ROLLOUT  # released under this name

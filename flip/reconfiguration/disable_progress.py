@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
+from flip.abbreviation import few
 from flip.config import System
 from flip.config.declarations import ONE_OWNER
-from flip.log import few
 from flip.membership.roster import Roster
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import step_allowance

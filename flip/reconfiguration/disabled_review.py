@@ -8,6 +8,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 
+from flip.abbreviation import few
 from flip.config import Config, System
 from flip.config.changes.disabled import DISABLED, flags_of
 from flip.config.changes.withdrawn import withdrawn_in
@@ -15,7 +16,6 @@ from flip.config.resources import resources_by_system, sources
 from flip.consensus.revision import Revision, Values
 from flip.consensus.service import ConsensusService
 from flip.errors import CannotAgree
-from flip.log import few
 from flip.membership.roster import Roster
 from flip.wire.activity import SystemActivity
 

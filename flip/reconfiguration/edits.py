@@ -26,6 +26,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from flip.abbreviation import few
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.disabled import describe_kept, kept_disabled, with_kept_flags
 from flip.config.changes.merge import MergeConflict, merge
@@ -49,7 +50,7 @@ from flip.errors import (
     OutcomeUnknown,
     PartlyReloaded,
 )
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.reconfiguration.config_commands import (
     IN_FORCE,
     OVERTAKEN,

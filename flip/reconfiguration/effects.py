@@ -9,12 +9,12 @@ from itertools import product
 from types import MappingProxyType
 from typing import NamedTuple
 
+from flip.abbreviation import few
 from flip.config import Config, System
 from flip.config.resources import exclusive_slots, linked_slots, resource_of, slots
 from flip.config.sections.route_syntax import Network
 from flip.consensus.revision import Revision
 from flip.exclusive.lease import majority
-from flip.log import few
 from flip.membership.quorum import has_quorum
 from flip.reconfiguration.inspection import sets_addresses
 from flip.reconfiguration.routing import discarding, representatives

@@ -35,6 +35,7 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.abbreviation import few
 from flip.alarms import AlarmCode
 from flip.config.hosts import host
 from flip.config.sections import key_file
@@ -55,7 +56,7 @@ from flip.errors import (
     StopInProgress,
 )
 from flip.exclusive.lease import majority
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.monitoring.parts import RunningNode
 from flip.reconfiguration.config_commands import ConfigCommands
 from flip.reconfiguration.edits import Comparison, FileEdits, compare

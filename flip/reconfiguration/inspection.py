@@ -8,6 +8,7 @@ from dataclasses import replace
 from ipaddress import ip_address
 from typing import Any, NamedTuple
 
+from flip.abbreviation import few
 from flip.addresses.diagnosis.links import interfaces, is_unwatched
 from flip.addresses.vips.detection import detect, vips_of, with_interfaces, without_interface
 from flip.addresses.vips.managed import assignment
@@ -19,7 +20,6 @@ from flip.consensus.host import HostAccess
 from flip.consensus.revision import Revision
 from flip.errors import HookFailed
 from flip.kernel.interface import AddAddress
-from flip.log import few
 from flip.reconciler.local.acquisitions import as_json, outdated
 from flip.units.findings import Survey
 

@@ -13,13 +13,13 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from flip.abbreviation import few
 from flip.config.build import layout
 from flip.config.locations import shown, suggestion
 from flip.config.values import ManualFailback
 from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import BadRequest, CannotMove
-from flip.log import few
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.progress.arrivals import step_allowance
 from flip.monitoring.progress.handover_progress import (

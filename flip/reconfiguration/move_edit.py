@@ -7,6 +7,7 @@ from dataclasses import replace
 from itertools import count
 from typing import Any, NamedTuple
 
+from flip.abbreviation import few
 from flip.allocation.candidates import compute_owners
 from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
@@ -19,7 +20,6 @@ from flip.config.sections.points import Written, id_of
 from flip.consensus.revision import Revision, Values, encode
 from flip.consensus.successors import with_file
 from flip.errors import CannotMove
-from flip.log import few
 
 SINGLY = 6  # rounds that pin only what would move; the next pins all that could
 

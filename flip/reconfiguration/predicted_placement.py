@@ -25,6 +25,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping
 from itertools import product
 from typing import NamedTuple
 
+from flip.abbreviation import few
 from flip.allocation.candidates import (
     Candidates,
     PlacementMode,
@@ -39,7 +40,6 @@ from flip.allocation.topology import TOPOLOGIES, Placement
 from flip.config import System
 from flip.config.resources import system_origins
 from flip.guard.running import grace
-from flip.log import few
 from flip.reconfiguration.effects import (
     LISTED,
     Proposal,

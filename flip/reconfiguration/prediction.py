@@ -20,11 +20,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import cache, partial
 from typing import NamedTuple
 
+from flip.abbreviation import few
 from flip.allocation import Move, Plan, moves
 from flip.config import System
 from flip.config.resources import linked_resource, linked_slots, system_origins
 from flip.exclusive.lease import kept
-from flip.log import few
 from flip.reconciler.local.acquisitions import outdated
 from flip.reconfiguration.assumptions import OBJECTING, forecast_of, objects
 from flip.reconfiguration.effects import LISTED, Proposal, missing_voters, untested

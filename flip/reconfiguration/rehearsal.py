@@ -15,6 +15,7 @@ from typing import Any
 
 from twisted.internet.protocol import DatagramProtocol, Factory
 
+from flip.abbreviation import few
 from flip.addresses.on_demand import import_provider
 from flip.addresses.vips.managed import with_addresses
 from flip.config import Config
@@ -24,7 +25,6 @@ from flip.control.socket_discovery import directories
 from flip.errors import CannotListen, CannotRestart, StateDirectoryInUse
 from flip.journal.disk import StateDirectory
 from flip.journal.relocation import is_same, must_move, occupants
-from flip.log import few
 from flip.membership.port import NodeSockets
 from flip.process.predecessor import Predecessor
 from flip.process.preflight import listener, wait_until_thawed

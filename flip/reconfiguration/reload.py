@@ -25,6 +25,7 @@ from msgspec.structs import replace
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.alarms import AlarmCode
 from flip.checks.prober import Prober
 from flip.config import Config, Problem
@@ -56,7 +57,7 @@ from flip.consensus.revision import Barrier, Revision, Values, decode, fingerpri
 from flip.consensus.voters import blockers, follows, longer_leases
 from flip.errors import ConfigError, FlipError
 from flip.exclusive.lease import kept
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.observers import call_each
 from flip.reconfiguration.forecast import foresee

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from flip.abbreviation import few
 from flip.config import Config
 from flip.config.changes.description import describe
 from flip.consensus import older_nodes
@@ -16,7 +17,6 @@ from flip.consensus.objections import Objection
 from flip.consensus.revision import Revision, Values
 from flip.consensus.service import ConsensusService, complaints
 from flip.consensus.voters import awaits_leases
-from flip.log import few
 from flip.membership.roster import Roster
 from flip.monitoring.parts import NodeParts
 from flip.reconfiguration import effects

@@ -7,11 +7,11 @@ import shlex
 from collections.abc import Iterable, Mapping
 from functools import partial
 
+from flip.abbreviation import few
 from flip.config import Config
 from flip.consensus.revision import Barrier
 from flip.errors import StopInProgress
 from flip.exclusive.lease import kept
-from flip.log import few
 from flip.membership.member import Member
 from flip.membership.service import Membership
 from flip.wire.claims import Phase

@@ -19,8 +19,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from flip.journal.journal import EventDetails
 from flip.membership.roster import State
 from flip.node import Node
+from flip.points import Point
 from flip.reconciler.local.resource_table import Holding
-from flip.simulation.placement import Point
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ROLE_CAUSES, EligibilityState, ExclusionCause, eligibility_state
 from flip.wire.messages import Record

@@ -10,10 +10,10 @@ from typing import Generic, TypeVar
 
 from flip.membership.roster import Change, State
 from flip.node import Node
+from flip.points import Point
 from flip.programs.call import HookCall
 from flip.simulation.clock import Agenda
 from flip.simulation.network import Network
-from flip.simulation.placement import Point
 from flip.simulation.primaries import Primaries
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.services import SimulatedUnit

@@ -16,10 +16,10 @@ from twisted.internet.defer import Deferred, succeed
 from flip.guard.core import GuardCore
 from flip.guard.daemon import RemoteGuard
 from flip.guard.fencing import DeviceAccess
-from flip.guard.interface import Point
 from flip.guard.messages import Order, Report
 from flip.guard.running import SLACK, grace
 from flip.guard.takeover import LockWaiter, OrphanedHook
+from flip.points import Point
 from flip.programs.call import HookCall
 from flip.simulation.hooks import NARROWLY, SimulatedHooks, begin, finish, is_affected, run_units
 from flip.simulation.machine import DAEMON, Machine

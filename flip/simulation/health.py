@@ -21,10 +21,10 @@ from flip.checks.link import LinkProbe
 from flip.config import Check, Config
 from flip.config.values import VERIFY_NAME
 from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
+from flip.points import Point
 from flip.simulation.distributions import Uniform
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.reactor import VirtualReactor
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, penalties

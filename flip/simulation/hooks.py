@@ -17,12 +17,12 @@ from collections.abc import Callable, Container
 
 from twisted.internet.defer import Deferred, fail, succeed
 
+from flip.abbreviation import few
 from flip.config.changes.disclosure import public_program
 from flip.config.values import UNLIMITED
 from flip.errors import HookFailed
 from flip.hooks.failure import HookError
 from flip.hooks.units import handle
-from flip.log import few
 from flip.programs.call import EventCall, no_executable, not_started
 from flip.programs.runner import HookCall, HookResult, run_group
 from flip.simulation.machine import Machine

@@ -27,6 +27,7 @@ from flip.guard.takeover import OrphanedHook
 from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress, is_macvlan
 from flip.membership.roster import Change, State
 from flip.node import Node
+from flip.points import Point
 from flip.programs.call import HookCall
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.simulation.beliefs import Beliefs
@@ -34,7 +35,7 @@ from flip.simulation.clock import Clock
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.distributions import Distribution, Uniform
 from flip.simulation.environment import Environment
-from flip.simulation.placement import Placement, Point, interfaces, units_of
+from flip.simulation.placement import Placement, interfaces, units_of
 from flip.simulation.reactor import WORK, VirtualReactor
 from flip.simulation.services import Services, SimulatedUnit, UnitState
 from flip.simulation.stack import Stack

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from flip.membership.roster import Change, State
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.services import SimulatedUnit
 from flip.wire.eligibility import EligibilityState
 

@@ -18,10 +18,10 @@ from flip.config import Config
 from flip.config.build import seen_by
 from flip.config.values import System
 from flip.kernel.interface import Address
+from flip.points import Point
 from flip.simulation.stack import Stack
 from flip.unit_names import instance
 
-Point = tuple[str, str]  # a system and one of its data points
 DETECTED = "eth0"  # where every machine finds the VIPs whose config names no interface
 # Each host's own addresses. With a prefix length of 0, their subnets contain any VIP.
 SUBNETS = (Address(DETECTED, "198.18.0.1", 0), Address(DETECTED, "100::1", 0))

@@ -15,9 +15,9 @@ import zlib
 from collections.abc import Iterable
 from typing import NamedTuple
 
+from flip.points import Point
 from flip.wire.messages import Record
 
-Point = tuple[str, str]  # system, datum
 Voters = tuple[str, ...]
 
 NAMED = 4  # data points that a record names per kind of defect, so that it fits into a datagram

@@ -23,7 +23,7 @@ from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.config import System
 from flip.config.values import Addressing
 from flip.errors import HookFailed
-from flip.guard.interface import Point
+from flip.points import Point
 from flip.programs.call import Hook, HookCall, HookResult
 from tests.configuration import system
 from tests.kernel.fake import FakeKernel

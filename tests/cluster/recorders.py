@@ -2,9 +2,9 @@
 
 from collections.abc import Collection
 
+from flip.points import Point
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 from tests.cluster.case import holdings
 

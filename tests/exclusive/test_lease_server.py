@@ -14,10 +14,11 @@ from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.exclusive.hold_down import VoterHoldDown
-from flip.exclusive.lease import Point, claims_hash, kept, voters_hash
+from flip.exclusive.lease import claims_hash, kept, voters_hash
 from flip.exclusive.lease_server import COMPLAINT_PAUSE, LeaseServer
 from flip.exclusive.voter import Voter
 from flip.journal.grant_store import Grant
+from flip.points import Point
 from flip.wire.messages import (
     AllGranted,
     CanGrant,

@@ -5,9 +5,10 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.exclusive.lease import Point, voters_hash
+from flip.exclusive.lease import voters_hash
 from flip.exclusive.voter import PendingGrant, Reply, Voter
 from flip.journal.grant_store import Grant
+from flip.points import Point
 from flip.wire.messages import ClaimNumber, GrantRequest
 from tests.configuration import config, system
 

@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip.guard
 from flip.guard.core import LOST
-from flip.guard.interface import ForcedRelease, Point, ReleaseStage
+from flip.guard.interface import ForcedRelease, ReleaseStage
 from flip.guard.messages import (
     Arm,
     Begin,
@@ -34,6 +34,7 @@ from flip.guard.messages import (
     encode,
 )
 from flip.guard.running import PASSED
+from flip.points import Point
 from flip.programs.call import Hook, HookCall
 from tests import phrases
 from tests.programs.protection import protect

@@ -2,7 +2,8 @@
 
 import struct
 
-from flip.membership.icmp import Kind, checksum
+from flip.checksum import checksum
+from flip.membership.icmp import Kind
 from flip.membership.witness import Answered
 
 

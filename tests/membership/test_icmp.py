@@ -9,16 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.membership.icmp import (
-    V4,
-    V6,
-    EchoReply,
-    Kind,
-    checksum,
-    read_reply,
-    request,
-    without_ip_header,
-)
+from flip.checksum import checksum
+from flip.membership.icmp import V4, V6, EchoReply, Kind, read_reply, request, without_ip_header
 from tests.membership.echoes import answer
 
 NONCES = st.integers(0, 2**64 - 1)

@@ -9,8 +9,8 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.abbreviation import LISTED
 from flip.alarms import Alarm, AlarmCode, Severity
-from flip.log import LISTED
 from flip.monitoring.history.alarm_registry import DELAY, AlarmRegistry, AlarmsMemory
 from flip.monitoring.history.events import plain
 from flip.monitoring.history.notify import variables

@@ -117,7 +117,7 @@ class SystemTestCase(SynchronousTestCase):
         """Run a pass as `Reconciler` does, and check that claims precede `alive`."""
         self.passes += 1
         assert self.passes < 50, "the reconciler never converges"
-        self.reconciler.acting = self.reconciler.has_quorum = self.acting
+        self.reconciler.gates.acting = self.reconciler.gates.has_quorum = self.acting
         self.reconciler.consider()
         before, claims = len(self.hooks.started), self.reconciler.claims()
         self.conflict_check.questions()

@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.log import LISTED
+from flip.abbreviation import LISTED
 from flip.reconciler.per_system.attempts import GAP, HookLog
 
 SHOWN = (LogLevel.info, LogLevel.error)

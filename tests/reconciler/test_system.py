@@ -38,7 +38,7 @@ class AcquisitionTests(SystemTestCase):
 
     def test_claim_is_made_and_recorded_before_the_hook(self) -> None:
         self.placement.owners, self.placement.wanted = {"a": "me"}, frozenset("a")
-        self.reconciler.acting = True
+        self.reconciler.gates.acting = True
         self.reconciler.mark("a")
         self.reconciler.consider()
         assert_that([self.hooks.started, self.claims()], equal_to([[], {"a": "TAKING"}]))

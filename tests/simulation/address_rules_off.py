@@ -13,7 +13,7 @@ from flip.addresses.vips.lifetimes import Lifetimes
 from flip.allocation.candidates import Candidates, candidates
 from flip.checks.health import HealthCheck
 from flip.exclusive import lease
-from flip.guard.interface import Point
+from flip.points import Point
 from flip.programs.groups import GroupCall
 from flip.reconciler.candidacy.failback import Failback
 from flip.reconciler.cluster import cluster_view as cluster_view

@@ -24,12 +24,13 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.abbreviation import LISTED
 from flip.addresses.vips.lifetimes import Lifetimes, RequestedLifetime
 from flip.addresses.vips.managed import LifetimeGroup, LifetimeTerm, ManagedAddresses, ManagedPoint
 from flip.errors import AddressError, HookFailed
-from flip.guard.interface import Point
 from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress, Renewal
-from flip.log import LISTED, Logger
+from flip.log import Logger
+from flip.points import Point
 from flip.timers import Timers
 
 RETRY = 0.5  # seconds before a failed renewal is retried

@@ -26,7 +26,6 @@ from flip.addresses.vips.detection import NOWHERE
 from flip.addresses.vips.jobs import AddressJob
 from flip.addresses.vips.managed import Assignment, ManagedAddresses, default_label
 from flip.errors import AddressError
-from flip.guard.interface import Point
 from flip.kernel.capabilities import marks
 from flip.kernel.interface import (
     AddAddress,
@@ -38,6 +37,7 @@ from flip.kernel.interface import (
     is_link_local,
 )
 from flip.log import Logger
+from flip.points import Point
 from flip.programs.call import HookCall
 
 _log = Logger(namespace="flip.addresses.assignment.provider")  # on whose behalf this module warns

@@ -44,9 +44,9 @@ from flip.addresses.vips.managed import (
     assignment,
 )
 from flip.errors import AddressError, HookFailed
-from flip.guard.interface import Point
 from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress
 from flip.log import Logger
+from flip.points import Point
 from flip.programs.call import CONTINUITY, HookCall, HookResult
 from flip.timers import Timers
 

@@ -19,9 +19,9 @@ from flip.addresses.assignment.maintainer import EARLY, AddressMaintainer
 from flip.addresses.vips.lifetimes import Lifetimes
 from flip.addresses.vips.managed import LifetimeGroup, ManagedAddresses, ManagedPoint
 from flip.errors import HookFailed
-from flip.guard.interface import Point
 from flip.membership.repeat import repeating
 from flip.observers import isolated
+from flip.points import Point
 from flip.timers import Timers
 
 MIN_GAIN = 0.25  # minimum seconds by which a renewal must extend a lifetime

@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.addresses.assignment.maintainer import AddressMaintainer, PointObserver
 from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.durations import backoff
-from flip.guard.interface import Point
 from flip.kernel.addressing.subnet_routes import has_route
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan
-from flip.log import few
+from flip.points import Point
 from flip.timers import Timers
 
 FIRST_PAUSE = 0.1  # seconds of backoff for an address that keeps vanishing

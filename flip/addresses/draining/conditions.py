@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.vips.view import ViewHolder
-from flip.guard.interface import Point
+from flip.points import Point
 from flip.reconciler.reconciler import Reconciler
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState

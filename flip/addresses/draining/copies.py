@@ -22,7 +22,6 @@ from flip.addresses.draining.reports import DrainingReports
 from flip.addresses.vips.jobs import AddressJob
 from flip.config.packet_size import DRAINING_SIZE
 from flip.errors import AddressError
-from flip.guard.interface import Point
 from flip.kernel.draining.interface import DrainingKernel
 from flip.kernel.interface import (
     COPY_LABEL,
@@ -32,6 +31,7 @@ from flip.kernel.interface import (
     RemoveAddress,
 )
 from flip.log import Logger
+from flip.points import Point
 from flip.wire.claims import Phase
 from flip.wire.draining import MOST_IPS, DrainingOffer, encode_draining
 

@@ -9,9 +9,9 @@ from typing import Protocol
 from twisted.internet.interfaces import IReactorTime
 
 from flip.abbreviation import few
-from flip.guard.interface import Point
 from flip.journal.journal import EventDetails
 from flip.plurals import quantity
+from flip.points import Point
 
 DRAINED = "connections-drained"
 FAILED = "draining-failed"

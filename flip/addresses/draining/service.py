@@ -22,10 +22,10 @@ from flip.addresses.draining.progress import DrainingProgress
 from flip.addresses.draining.reports import DrainingLog, DrainingReports
 from flip.addresses.vips.jobs import AddressJob
 from flip.addresses.vips.view import ViewHolder, data_of
-from flip.guard.interface import Point
 from flip.kernel.interface import Kernel
 from flip.log import Logger
 from flip.membership.roster import Roster
+from flip.points import Point
 from flip.reconciler.reconciler import Reconciler
 from flip.timers import Timers
 

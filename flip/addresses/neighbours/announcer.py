@@ -27,6 +27,7 @@ from flip.config import System
 from flip.kernel.interface import Address, AnnouncementKind
 from flip.log import Logger
 from flip.membership.repeat import repeating
+from flip.throttle import Throttle
 from flip.timers import Timers
 
 # Late repeats, in seconds after an address is added; they outlast any switch's forwarding delay.
@@ -89,7 +90,7 @@ class Announcer:
         self._timers = Timers(clock)
         self._incomplete: list[Address] = []  # announced with only one kind of packet so far
         self._last_sent = -PAUSE  # the time of the last burst; the first one need not wait
-        self._reported = -LOG_INTERVAL  # when a failure was last logged
+        self._log_throttle = Throttle(clock.seconds, LOG_INTERVAL)
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration; the remaining rounds of a series follow its new schedule."""
@@ -245,9 +246,7 @@ class Announcer:
             self._kernel.announce(held, kind).addErrback(self._failed)
 
     def _failed(self, failure: Failure) -> None:
-        now = self._clock.seconds()
-        if now - self._reported >= LOG_INTERVAL:
-            self._reported = now
+        if self._log_throttle.allows():
             _log.error(
                 "cannot announce addresses, so neighbours may keep sending to the previous owner:"
                 " {error}",

@@ -24,14 +24,15 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.abbreviation import few
 from flip.addresses.neighbours.gate import Transmitter
 from flip.addresses.vips.managed import assignment
 from flip.config import System
 from flip.errors import HookFailed
-from flip.guard.interface import Point
 from flip.kernel.interface import Address
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Roster, State
+from flip.points import Point
 from flip.process.memories import Memory
 from flip.timers import Timers
 

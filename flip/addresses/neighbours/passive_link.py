@@ -24,6 +24,7 @@ from flip.addresses.vips.view import ViewHolder
 from flip.errors import AddressError
 from flip.kernel.interface import Address, AnnouncementKind, Kernel, Macvlan, is_macvlan
 from flip.log import Logger
+from flip.throttle import Throttle
 from flip.timers import Timers
 
 ROUNDS = 2  # probes per address and check
@@ -147,7 +148,7 @@ class PassiveLink:
         self._checks_without_owner = 0  # in a row, of contested addresses, without any reply
         self._checks_without_neighbour = 0  # in a row, in which no neighbour answered
         self._earliest = clock.seconds()  # start of the next check
-        self._reported = -LOG_INTERVAL  # when a failure was last logged
+        self._log_throttle = Throttle(clock.seconds, LOG_INTERVAL)
         self._timers = Timers(clock)
         self._timers.start(0, self._begin)
 
@@ -359,9 +360,7 @@ class PassiveLink:
         if isinstance(failure.value, FirstError):
             failure = failure.value.subFailure
         failure.trap(AddressError)
-        now = self._clock.seconds()
-        if not self._timers.stopped and now - self._reported >= LOG_INTERVAL:
-            self._reported = now
+        if not self._timers.stopped and self._log_throttle.allows():
             _log.error(
                 "cannot probe or announce on {interface}, so neighbours may not find this node's"
                 " VIPs until it has quorum: {error}",

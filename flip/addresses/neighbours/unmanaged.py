@@ -15,6 +15,7 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.addresses.vips.managed import ManagedAddresses, default_label, placed
 from flip.addresses.vips.view import ConfiguredVip, ViewHolder, data_of, has_virtual_mac
 from flip.advice import command
@@ -26,7 +27,6 @@ from flip.kernel.addressing.table import Table
 from flip.kernel.blocking import listed
 from flip.kernel.capabilities import marks
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_copy, is_macvlan
-from flip.log import few
 from flip.timers import Timers
 
 CHECK_DELAY = 1.0  # seconds before a new address is checked; by then flip has recorded its own

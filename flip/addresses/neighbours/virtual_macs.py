@@ -14,9 +14,10 @@ from twisted.python.failure import Failure
 
 from flip.addresses.neighbours.gate import Transmitter
 from flip.addresses.vips.managed import ManagedAddresses
-from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel, Macvlan, is_macvlan, parent_of
 from flip.log import Logger
+from flip.points import Point
+from flip.throttle import Throttle
 from flip.timers import Timers
 
 INTERVAL = 1.0  # seconds between two frames from a virtual MAC, as in VRRP
@@ -81,7 +82,7 @@ class VirtualMacRefresh:
         self._refreshed = refreshed
         self._points: dict[Point, None] = {}
         self._timers = Timers(clock)
-        self._reported = -LOG_INTERVAL  # when a failure was last logged
+        self._log_throttle = Throttle(clock.seconds, LOG_INTERVAL)
 
     def acquired(self, points: Iterable[Point]) -> None:
         """Refresh the virtual MACs of these data points for as long as they are held."""
@@ -116,9 +117,7 @@ class VirtualMacRefresh:
         self._refreshed(held)
 
     def _failed(self, failure: Failure) -> None:
-        now = self._clock.seconds()
-        if now - self._reported >= LOG_INTERVAL:
-            self._reported = now
+        if self._log_throttle.allows():
             _log.error(
                 "cannot refresh a virtual MAC, so switches may forget it: {error}",
                 error=failure.getErrorMessage(),

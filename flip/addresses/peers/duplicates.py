@@ -13,6 +13,7 @@ from itertools import islice
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.addresses.neighbours.conflicts import AT_ONCE, ConflictDetector, Duplicates
 from flip.addresses.neighbours.gate import AnnouncementGate
 from flip.addresses.peers.peer_probes import PeerProbes
@@ -20,9 +21,9 @@ from flip.addresses.vips.managed import ManagedAddresses
 from flip.addresses.vips.view import ViewHolder
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.errors import AddressError
-from flip.guard.interface import Point
 from flip.kernel.interface import Kernel
-from flip.log import Logger, few
+from flip.log import Logger
+from flip.points import Point
 from flip.timers import Timers
 
 SWEEP = 5.0  # seconds between two steps of the sweep

@@ -21,9 +21,9 @@ from twisted.python.failure import Failure
 
 from flip.addresses.vips.managed import Assignment, ManagedAddresses, ManagedPoint
 from flip.addresses.vips.view import ViewHolder
-from flip.guard.interface import Point
 from flip.kernel.interface import Kernel
 from flip.log import Logger
+from flip.points import Point
 from flip.reconciler.reconciler import Reconciler
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause

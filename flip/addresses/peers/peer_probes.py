@@ -38,11 +38,11 @@ from flip.addresses.peers.resolution import (
 from flip.addresses.peers.verifier import Verifier
 from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.addresses.vips.view import ViewHolder
-from flip.guard.interface import Point
 from flip.kernel.interface import Address, Kernel, can_probe
 from flip.kernel.netlink.rtnetlink import pack
 from flip.membership.datagram import GossipProtocol
 from flip.membership.roster import NO_CLAIMS, Change, Roster, State
+from flip.points import Point
 from flip.process.memories import Memory
 from flip.timers import Timers
 from flip.wire.claims import Phase, differing

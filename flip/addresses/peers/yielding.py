@@ -18,6 +18,7 @@ from random import Random
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.addresses.neighbours.conflicts import (
     HELD_INTERVAL,
     ConditionLog,
@@ -29,9 +30,8 @@ from flip.addresses.vips.managed import Assignment, assignment
 from flip.addresses.vips.view import ViewHolder
 from flip.config.kernel_expiry import lateness
 from flip.config.sections.address_settings import sweep
-from flip.guard.interface import Point
-from flip.log import few
 from flip.membership.roster import Roster, State
+from flip.points import Point
 from flip.process.memories import Memory
 from flip.reconciler.cluster.cluster_view import ClusterView, by_system
 from flip.timers import Timers

@@ -22,15 +22,16 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.addresses.vips.managed import ManagedAddresses, placed
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import System, values
 from flip.config.sections.address_settings import UNDETECTED
 from flip.errors import HookFailed, InterfaceUndetected
-from flip.guard.interface import Point
 from flip.kernel.interface import Address, Assigned, Kernel, Link, link_problem
 from flip.kernel.subnets import Subnets, attaches, subnets_of
-from flip.log import Logger, few
+from flip.log import Logger
+from flip.points import Point
 from flip.process.memories import Memory
 from flip.programs.call import HookCall
 from flip.reconciler.candidacy.eligibility import Eligibility

@@ -16,8 +16,8 @@ from twisted.internet.defer import Deferred
 from flip.addresses.vips.lifetimes import RequestedLifetime
 from flip.addresses.vips.managed import Assignment
 from flip.errors import AddressError, HookFailed
-from flip.guard.interface import Point
 from flip.kernel.interface import AddAddress, Address, RemoveAddress
+from flip.points import Point
 from flip.programs.call import HookCall, HookResult
 
 

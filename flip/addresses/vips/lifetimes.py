@@ -30,7 +30,7 @@ from flip.config import System
 from flip.config.sections.address_settings import sweep
 from flip.errors import HookFailed
 from flip.exclusive.lease import LeaseTerms
-from flip.guard.interface import Point
+from flip.points import Point
 
 LEAD = 0.05  # seconds by which a timer fires early, so as not to miss a whole-second boundary
 SHORTEST = 1  # second; 0 would be invalid

@@ -77,7 +77,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
     """Print the changes, the warnings, and whether the move was committed."""
-    from flip.log import few
+    from flip.abbreviation import few
     from flip.reconfiguration.summary import move_lines
 
     # The answer also has the moves that would follow if a silent node were lost.

@@ -60,7 +60,7 @@ LABELS = {
     "second": "second primary",
 }
 Status: TypeAlias = "NodeStatus"
-Point = Mapping[str, Any]  # the ownership of one data point, in the answer to ``where``
+Ownership = Mapping[str, Any]  # of one data point, in the answer to ``where``
 
 
 def add(subparsers: Any) -> None:
@@ -628,7 +628,7 @@ def show_owners(answer: Mapping[str, Any], page: Page) -> None:
         page.line("no data points")
 
 
-def _show_point(point: Point, page: Page, *, in_touch: bool) -> None:
+def _show_point(point: Ownership, page: Page, *, in_touch: bool) -> None:
     name = Cell(f"{point['datum']} ({point['system']})", "bold")
     arrival = point["since"]  # the event in which the owner acquired it
     next_owner = point["next"]
@@ -656,7 +656,7 @@ def _show_point(point: Point, page: Page, *, in_touch: bool) -> None:
         page.line("next owner: none, because no other node can take over")
 
 
-def _servers(point: Point) -> Cell:
+def _servers(point: Ownership) -> Cell:
     """Return a cell that lists the claiming nodes, noting transitions and unreachable nodes."""
     owners = []
     for id, phase in point["servers"].items():
@@ -669,7 +669,7 @@ def _servers(point: Point) -> Cell:
     return Cell(", ".join(owners), "red" if point["unreached"] or point.get("broken") else "green")
 
 
-def _show_points(points: list[Point], more: int, page: Page) -> None:
+def _show_points(points: list[Ownership], more: int, page: Page) -> None:
     rows: list[Row] = [["DATA POINT", "SYSTEM", "OWNER"]]
     for point in points:
         vacant = Cell("DISABLED", "yellow") if point.get("disabled") else Cell("NONE", "bold red")

@@ -83,7 +83,7 @@ def run(args: argparse.Namespace) -> int:
 def _purpose(config: Config) -> str:
     """Describe the node that a valid file configures."""
     if config.joining:
-        from flip.log import few
+        from flip.abbreviation import few
 
         others = few([id for id in config.servers if id != config.id])
         return f"joining: node {config.id} fetches the cluster configuration from {others}"
@@ -281,8 +281,8 @@ def _watchdog_problems(config: Config) -> Iterator[ValidationIssue]:
 
 def _vip_problems(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each host setting, interface or address that keeps VIPs from working."""
+    from flip.abbreviation import few
     from flip.consensus.host import LocalHost
-    from flip.log import few
     from flip.reconfiguration.inspection import detected_systems, rejections, sets_addresses
 
     host = LocalHost(str(config.path))

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from ipaddress import ip_address, ip_network
 
+from flip.abbreviation import few
 from flip.addresses.diagnosis.links import vips_by_interface
 from flip.addresses.diagnosis.subnet_mismatch import HostNetwork, mismatch
 from flip.addresses.vips.view import data_of
@@ -18,7 +19,6 @@ from flip.config.locations import ValidationIssue
 from flip.errors import AddressError
 from flip.kernel.blocking import listed
 from flip.kernel.interface import Address
-from flip.log import few
 
 
 def subnet_warnings(config: Config) -> Iterator[ValidationIssue]:

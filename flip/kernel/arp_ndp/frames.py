@@ -11,6 +11,8 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator
 
+from flip.checksum import checksum
+
 _ETHERTYPE_IPV4 = 0x0800
 ETHERTYPE_ARP = 0x0806
 ETHERTYPE_RARP = 0x8035
@@ -131,14 +133,6 @@ def solicitation_to(
     body = _DISCOVERY_HEADER.pack(NEIGHBOUR_SOLICITATION, 0, 0, 0) + neighbour
     destination = SOLICITED_NODE + neighbour[-3:]
     return discovery(mac, address, destination, body + _option(SOURCE_LINK_LAYER, mac), broadcast)
-
-
-def checksum(data: bytes) -> int:
-    """Return the Internet checksum (RFC 1071) of an even number of bytes."""
-    total: int = sum(struct.unpack(f"!{len(data) // 2}H", data))
-    while total >> 16:
-        total = (total & 0xFFFF) + (total >> 16)
-    return ~total & 0xFFFF
 
 
 def _option(kind: int, mac: bytes) -> bytes:

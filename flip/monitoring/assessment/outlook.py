@@ -6,6 +6,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import NamedTuple
 
+from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
 from flip.allocation.candidates import Candidates, candidates, replicates
 from flip.allocation.preferences import preferences_of
@@ -13,9 +14,9 @@ from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.config.build import Layout
 from flip.exclusive.lease import majority
-from flip.log import few
 from flip.membership.quorum import can_vote_down, has_quorum
 from flip.plurals import portion
+from flip.points import Point
 from flip.reconciler.outdated.config_ranks import outdated_among
 from flip.wire.claims import Phase
 from flip.wire.eligibility import (
@@ -26,7 +27,7 @@ from flip.wire.eligibility import (
     is_excluded_by_setting,
     penalties,
 )
-from flip.wire.impairments import Impairments, Point
+from flip.wire.impairments import Impairments
 from flip.wire.messages import Record, Status
 from flip.wire.summaries import COMPLETE, comparison_of
 

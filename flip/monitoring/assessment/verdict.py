@@ -20,15 +20,16 @@ from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import NamedTuple
 
+from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.config.build import Layout
-from flip.log import few
 from flip.monitoring.assessment.outlook import ADD_VOTE as ADD_VOTE
 from flip.monitoring.assessment.outlook import NAMED, ClusterOutlook, data_in, exclusion_of
 from flip.monitoring.assessment.outlook import ServerView as ServerView
 from flip.monitoring.assessment.status_types import DataStatus
+from flip.points import Point
 from flip.wire import impairments
 from flip.wire.claims import Phase
 from flip.wire.eligibility import (
@@ -36,7 +37,7 @@ from flip.wire.eligibility import (
     has_failing_check,
     is_excluded_by_setting,
 )
-from flip.wire.impairments import Impairments, Point
+from flip.wire.impairments import Impairments
 
 
 class Transitions(NamedTuple):

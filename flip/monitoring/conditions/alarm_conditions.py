@@ -8,10 +8,10 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
+from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
 from flip.consensus.older_nodes import outdated
 from flip.consensus.stopping import obstructing
-from flip.log import few
 from flip.monitoring.conditions import disabled_systems, service_alarms
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status, lease_status

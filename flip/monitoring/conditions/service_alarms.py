@@ -13,8 +13,8 @@ from flip.monitoring.assessment.problems import NAMED, failing_data, with_shorta
 from flip.monitoring.assessment.status_types import DataStatus
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import data_status, server_view
+from flip.points import Point
 from flip.wire.eligibility import has_failing_check
-from flip.wire.impairments import Point
 
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:

@@ -8,9 +8,10 @@ from typing import ClassVar
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import LISTED
 from flip.alarms import Alarm, AlarmCode, Severity
 from flip.journal.journal import EventDetails, Journal
-from flip.log import LISTED, Logger
+from flip.log import Logger
 from flip.plurals import quantity
 from flip.process.memories import Memory
 from flip.timers import Timers

@@ -7,10 +7,11 @@ from collections.abc import Callable
 from constantly import NamedConstant
 from twisted.logger import LogLevel
 
+from flip.abbreviation import few
 from flip.config import ConfigSource
 from flip.journal.journal import EventDetails, Journal
 from flip.journal.store import NOTHING
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.membership.member import OPERATOR, PREVIOUS_RUN, counted, describe_votes
 from flip.membership.roster import Change, State
 from flip.membership.service import Membership

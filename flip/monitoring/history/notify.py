@@ -21,11 +21,12 @@ from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.errors import NotifyTestFailed
 from flip.journal.journal import Event, EventDetails, Journal
 from flip.journal.store import ProgramFailure
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.monitoring.history.events import EventLog, EventSubscriber, plain
 from flip.monitoring.movement.move_messages import RELEASED, TAKEN
 from flip.plurals import quantity

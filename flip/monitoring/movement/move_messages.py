@@ -5,8 +5,8 @@ from __future__ import annotations
 from constantly import NamedConstant
 from twisted.logger import LogLevel
 
+from flip.abbreviation import few
 from flip.journal.journal import Event, EventDetails
-from flip.log import few
 from flip.monitoring.movement.handovers import PLANNED, REQUESTED
 from flip.monitoring.movement.move_causes import REANNOUNCED, VACANT
 

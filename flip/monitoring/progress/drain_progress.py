@@ -13,8 +13,8 @@ from collections.abc import Iterator, Sequence
 from itertools import starmap
 from typing import Literal, NamedTuple
 
+from flip.abbreviation import few
 from flip.config.declarations import ONE_OWNER
-from flip.log import few
 from flip.monitoring.assessment.problems import NAMED, describe_drained
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import step_allowance
@@ -28,9 +28,9 @@ from flip.monitoring.reports.draining_status import awaited_connections, describ
 from flip.monitoring.reports.impairments import PROGRAM_ALARMS
 from flip.monitoring.reports.lease_status import why_kept
 from flip.monitoring.reports.status import data_status, pause_caveat, server_view
+from flip.points import Point
 from flip.wire.claims import Phase
 from flip.wire.eligibility import ExclusionCause, is_drained
-from flip.wire.impairments import Point
 
 
 class DrainProgress(NamedTuple):

@@ -12,8 +12,8 @@ from typing import NamedTuple
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import Arrivals, arrivals
 from flip.monitoring.reports.status import server_view
+from flip.points import Point
 from flip.wire.claims import Phase
-from flip.wire.impairments import Point
 
 PointsByNode = dict[str, list[Point]]  # without empty lists
 

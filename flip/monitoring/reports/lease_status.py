@@ -5,12 +5,12 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
 
+from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
 from flip.consensus.acceptor_set import AcceptorSet
 from flip.consensus.barriers import blocking_voters
 from flip.consensus.revision import Revision
 from flip.exclusive.lease_permit import LeasePermit
-from flip.log import few
 from flip.monitoring.assessment.status_types import Granted, GrantsStatus, PointStatus, Voting
 from flip.monitoring.parts import NodeParts
 from flip.plurals import portion

@@ -7,7 +7,8 @@ from collections.abc import Callable
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.log import Logger, few
+from flip.abbreviation import few
+from flip.log import Logger
 from flip.monitoring.assessment.problems import describe_disabled
 from flip.monitoring.parts import NodeParts
 from flip.plurals import portion, quantity
@@ -226,7 +227,7 @@ def _awaited_in(system: SystemReconciler, view: ClusterView, me: str) -> str | N
     name = system.system.name
     if system.system.disabled:
         return f"the resources of {name} to stop" if system.claims() else None
-    if not system.acting:
+    if not system.gates.acting:
         return f"the health check and placement of {name}"
     return None if _at_rest(system, view, me) else f"the resources of {name} to reach their owners"
 

@@ -14,11 +14,12 @@ from collections.abc import Callable, Iterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
 from flip.config import Config, System
 from flip.config.resources import origins, resources_by_system
 from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.process.memories import Memory
 from flip.reconciler.candidacy import role_states
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion

@@ -36,11 +36,12 @@ from typing import NamedTuple
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
 from flip.config import Config
 from flip.config.resources import ResourceSlot, exclusive_slots, slots
 from flip.journal.journal import Journal
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.membership.roster import Change, Claims
 from flip.process.memories import Memory
 from flip.reconciler.cluster.cluster_view import Point, by_system

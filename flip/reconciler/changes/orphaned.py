@@ -14,9 +14,10 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.abbreviation import LISTED
 from flip.config.values import UNLIMITED
 from flip.journal.journal import Held, Journal
-from flip.log import LISTED, Logger
+from flip.log import Logger
 from flip.process.memories import Memory
 from flip.programs.call import Hook, HookCall, HookResult, pause
 from flip.programs.runner import Runner

@@ -16,9 +16,9 @@ from itertools import repeat
 
 from flip.config import Config
 from flip.membership.roster import NO_CLAIMS, Change
+from flip.points import Point
 from flip.wire.claims import Phase, differing
 
-Point = tuple[str, str]  # system, datum
 _Claimants = defaultdict[str, dict[str, Phase]]  # of one system, by data point and peer
 
 

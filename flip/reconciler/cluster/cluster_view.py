@@ -19,8 +19,8 @@ from flip.allocation.candidates import Candidates, candidates, least_penalized
 from flip.config import Config, ConfigHolder, System
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import NO_CLAIMS, Change, Roster
+from flip.points import Point as Point
 from flip.reconciler.cluster.claim_index import ClaimIndex
-from flip.reconciler.cluster.claim_index import Point as Point
 from flip.reconciler.cluster.cohosts import Cohosts
 from flip.reconciler.cluster.exiting_voters import is_exiting, needed_exiting_voters
 from flip.reconciler.cluster.node_states import NodeStates, eligibility_fields

@@ -20,12 +20,12 @@ from twisted.internet.defer import Deferred, gatherResults, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from flip.abbreviation import few
 from flip.config import System
 from flip.container import Remedy
 from flip.errors import CannotRestart
 from flip.exclusive.lease import RENEWALS, LeaseTerms, majority
 from flip.journal.journal import Journal
-from flip.log import few
 from flip.membership.service import Membership
 from flip.process.memories import Memories
 from flip.reconciler.departure.shutdown import HANDOVER_LIMIT, RetryPolicy, awaited_releases

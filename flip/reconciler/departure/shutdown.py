@@ -20,9 +20,10 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from flip.abbreviation import few
 from flip.config import System
 from flip.guard.running import LONGEST
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.plurals import quantity
 from flip.programs.escalation import GRACE
 from flip.programs.queue import ProgramControl

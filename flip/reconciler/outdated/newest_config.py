@@ -15,10 +15,10 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
+from flip.abbreviation import few
 from flip.config import Config
 from flip.config.build import ABOVE_FILES
 from flip.exclusive.lease import majority
-from flip.log import few
 from flip.membership.roster import Roster
 from flip.reconciler.outdated.config_ranks import ConfigRanks
 from flip.reconciler.outdated.summaries import unchanged_data

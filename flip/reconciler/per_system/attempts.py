@@ -17,11 +17,12 @@ from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.abbreviation import LISTED
 from flip.durations import Durations
 from flip.errors import HookFailed
 from flip.exclusive.permit import Permit, UnrestrictedPermit
 from flip.journal.journal import EventDetails, Journal
-from flip.log import LISTED, Logger, debugging
+from flip.log import Logger, debugging
 from flip.plurals import quantity
 from flip.programs.call import Hook, HookCall, HookResult, is_absent
 from flip.programs.hooks import is_own

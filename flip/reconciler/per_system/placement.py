@@ -15,6 +15,7 @@ from operator import ne
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import LISTED
 from flip.allocation.candidates import (
     Candidates,
     PlacementMode,
@@ -27,7 +28,7 @@ from flip.allocation.candidates import (
 from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
-from flip.log import LISTED, Logger
+from flip.log import Logger
 from flip.plurals import portion
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.local.hook_queue import PassScheduler

@@ -81,6 +81,7 @@ class SystemReconciler:
     :param conflict_check: detects concurrent claims in systems without leases.
     :param verify_runner: runs the `verify` hook; differs from `runner` in exclusive systems.
     :param is_healthy: returns whether no fault makes this node ineligible for the system.
+    :ivar gates: what this node may and must do with all of the system's data points.
     :ivar dropped: the data points whose claims were dropped; `Reconciler` clears it in each pass.
     :ivar overlapped: the data points that wait for this node's release of a former one (`Overlap`).
     """
@@ -113,7 +114,7 @@ class SystemReconciler:
         self._conflict_check = conflict_check
         self._permit = permit
         self._voter_poll = voter_poll
-        self._gates = SystemGates(cluster_view, placement, journal)
+        self.gates = SystemGates(cluster_view, placement, journal)
         self._due = UniqueQueue(scheduler)
         self._configure(resource_table.system)
         self._handover = ReleasePacing(resource_table, clock, scheduler, cluster_view, placement)
@@ -124,7 +125,7 @@ class SystemReconciler:
             concurrency=lambda: concurrency(self.system),
             stuck_after=lambda: stuck_after(self.system),
         )
-        self._stops = PlannedStops(resource_table, cluster_view, self._gates, permit, is_healthy)
+        self._stops = PlannedStops(resource_table, cluster_view, self.gates, permit, is_healthy)
         vip_first = VipFirst(
             resource_table, runner, verify_runner, self._stops.is_planned, self._ends_start
         )
@@ -206,40 +207,13 @@ class SystemReconciler:
                 self.postpone(datum, holding, RETURN_TIME)
 
     @property
-    def acting(self) -> bool:
-        """True while this node may acquire and release resources (R1)."""
-        return self._gates.acting
-
-    @acting.setter
-    def acting(self, value: bool) -> None:
-        self._gates.acting = value
-
-    @property
     def ending(self) -> bool:
         """True while this node is releasing everything; `SystemGates` has the reasons."""
-        return self._gates.ending
+        return self.gates.ending
 
     @ending.setter
     def ending(self, value: bool) -> None:
-        self._gates.ending = value
-
-    @property
-    def has_quorum(self) -> bool:
-        """True while this node has quorum."""
-        return self._gates.has_quorum
-
-    @has_quorum.setter
-    def has_quorum(self, value: bool) -> None:
-        self._gates.has_quorum = value
-
-    @property
-    def _releases(self) -> bool:
-        """`SystemGates.releases`, for the subclass in `flip.adapters.holdings_system`."""
-        return self._gates.releases
-
-    @_releases.setter
-    def _releases(self, value: bool) -> None:
-        self._gates.releases = value
+        self.gates.ending = value
 
     @property
     def hooks(self) -> Mapping[str, Hook]:
@@ -319,7 +293,7 @@ class SystemReconciler:
         """
         self._mark_own(self.placement.update())
         self._conflict_check.observe(self.system.name, self.placement)
-        gates_changed = self._gates.update(self.system, readiness, state, giving_way)
+        gates_changed = self.gates.update(self.system, readiness, state, giving_way)
         if readiness.leaves(self.system.name):
             self._handover.hurry()
         self._stops.update()
@@ -524,7 +498,7 @@ class SystemReconciler:
 
     def _ends_start(self, datum: str, holding: Holding) -> bool:
         """Return whether a start is in vain; an isolated node keeps at most what it has held."""
-        is_cut_off = self._gates.isolated and holding.phase is Phase.TAKING
+        is_cut_off = self.gates.isolated and holding.phase is Phase.TAKING
         return is_cut_off or self._situations().ends_start(datum, holding)
 
     def _interrupt(self, datum: str, holding: Holding, situations: Situations) -> None:
@@ -582,7 +556,7 @@ class SystemReconciler:
             self.mark((datum,))  # no peer to consult: proceed once the claim is published
 
     def _situations(self) -> Situations:
-        gates = self._gates
+        gates = self.gates
         return Situations(
             self.system,
             self._cluster_view,
@@ -606,9 +580,9 @@ class SystemReconciler:
             return False
         # Retries and re-announcements do not change ownership, so R1 allows them. Waiting until
         # this node is ready would leave the resource unreachable.
-        stays_here = self._gates.has_quorum and datum in self.wanted
+        stays_here = self.gates.has_quorum and datum in self.wanted
         is_retry = holding.error is not None
-        return self._gates.acting or holding.adopted or stays_here or is_retry
+        return self.gates.acting or holding.adopted or stays_here or is_retry
 
     def _release(self, datum: str, holding: Holding) -> None:
         """Claim a data point as releasing, and queue its `down`."""

@@ -23,9 +23,10 @@ from __future__ import annotations
 
 import enum
 
+from flip.abbreviation import few
 from flip.config import System
 from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.reconciler.candidacy.readiness import Readiness
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.outdated.whole_systems import SERVING

@@ -17,10 +17,11 @@ from typing import Literal, NamedTuple
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import LISTED
 from flip.config import System
 from flip.errors import HookFailed
 from flip.journal.journal import EventDetails, Journal
-from flip.log import LISTED, Logger
+from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.programs.call import VERIFY_SERVICE, HookCall, HookResult
 from flip.programs.runner import Provider, Runner

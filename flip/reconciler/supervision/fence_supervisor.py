@@ -15,7 +15,8 @@ from collections.abc import Callable
 from twisted.internet.interfaces import IReactorTime
 
 from flip.alarms import AlarmCode, ReportAlarm
-from flip.guard.interface import Guard, Point
+from flip.guard.interface import Guard
+from flip.points import Point
 from flip.reconciler.reconciler import Reconciler
 from flip.timers import Timers
 from flip.wire.eligibility import ExclusionCause

@@ -20,7 +20,8 @@ from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred, succeed
 
-from flip.guard.interface import Deadline, ForcedRelease, Guard, GuardHealth, Point
+from flip.guard.interface import Deadline, ForcedRelease, Guard, GuardHealth
+from flip.points import Point
 from flip.programs.call import HookCall, HookResult
 from flip.programs.services import run_with_service
 

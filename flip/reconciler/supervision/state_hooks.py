@@ -20,11 +20,12 @@ from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, S
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config
 from flip.journal.journal import Journal
 from flip.journal.store import ProgramFailure, ReleaseDuty
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.process.memories import Memory
 from flip.programs.call import EventCall, Hook
 from flip.programs.listing import NO_SYSTEMS, ResourceListing, identity

@@ -20,13 +20,14 @@ from collections.abc import Callable, Sequence
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.abbreviation import few
 from flip.config import Config, System
 from flip.config.resources import system_origins
 from flip.exclusive.lease import majority
 from flip.exclusive.lease_client import LeaseClient
 from flip.exclusive.voter_poll import VoterPoll
 from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger, few
+from flip.log import Logger
 from flip.process.memories import Memory
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.reconciler import Reconciler

@@ -14,12 +14,12 @@ import math
 from collections import defaultdict
 from functools import partial
 
+from flip.points import Point
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth, holds
 from flip.simulation.invariants.truth import lease_of as lease_of  # a released name here
 from flip.simulation.lifetimes import longest_delay
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.claims import Phase
 

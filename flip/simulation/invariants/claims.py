@@ -9,11 +9,11 @@ from __future__ import annotations
 from flip.membership.detector import rotation
 from flip.membership.roster import Change
 from flip.node import Node
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import STRETCH, GroundTruth
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.claims import Phase
 from flip.wire.messages import Status

@@ -9,8 +9,9 @@ from flip.config import Config, System
 from flip.config.resources import resource_of
 from flip.membership.detector import rotation
 from flip.membership.health import WORST
+from flip.points import Point
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point, units_of
+from flip.simulation.placement import units_of
 from flip.simulation.world import World
 
 _LONGEST_PROBE = 1 + WORST  # in units of `ping_timeout`, at the worst local health score

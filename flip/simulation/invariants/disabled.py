@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from flip.points import Point
 from flip.programs.call import HookCall
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 
 NOTICE = 1.0  # seconds in which a node begins the next stop

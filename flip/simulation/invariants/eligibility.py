@@ -14,6 +14,7 @@ from flip.config import Config
 from flip.config.resources import slots
 from flip.config.values import Check
 from flip.membership.roster import Change
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.simulation.health import (
     is_pausable,
@@ -29,7 +30,7 @@ from flip.simulation.invariants.lost_voters import has_given_way
 from flip.simulation.invariants.outdated import rank_of, supersedes
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point, provided
+from flip.simulation.placement import provided
 from flip.simulation.world import World
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from flip.config import Config, System
 from flip.node import Node
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.simulation.health import advertised_penalty, unimpaired
 from flip.simulation.invariants.eligibility import SLACK, begins, releases_alone
@@ -18,7 +19,6 @@ from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.outdated import rank_of, supersedes
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
 

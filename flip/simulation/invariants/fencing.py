@@ -9,12 +9,12 @@ from __future__ import annotations
 
 import math
 
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.reconciler.departure.voter_exit import LIMIT
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.reactor import WORK
 from flip.simulation.world import World
 from flip.wire.eligibility import ExclusionCause, exclusion_cause

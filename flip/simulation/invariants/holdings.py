@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from flip.membership.roster import Change
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.reconciler.local.holding import broken_rules
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.claims import differing
 

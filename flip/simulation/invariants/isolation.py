@@ -5,12 +5,12 @@ from __future__ import annotations
 import math
 
 from flip.membership.detector import rotation
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.detection import SLACK, detection_bound
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import STRETCH, GroundTruth, queueing
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.claims import Phase
 from flip.wire.messages import Status

@@ -14,11 +14,11 @@ from collections.abc import Collection, Iterable
 from flip.config import Config
 from flip.exclusive.lease import majority
 from flip.membership.roster import Change
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth, queueing
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
 from flip.wire.messages import CONFIG_SUMMARIES

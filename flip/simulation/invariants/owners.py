@@ -15,6 +15,7 @@ from flip.config import System
 from flip.exclusive.lease import DRIFT
 from flip.guard.takeover import EVICTION
 from flip.membership.probe import TRIES
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.fencing import is_fenced
@@ -22,7 +23,6 @@ from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, STRETCH, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
-from flip.simulation.placement import Point
 from flip.simulation.reactor import WORK
 from flip.simulation.world import World
 

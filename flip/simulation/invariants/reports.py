@@ -10,12 +10,12 @@ from typing import NamedTuple
 from flip.journal.journal import EventDetails
 from flip.membership.detector import rotation
 from flip.monitoring.movement.move_messages import TAKEN
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.simulation.health import true_health
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import DRIFT, GroundTruth
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.eligibility import EligibilityState
 

@@ -19,6 +19,7 @@ from collections.abc import Collection, Iterator
 
 from flip.config.values import Config, System
 from flip.exclusive.lease import kept
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.reconciler.cluster.mismatch import ROLLOUT, VACANCY
 from flip.reconciler.outdated.caretaking import virtual_mac
@@ -30,7 +31,6 @@ from flip.simulation.invariants.outdated import QuorumSide, cannot_read_claims
 from flip.simulation.invariants.truth import PACE, GroundTruth, queueing
 from flip.simulation.lifetimes import longest_delay
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState

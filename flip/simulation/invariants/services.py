@@ -13,12 +13,13 @@ from __future__ import annotations
 import math
 from functools import partial
 
+from flip.points import Point
 from flip.programs.call import HookCall
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.owners import Exclusive
 from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
 from flip.simulation.machine import Machine
-from flip.simulation.placement import Point, provided, units_of
+from flip.simulation.placement import provided, units_of
 from flip.simulation.reactor import WORK
 from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World

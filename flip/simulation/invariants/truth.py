@@ -20,12 +20,12 @@ from flip.membership.detector import rotation
 from flip.membership.health import WORST
 from flip.membership.probe import TRIES
 from flip.membership.roster import Change, State
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.simulation.invariants.configurations import Configurations, resources
 from flip.simulation.invariants.former_leases import FormerLeases
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
-from flip.simulation.placement import Point
 from flip.simulation.services import JOB_TIME
 from flip.simulation.world import World
 from flip.wire.claims import Phase

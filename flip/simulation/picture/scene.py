@@ -13,8 +13,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
+from flip.points import Point
 from flip.simulation.faults import read
-from flip.simulation.placement import Point
 from flip.simulation.report.answers import Answers, Ownership
 from flip.simulation.report.failures import Opinion, detect
 from flip.simulation.report.recording import ProcessState, Recording

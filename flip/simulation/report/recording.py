@@ -35,12 +35,13 @@ from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.errors import BadFault
 from flip.membership.roster import Change, State
+from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.simulation.faults import Fault, read
 from flip.simulation.health import advertised_penalty, service_fails
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
-from flip.simulation.placement import Point, provided
+from flip.simulation.placement import provided
 from flip.simulation.report.series import Series
 from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World

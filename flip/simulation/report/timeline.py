@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from flip.membership.roster import State
-from flip.simulation.placement import Point
+from flip.points import Point
 from flip.simulation.report.recording import ProcessState, Recording, Sharing, View
 from flip.simulation.services import UnitState
 from flip.wire.eligibility import EligibilityState

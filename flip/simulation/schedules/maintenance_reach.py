@@ -11,13 +11,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from flip.config import Config, System
+from flip.points import Point
 from flip.programs.call import HookCall
 from flip.simulation.invariants.disabled import is_disabled
 from flip.simulation.invariants.exits import awaits_peer
 from flip.simulation.invariants.truth import PACE
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
-from flip.simulation.placement import Point
 from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World
 from flip.wire.claims import Phase

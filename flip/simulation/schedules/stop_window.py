@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Hashable
 
 from flip.config import Config
+from flip.points import Point
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
-from flip.simulation.placement import Point
 from flip.simulation.world import World
 
 # The kinds of event in the window.
