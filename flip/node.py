@@ -7,17 +7,15 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
-from twisted.internet.defer import Deferred
-
 from flip.addresses.diagnosis.witness_routes import WitnessRoutes
 from flip.addresses.on_demand import OnDemandAddresses
-from flip.alarms import AlarmCode
 from flip.checks.health import HealthChecks
 from flip.checks.prober import Prober
 from flip.config import Config, ConfigHolder
 from flip.consensus.acceptor_store import AcceptorStore
 from flip.consensus.applier import Configurable
 from flip.consensus.service import ConsensusService
+from flip.consensus.state_loss import may_hold_added_points
 from flip.exclusive.claim_numbers import ClaimNumberSource
 from flip.exclusive.hold_down import VoterHoldDown
 from flip.exclusive.lease_client import LeaseClient
@@ -47,16 +45,15 @@ from flip.monitoring.reports.draining_status import awaited_connections
 from flip.monitoring.reports.impairments import ImpairmentReporter
 from flip.monitoring.reports.status import data_status
 from flip.monitoring.unit_watch import Surveyor, UnitWatch
+from flip.node_exit import NodeExit
 from flip.process.lifecycle import Component, OrderedService
 from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
-from flip.reconciler.candidacy.lifecycle import Departure
 from flip.reconciler.cluster.summary_exchange import SummaryFetcher, SummarySender
 from flip.reconciler.departure.hook_retries import resumed_late
 from flip.reconciler.departure.restart import GracefulRestart
-from flip.reconciler.departure.shutdown import RetryPolicy, Shutdown
-from flip.reconciler.departure.voter_exit import VoterExit
+from flip.reconciler.departure.shutdown import Shutdown
 from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import RestartTicket
@@ -207,6 +204,15 @@ class Node(OrderedService):
             scripts,
             partial(awaited_connections, parts),
         )
+        self._exit = NodeExit(
+            parts,
+            self.shutdown,
+            self.restart,
+            scripts=scripts,
+            memories=self.memories,
+            failed=self._failed,
+        )
+        membership.on_duplicate(self._exit.duplicate_found)
         self.add(self._components(), memories, graceful=self._ticket is not None)
         super().startService()
         # A node that has adopted resources is serving already, so it does not count as starting.
@@ -535,7 +541,7 @@ class Node(OrderedService):
             self.journal.remember_incarnation(incarnation)
             numbers.follow(incarnation)
 
-        membership = Membership(
+        return Membership(
             self.config,
             self.reactor,
             self._rng,
@@ -546,8 +552,6 @@ class Node(OrderedService):
             echo=self._echo,
             is_local=self._has_address,
         )
-        membership.on_duplicate(self._duplicate_id)
-        return membership
 
     def _make_consensus(
         self, boot: int, membership: Membership, log: MembershipLogger
@@ -616,59 +620,14 @@ class Node(OrderedService):
         self._supervisor.refresh()
 
     def _publish(self) -> None:
-        """Tell the peers about the new configuration."""
+        """Tell the peers about the new configuration, and claim what a lost state may hide."""
         self.parts.membership.switched()
-        self._claim_unknown()
-
-    def _claim_unknown(self) -> None:
-        """Claim new data points after state loss, because a previous run may have held them.
-
-        That applies when a node without its stored state changes from its file to the first
-        revision that it learns, and that revision shows that the node was a member before.
-        """
         consensus = self.parts.consensus
-        before = self._previous
-        # The *base* is the last version of this node's file that the cluster is known to have.
-        if consensus is None or consensus.has_base:
-            return
-        revision = consensus.revision
-        if before.revision or self.journal.clean or revision is None:
-            return
-        # Newcomers have had no share of the data points yet.
-        earlier_members = revision.members.keys() - {*revision.newcomers}
-        if self.config.id in earlier_members:
-            self.parts.reconciler.claim_added(before)
+        if may_hold_added_points(consensus, self._previous, knows_holdings=self.journal.clean):
+            self.parts.reconciler.claim_added(self._previous)
 
     async def _leave(self) -> None:
-        """Leave the cluster, or keep the resources if a graceful restart has set a deadline."""
-        deadline = self.restart.deadline
-        if deadline is None:
-            await self._hand_over()
-        else:
-            await self._keep_resources(deadline)
-
-    async def _hand_over(self) -> None:
-        """Release everything and leave. If the process restarts, keep only the memories."""
-        parts = self.parts
-        voter_exit = None
-        if not self.restart.stage.replaces:  # the process exits
-            self.restart.cancel()
-            voter_exit = VoterExit(self.reactor, parts.membership, parts.lease_server.voter)
-        await self.shutdown.leave((parts.state_hooks, self._scripts), voter_exit)
-        if self.restart.stage.replaces:  # the process executes the installed version
-            self.next_ticket = RestartTicket(deadline=0.0, memories=self.memories())
-
-    async def _keep_resources(self, deadline: float) -> None:
-        """Prepare the ticket with which the next run adopts the resources until `deadline`."""
-        addresses = self.parts.addresses
-        if addresses is not None:
-            await addresses.extend(deadline)
-        self.next_ticket = self.restart.ticket(
-            deadline,
-            anchors=addresses.anchors if addresses else {},
-            muted=addresses.gate.leave_muted() if addresses else None,
-            memories=self.memories(),
-        )
+        self.next_ticket = await self._exit.leave()
 
     async def _kill_hooks(self) -> None:
         """Kill unfinished hooks, which would undo the work of the next run."""
@@ -682,16 +641,3 @@ class Node(OrderedService):
         self._alarms.publish()
         self._incidents.review()
         self.parts.health.report_overdue()
-
-    def _duplicate_id(self, younger: bool) -> None:
-        """Report a second process with this node's ID; exit if this one is the younger."""
-        prefix = f"duplicate node ID {self.config.id}"
-        if not younger:
-            message = f"{prefix}: the other process started later and must exit"
-            self._alarms.set(AlarmCode.DUPLICATE_ID, message)
-            return
-        message = f"{prefix}: this process started later, so it releases its resources and exits"
-        self._alarms.set(AlarmCode.DUPLICATE_ID, message)
-        self.shutdown.policy = RetryPolicy.BOUNDED  # it is mute, so its claims protect nothing
-        released = self.shutdown.release(Departure.DUPLICATE)
-        Deferred.fromCoroutine(released).addBoth(lambda _: self._failed())

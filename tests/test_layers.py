@@ -99,7 +99,8 @@ LAYERS: dict[str, set[str]] = {
     "flip.monitoring": CLUSTER | HOST | OWNERSHIP | CONSENSUS,
     "flip.control": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.monitoring"},
     "flip.web": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.control", "flip.monitoring"},
-    "flip.node": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.monitoring"},
+    "flip.node_exit": HOST | OWNERSHIP | {"flip.monitoring"},
+    "flip.node": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.monitoring", "flip.node_exit"},
     "flip.reconfiguration": CLUSTER
     | HOST
     | OWNERSHIP
