@@ -13,6 +13,7 @@ from flip.node import Node
 from flip.points import Point
 from flip.programs.call import HookCall
 from flip.simulation.clock import Agenda
+from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.network import Network
 from flip.simulation.primaries import Primaries
 from flip.simulation.reactor import VirtualReactor
@@ -44,6 +45,7 @@ class Observers(Generic[M]):
         self.reconfigured: list[Callable[[M], None]] = []
         self.refused: list[Callable[[M, str], None]] = []
         self.fault: list[Callable[[str, bool], None]] = []
+        self.fault_changed: list[Callable[[FaultFacts, bool], None]] = []
         self.member_changed: list[Callable[[M, str, State, State], None]] = []
         self.roster_changed: list[Callable[[M, Change], None]] = []
         self.stepped: list[Callable[[float], None]] = []

@@ -5,6 +5,7 @@ from __future__ import annotations
 from flip.membership.roster import Change, State
 from flip.points import Point
 from flip.programs.runner import HookCall
+from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.machine import Machine
 from flip.simulation.services import SimulatedUnit
 from flip.wire.eligibility import EligibilityState
@@ -61,7 +62,10 @@ class WorldObserver:
         """Handle a node rejecting a configuration change; retries are not reported again."""
 
     def fault(self, text: str, began: bool) -> None:
-        """Handle the start of a fault, or its end if `began` is False."""
+        """Handle the start of a fault, or its end if `began` is False; `text` is for display."""
+
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
+        """Handle the same event as `fault`, for an observer that draws conclusions from it."""
 
     def member_changed(self, machine: Machine, member: str, before: State, after: State) -> None:
         """Handle a change in a member's state as seen by a running node."""

@@ -26,6 +26,7 @@ from flip.simulation.administrator import Administrator
 from flip.simulation.daemon import SimulatedNode
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.environment import Environment, Observers
+from flip.simulation.faults.facts import FaultFacts, facts_of_text
 from flip.simulation.host import validated
 from flip.simulation.machine import Machine
 from flip.simulation.method import Method
@@ -309,11 +310,17 @@ class World(Environment[Machine]):
             return half
         return max(base.quorum, majority)
 
-    def fault(self, text: str, began: bool = True) -> None:
-        """Notify observers of the start of a fault, or of its end if `began` is False."""
+    def fault(self, text: str, began: bool = True, *, facts: FaultFacts | None = None) -> None:
+        """Notify observers of the start of a fault, or of its end if `began` is False.
+
+        :param facts: what the invariants judge by; by default, what the text reveals.
+        """
         self.note(text if began else f"ended: {text}")
         for fault in self.observers.fault:
             fault(text, began)
+        facts = facts or facts_of_text(text)
+        for fault_changed in self.observers.fault_changed:
+            fault_changed(facts, began)
 
     def run(self, seconds: float) -> None:
         """Advance the simulation by `seconds`."""

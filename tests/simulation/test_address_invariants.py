@@ -15,6 +15,7 @@ from flip.membership.roster import State
 from flip.programs.call import Hook, HookCall
 from flip.reconciler.candidacy.failback import Failback
 from flip.simulation.faults import schedule_faults
+from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.faults.hooks import FailHook
 from flip.simulation.faults.operators import Drain
 from flip.simulation.invariants.addresses import RESTORE_TIME, SLACK
@@ -29,6 +30,7 @@ from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, holdings, is_converged, system
 from tests.simulation.planted_faults import address, vip_config
 from tests.simulation.rule import nothing
+from tests.simulation.rules_off import switched_off
 from tests.simulation.violations import violation_of
 
 LEASE = 3
@@ -66,6 +68,18 @@ class AddressInvariantTests(ClusterTestCase):
         self.world["flip1"].kill()
         self.world.run(LEASE + LATEST + 1)
         assert_that(self.world["flip1"].served, empty())
+
+    def test_refusals_of_a_different_kernel_do_not_excuse_an_expiry(self) -> None:
+        refusal = FaultFacts(FailHook.kind, ("flip2",))
+
+        def refuse_every_second() -> None:
+            for _ in range(2 * LEASE):
+                self.world.fault("a refusal", facts=refusal)
+                self.world.run(1)
+
+        with switched_off("A-renew"), self.assertRaises(Violation) as caught:
+            refuse_every_second()
+        assert_that(caught.exception, violation_of("LeaseExpiry", "did not renew"))
 
     def test_acquiring_before_the_dead_owners_lease_ends_is_a_violation(self) -> None:
         self.world["flip1"].kill()

@@ -17,6 +17,7 @@ from flip.config import Config
 from flip.config.locations import shown, suggestion
 from flip.errors import BadFault
 from flip.simulation.faults import notation
+from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.faults.notation import Span
 
 if TYPE_CHECKING:
@@ -75,6 +76,11 @@ class Fault(ABC):
     def named(self) -> Sequence[str]:
         """The nodes that the fault names."""
         return ()
+
+    @property
+    def facts(self) -> FaultFacts:
+        """The description for the observers of a simulation."""
+        return FaultFacts(self.kind, tuple(self.named), self.span)
 
     def problems(self, config: Config) -> Iterator[str]:
         """Yield each reason why the fault cannot apply to `config`; all named nodes exist."""
@@ -234,12 +240,12 @@ def schedule_faults(world: World, faults: Iterable[Fault]) -> None:
     active: list[Fault] = []
 
     def begin(fault: Fault) -> None:
-        world.fault(str(fault), began=True)
+        world.fault(str(fault), began=True, facts=fault.facts)
         active.append(fault)
         fault.impose(world)
 
     def end(fault: Fault) -> None:
-        world.fault(str(fault), began=False)
+        world.fault(str(fault), began=False, facts=fault.facts)
         active.remove(fault)
         fault.lift(world, active)
 

@@ -15,6 +15,8 @@ from collections import defaultdict
 from functools import partial
 
 from flip.points import Point
+from flip.simulation.faults.facts import ALL_FAULTS, FaultFacts
+from flip.simulation.faults.hooks import FailHook
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth, holds
 from flip.simulation.invariants.truth import lease_of as lease_of  # a released name here
@@ -42,24 +44,24 @@ class LeaseExpiry(Invariant):
         super().__init__(world, truth)
         self._stopped_at: dict[str, float] = {}  # for each daemon, by its machine's clock
         self._changed_at: dict[str, float] = {}  # of each process or its configuration
-        self._refused_at = 0.0  # the last time a kernel may have rejected a request
+        self._refused_at: dict[str, float] = {}  # when each kernel may last have rejected a request
 
     def reconfigured(self, machine: Machine) -> None:
         """Allow one lease for the renewals to follow the new configuration."""
         self._changed_at[machine.id] = self.world.now
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Record when a kernel may have rejected a renewal."""
-        # `text` is the fault as written in a schedule, or "all faults" when all are cleared.
-        if "fail-hook" in text or text == "all faults":
-            self._refused_at = self.world.now
+        if fault.kind == FailHook.kind or fault == ALL_FAULTS:
+            self._refused_at |= dict.fromkeys(fault.targets or self.world.machines, self.world.now)
 
     def lapsed(self, machine: Machine, point: Point) -> None:
         """Check that a running daemon did not let a held address expire."""
         name, datum = point
         if not machine.running or machine.exclusive(name) or machine.failing:
             return
-        can_renew_since = max(self._changed_at.get(machine.id, 0.0), self._refused_at)
+        refused_at = self._refused_at.get(machine.id, 0.0)
+        can_renew_since = max(self._changed_at.get(machine.id, 0.0), refused_at)
         held = machine.beliefs.claim(point) is Phase.HELD
         if held and self.world.now - can_renew_since > self._last_lease(machine, name):
             raise self.violated(f"{machine.id} holds {datum} but did not renew it")
@@ -143,7 +145,7 @@ class WaitForLease(Invariant):
                 exempt = {peer.id for peer in running if not peer.beliefs.state(machine.id).present}
             self._exempt[machine.id] = exempt
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Exempt all stopped machines if clocks are drifting."""
         if self._exempt and self._drifts():
             self._exempt = {id: set(self.world.machines) for id in self._exempt}
@@ -219,7 +221,7 @@ class AddressRestored(Invariant):
         self._refused: dict[str, float] = {}  # when each machine's kernel last rejected requests
         self._gone: dict[tuple[str, Point], float] = {}  # since when each held address is missing
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Record which kernels have rejected requests up to this fault's start or end."""
         for id, machine in self.world.machines.items():
             if machine.failing:

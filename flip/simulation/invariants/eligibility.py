@@ -16,6 +16,7 @@ from flip.config.values import Check
 from flip.membership.roster import Change
 from flip.points import Point
 from flip.programs.runner import HookCall
+from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import (
     is_pausable,
     is_primary,
@@ -98,7 +99,7 @@ class FailureDetected(Invariant):
         """Restart the machine's timers; the kernel reports a link change immediately."""
         self._changed(machine)
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Look for changed check faults or clock rates as soon as the fault has been applied."""
         if any(self._bounds.values()):
             self.world.schedule(0.0, self._compare)
@@ -347,7 +348,7 @@ class HealthyOwnerKept(Invariant):
         # The (node, point) whose last `alive` succeeded.
         self._succeeded: set[tuple[str, Point]] = set()
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Reset the failure counts, because the fault may affect the outcome."""
         self._failures_after_handover.clear()
 

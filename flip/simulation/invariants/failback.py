@@ -13,6 +13,7 @@ from flip.config import Config, System
 from flip.node import Node
 from flip.points import Point
 from flip.programs.runner import HookCall
+from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import advertised_penalty, unimpaired
 from flip.simulation.invariants.eligibility import SLACK, begins, releases_alone
 from flip.simulation.invariants.invariant import Invariant
@@ -168,7 +169,7 @@ class FailbackRespected(Invariant):
         else:
             self._held_since.pop((machine.id, point), None)
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Record the time if packets could be lost up to this start or end of a fault.
 
         Observers are called before the fault takes effect, so this records the end of a loss or

@@ -12,6 +12,7 @@ import math
 from flip.points import Point
 from flip.programs.runner import HookCall
 from flip.reconciler.departure.voter_exit import LIMIT
+from flip.simulation.faults.facts import ALL_FAULTS, FaultFacts
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
@@ -67,18 +68,18 @@ class Fenced(Invariant):
         self._shut_down: set[Machine] = set()  # in order, and not started since
         self._failed_stops: set[tuple[Machine, Point]] = set()  # of what is still active
         self._disturbed = -math.inf  # the time of the last unplanned fault or process change
-        self._any_endless = False  # whether one has no end time, so that "all faults" may end it
+        self._any_endless = False  # whether one has no end time, so that `ALL_FAULTS` may end it
         self._unplanned = 0  # the unplanned faults that have begun, and have an end time to come
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Record a fault that may keep an owner from renewing."""
-        kind = text.partition(" ")[0]
-        if kind not in PLANNED and (text != "all faults" or self._any_endless):
-            self._disturbed = self.world.now
-            has_end = "-" in text.rpartition("@")[2]  # "KIND TARGET@BEGIN-END"
-            self._any_endless |= not has_end
-            if has_end and kind not in _MOMENTARY:
-                self._unplanned += 1 if began else -1
+        if fault.kind in PLANNED or (fault == ALL_FAULTS and not self._any_endless):
+            return
+        self._disturbed = self.world.now
+        if not fault.has_end:
+            self._any_endless = True
+        elif fault.kind not in _MOMENTARY:
+            self._unplanned += 1 if began else -1
 
     def process_changed(self, machine: Machine) -> None:
         """Record a start or a failure, which counts on all machines, and check a shutdown."""

@@ -17,6 +17,7 @@ from flip.guard.takeover import EVICTION
 from flip.membership.probe import TRIES
 from flip.points import Point
 from flip.programs.runner import HookCall
+from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.fencing import is_fenced
 from flip.simulation.invariants.invariant import Invariant
@@ -122,7 +123,7 @@ class Overlaps(Invariant):
         """Forget the hook, which no longer delays others."""
         self._hooks[machine.id].pop((call.system, call.datum), None)
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Recheck for packet loss at the end of this step."""
         self._fault_changed = True
 

@@ -12,6 +12,7 @@ from flip.membership.detector import rotation
 from flip.monitoring.movement.move_messages import TAKEN
 from flip.points import Point
 from flip.programs.runner import HookCall
+from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import true_health
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import DRIFT, GroundTruth
@@ -60,7 +61,7 @@ class OutagesReported(Invariant):
             self._runs[machine] = machine.node
             machine.beliefs.on_move(partial(self._compare, machine))
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Read the true health again after this step."""
         self._faults_changed = True
         if self.truth.lossy:

@@ -20,6 +20,7 @@ from flip.config import System
 from flip.membership.roster import Change, State
 from flip.programs.runner import HookCall
 from flip.reconciler.candidacy.role_states import OVERLAP
+from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import role_may_deny, role_passes
 from flip.simulation.invariants.eligibility import begins, diagnosis_bound
 from flip.simulation.invariants.invariant import Invariant
@@ -113,7 +114,7 @@ class FollowsPrimary(Invariant):
         self._resumed[machine.id] = self.world.now
         self._sample()
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Sample the roles before and after the fault is applied."""
         self._sample()
         self._next = 0.0  # again at the end of this step

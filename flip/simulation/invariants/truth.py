@@ -22,6 +22,7 @@ from flip.membership.probe import TRIES
 from flip.membership.roster import Change, State
 from flip.points import Point
 from flip.programs.runner import HookCall
+from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import Configurations, resources
 from flip.simulation.invariants.former_leases import FormerLeases
 from flip.simulation.machine import Machine
@@ -89,7 +90,7 @@ class GroundTruth(WorldObserver):
         self._running_since: dict[str, float] = {}  # without interruption, by machine
         self._connected_since = 0.0  # no partition has changed, and no packet was lost or late
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Record that a fault is about to start or end."""
         self.arrived = max(self.arrived, self.world.now + self.world.network.latency.longest)
         if self.lossy:
@@ -464,7 +465,7 @@ class PromisedLeases(WorldObserver):
         """Record that a node may have missed a renewal."""
         self._disturbed[machine] = self._world.now
 
-    def fault(self, text: str, began: bool) -> None:
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Record the kernels that have rejected renewals up to now."""
         refusing = (machine for machine in self._world.machines.values() if machine.failing)
         self._disturbed |= dict.fromkeys(refusing, self._world.now)

@@ -18,6 +18,7 @@ from flip.membership.detector import rotation
 from flip.programs.call import LONGEST_PAUSE
 from flip.reconciler.candidacy.eligibility import LONGEST_PENALTY
 from flip.simulation.faults import Fault, schedule_faults
+from flip.simulation.faults.facts import ALL_FAULTS
 from flip.simulation.invariants import Invariants
 from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
 from flip.simulation.invariants.eligibility import diagnosis_bound
@@ -137,7 +138,7 @@ def collecting_failures(failures: list[Failure]) -> Iterator[None]:
 
 def clear_faults(world: World, faults: Iterable[Fault]) -> None:
     """Clear the faults that have no end time; a shutdown in progress may still complete."""
-    world.fault("all faults", began=False)  # `LeaseExpiry` matches this text
+    world.fault("all faults", began=False, facts=ALL_FAULTS)
     for fault in faults:
         can_end = "[-TIME]" in fault.form  # otherwise it is a single event
         if fault.span.end is None and can_end:
