@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from msgspec import Raw
 from twisted.internet.defer import Deferred
 
 from flip.alarms import AlarmCode
 from flip.monitoring.parts import NodeParts
-from flip.process.memories import Memories
 from flip.programs.queue import ProgramControl
 from flip.reconciler.candidacy.lifecycle import Departure
 from flip.reconciler.departure.restart import GracefulRestart
@@ -32,7 +32,7 @@ class NodeExit:
         restart: GracefulRestart,
         *,
         scripts: ProgramControl,
-        memories: Callable[[], Memories],
+        memories: Callable[[], dict[str, Raw]],
         failed: Callable[[], None],
     ) -> None:
         self._parts = parts

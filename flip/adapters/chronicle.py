@@ -6,6 +6,7 @@ A function that takes `self` runs as a method of a current class; see `flip.adap
 from __future__ import annotations
 
 from flip.alarms import AlarmCode
+from flip.event_kinds import EventKind
 from flip.log import Logger
 from flip.monitoring.history.alarm_registry import AlarmRegistry
 from flip.monitoring.history.membership_log import MembershipLogger
@@ -18,7 +19,7 @@ STUBBORN = 3  # consecutive failures of a `down` hook that raised an alarm
 _log = Logger()
 
 
-def alarm(self: MembershipLogger, kind: str, text: str) -> None:
+def alarm(self: MembershipLogger, kind: EventKind, text: str) -> None:
     """Raise an alarm, and record it as an event."""
     _set(self, kind, text)
     self._journal.note_event(kind, text)

@@ -44,6 +44,7 @@ from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.addresses.vips.view import ViewHolder
 from flip.alarms import AlarmCode, ReportAlarm
 from flip.config import Config, System
+from flip.event_kinds import EventKind
 from flip.kernel.interface import Address
 from flip.log import Logger
 from flip.membership.datagram import GossipProtocol
@@ -563,5 +564,5 @@ class _HeldPoints(NamedTuple):
 class _IsolatedLog(NamedTuple):
     """A `ConditionLog` whose errors do not reach the components."""
 
-    warn: Callable[[str, str], None]
-    note: Callable[[str, str], None]
+    warn: Callable[[EventKind, str], None]
+    note: Callable[[EventKind, str], None]

@@ -45,6 +45,7 @@ from flip.checks.schedule import ProbeResult, ProbeSchedule, ProbeSchedules
 from flip.config import Check
 from flip.durations import PLANNED_WORK
 from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
+from flip.event_kinds import EventKind
 from flip.journal.journal import EventDetails
 from flip.log import Logger
 from flip.process.memories import Memory
@@ -152,7 +153,7 @@ class HealthCheck:
         eligibility: Eligibility,
         *,
         stalled: Callable[[float], bool],
-        note: Callable[[str, str, EventDetails], None],
+        note: Callable[[EventKind, str, EventDetails], None],
         others_pass: Callable[[HealthCheck], bool] = lambda check: True,
         paused: Callable[[float], bool] = lambda since: False,
         role_checked: Callable[[str, bool | None], None] = lambda system, passes: None,
@@ -522,7 +523,7 @@ class HealthCheck:
         self.condition = state._replace(routine=False)
         self._report(*self._describe_failure(), is_news=True)
 
-    def _report(self, kind: str | None, text: str, *, is_news: bool) -> None:
+    def _report(self, kind: EventKind | None, text: str, *, is_news: bool) -> None:
         log = _log.warn if is_news else _log.info
         log("{system}: {text}", system=self._system, text=text)
         if kind is not None:
@@ -531,7 +532,7 @@ class HealthCheck:
             )
             self._note(kind, f"{self._system}: {text}", about)
 
-    def _describe_pass(self, was_eligible: bool) -> tuple[str | None, str]:
+    def _describe_pass(self, was_eligible: bool) -> tuple[EventKind | None, str]:
         """Return the kind of event, if any, and the message for a check that now passes."""
         first = self._is_undecided
         title = self.check.title
@@ -542,12 +543,12 @@ class HealthCheck:
             seconds = self._clock.seconds() - self.last_pass
             again += f", after a failure of up to {seconds:.1f} s"
         if was_eligible or not self._others_pass(self):  # the node's health does not change
-            kind = None if first else "check-passed"
+            kind: EventKind | None = None if first else "check-passed"
             return kind, f"the {title} passes{again}"
         detail = f": its {title} passes" if self.check.name and not first else ""
         return "fit", f"this node is healthy{again}{detail}"
 
-    def _describe_failure(self) -> tuple[str, str]:
+    def _describe_failure(self) -> tuple[EventKind, str]:
         """Return the kind of event and the message for a check that now fails."""
         failures = self.condition.failures
         penalty = self.demotion

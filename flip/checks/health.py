@@ -20,6 +20,7 @@ from flip.checks.prober import Prober
 from flip.checks.schedule import Batch, ProbeSchedules
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
+from flip.event_kinds import EventKind
 from flip.journal.journal import EventDetails
 from flip.membership.health import LagMonitor
 from flip.process.memories import Memory
@@ -51,7 +52,7 @@ class HealthChecks:
         clock: IReactorTime,
         prober: Prober,
         eligibility: Eligibility,
-        note: Callable[[str, str, EventDetails], None],
+        note: Callable[[EventKind, str, EventDetails], None],
         paused: Callable[[str, float], bool] = lambda system, since: False,
         role_checked: Callable[[str, bool | None], None] = lambda system, passes: None,
         journal_batch: Batch = nullcontext,

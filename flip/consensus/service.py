@@ -60,6 +60,7 @@ from flip.consensus.successors import (
 from flip.consensus.transfers import FailedTransfers
 from flip.consensus.voters import awaits_leases
 from flip.errors import CannotAgree, ConfigError, LeasesPending, NoFirstRevision
+from flip.event_kinds import EventKind
 from flip.log import Logger
 from flip.membership.repeat import repeating
 from flip.membership.roster import Change
@@ -166,7 +167,7 @@ class ConsensusService:
         acceptor_store: AcceptorStore,
         membership: Membership,
         host: Configurable,
-        warn: Callable[[str, str], None] = lambda kind, text: None,
+        warn: Callable[[EventKind, str], None] = lambda kind, text: None,
     ) -> None:
         self._me = me
         self._clock = clock

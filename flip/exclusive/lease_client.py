@@ -22,6 +22,7 @@ from collections.abc import Callable, Mapping, Sequence
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
+from flip.event_kinds import EventKind
 from flip.exclusive.claim_numbers import ClaimNumberSource
 from flip.exclusive.claimant import FEWEST_TRIES, Claimant, LeaseExtension
 from flip.exclusive.lease import LeaseTerms, claims_hash, kept, voters_hash
@@ -73,7 +74,7 @@ class LeaseClient:
         guards: Mapping[str, Guard],
         *,
         wall: Callable[[], float],
-        note: Callable[[str, str, EventDetails], None],
+        note: Callable[[EventKind, str, EventDetails], None],
     ) -> None:
         self.permits: dict[str, LeasePermit] = {}
         self._clock = clock

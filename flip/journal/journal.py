@@ -14,6 +14,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, maybeDeferred
 
+from flip.event_kinds import EventKind
 from flip.journal.disk import Disk
 from flip.journal.grant_store import DrainScope, Grant, GrantStore, InThread, UnleasedClaims
 from flip.journal.store import (
@@ -365,7 +366,7 @@ class Journal:
         self._writer.write(partial(Store.remember_trust, system=system, trust=trust))
 
     def note_event(
-        self, kind: str, text: str, about: EventDetails = NOTHING, *, defer: bool = False
+        self, kind: EventKind, text: str, about: EventDetails = NOTHING, *, defer: bool = False
     ) -> None:
         """Append an event to the history; see `EventHistory` for how many are kept.
 
@@ -373,7 +374,7 @@ class Journal:
         """
         self._writer.note_event(kind, text, about, defer=defer)
 
-    def mark_events(self, mark: Callable[[str, str, EventDetails], EventDetails]) -> None:
+    def mark_events(self, mark: Callable[[EventKind, str, EventDetails], EventDetails]) -> None:
         """Record each event with what `mark` returns for its kind, text and details."""
         self._writer.mark = mark
 

@@ -25,6 +25,7 @@ from twisted.python.failure import Failure
 
 from flip.container import Remedy
 from flip.errors import JournalUnreadable, StateDirectoryInUse
+from flip.event_kinds import EventKind
 from flip.journal.database import Database
 from flip.journal.disk import Disk
 from flip.journal.event_history import EventHistory
@@ -107,7 +108,7 @@ class Writer:
         self.error: str | None = None
         self.newest = self.inherited = 0
         self.observers: list[Callable[[], None]] = []
-        self.mark: Callable[[str, str, EventDetails], EventDetails] | None = None
+        self.mark: Callable[[EventKind, str, EventDetails], EventDetails] | None = None
         self._disk = disk
         self._now = now
         self._background = background
@@ -362,14 +363,14 @@ class Writer:
             deferred.callback(None)
 
     def note_event(
-        self, kind: str, text: str, about: EventDetails = NOTHING, *, defer: bool = False
+        self, kind: EventKind, text: str, about: EventDetails = NOTHING, *, defer: bool = False
     ) -> None:
         """Record and persist an event; a deferred or repeated one waits for the next flush."""
         event = self._note(kind, text, about)
         if not (defer or event.about.repeated):
             self.write()
 
-    def _note(self, kind: str, text: str, about: EventDetails = NOTHING) -> Event:
+    def _note(self, kind: EventKind, text: str, about: EventDetails = NOTHING) -> Event:
         now = self._now()
         # IDs follow the time in milliseconds, so they increase even if the last events were lost.
         self.newest = max(self.newest + 1, int(now * 1000))

@@ -16,6 +16,7 @@ from flip.abbreviation import few
 from flip.addresses.assignment.maintainer import AddressMaintainer, PointObserver
 from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.durations import backoff
+from flip.event_kinds import EventKind
 from flip.kernel.addressing.subnet_routes import has_route
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan
 from flip.points import Point
@@ -56,7 +57,7 @@ class Repair:
         maintainer: AddressMaintainer,
         *,
         observer: PointObserver,
-        note: Callable[[str, str], None],
+        note: Callable[[EventKind, str], None],
     ) -> None:
         self._clock = clock
         self._kernel = kernel
@@ -94,7 +95,7 @@ class Repair:
 
     def note_expiry(self, points: Iterable[Point]) -> None:
         """Report data points whose lifetime ran out, in one event per event-loop iteration."""
-        self._expired += [point for point in points if self._claim_event("expired", point)]
+        self._expired += [point for point in points if self._claim_event("address-expired", point)]
         if self._expired:
             self._timers.ensure(0, self._report_expiries)
 
@@ -156,7 +157,7 @@ class Repair:
             elif link is not None and link.up:  # otherwise `link_changed` restores it
                 pause = self._pause(held.point, now)
                 waits.setdefault(pause, []).append(held.point)
-                if not held.term.lapsed and self._claim_event("removed", held.point):
+                if not held.term.lapsed and self._claim_event("address-removed", held.point):
                     unreported.append(address)
         self._report(unreported)
         self._maintainer.expire(expired)
@@ -185,7 +186,7 @@ class Repair:
         # The notification of an expiry can follow the result of the renewal that came too late.
         return held.term.lapsed or self._maintainer.has_expired(held, self._clock.seconds())
 
-    def _claim_event(self, kind: str, point: Point) -> bool:
+    def _claim_event(self, kind: EventKind, point: Point) -> bool:
         """Return whether a data point may have an event now, and if so, count it."""
         now = self._clock.seconds()
         if now - self._noted.get((kind, point), -math.inf) < EVENT_INTERVAL:

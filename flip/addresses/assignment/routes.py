@@ -30,6 +30,7 @@ from flip.config import System
 from flip.config.sections.routes import former, no_table
 from flip.config.values import RouteOrRule
 from flip.errors import AddressError
+from flip.event_kinds import EventKind
 from flip.kernel.fib.route_plan import identity, installed_as, plan_changes, variants
 from flip.kernel.fib.routing import Entry, Reroute, Route, Routing, RoutingState, Rule
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan, parent_of
@@ -65,7 +66,7 @@ class Routes:
         systems: Mapping[str, System],
         configs: Iterable[str],
         *,
-        note: Callable[[str, str], None],
+        note: Callable[[EventKind, str], None],
         alarm: Callable[[str | None], None],
     ) -> None:
         self._clock = clock

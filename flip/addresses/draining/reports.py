@@ -9,21 +9,22 @@ from typing import Protocol
 from twisted.internet.interfaces import IReactorTime
 
 from flip.abbreviation import few
+from flip.event_kinds import EventKind
 from flip.journal.journal import EventDetails
 from flip.plurals import quantity
 from flip.points import Point
 
-DRAINED = "connections-drained"
-FAILED = "draining-failed"
+DRAINED: EventKind = "connections-drained"
+FAILED: EventKind = "draining-failed"
 LISTED = 3  # data points named in a message; the rest are counted
 
 
 class DrainingLog(Protocol):
     """Logs a message, and records it as an event."""
 
-    def warn(self, kind: str, text: str, about: EventDetails = ...) -> None: ...
+    def warn(self, kind: EventKind, text: str, about: EventDetails = ...) -> None: ...
 
-    def note(self, kind: str, text: str, about: EventDetails = ...) -> None: ...
+    def note(self, kind: EventKind, text: str, about: EventDetails = ...) -> None: ...
 
 
 class DrainingReports:

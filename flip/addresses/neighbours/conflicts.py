@@ -29,6 +29,7 @@ from flip.addresses.neighbours.gate import Transmitter
 from flip.addresses.vips.managed import assignment
 from flip.config import System
 from flip.errors import HookFailed
+from flip.event_kinds import EventKind
 from flip.kernel.interface import Address
 from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS, Change, Roster, State
@@ -139,10 +140,10 @@ class HeldPoints(Protocol):
 class ConditionLog(Protocol):
     """Records events for operators."""
 
-    def warn(self, kind: str, text: str, /) -> None:
+    def warn(self, kind: EventKind, text: str, /) -> None:
         """Record a problem."""
 
-    def note(self, kind: str, text: str, /) -> None:
+    def note(self, kind: EventKind, text: str, /) -> None:
         """Record the end of a problem."""
 
 

@@ -10,6 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.abbreviation import LISTED
 from flip.alarms import Alarm, AlarmCode, Severity
+from flip.event_kinds import EventKind
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.plurals import quantity
@@ -21,7 +22,7 @@ REDISCOVERY = 10.0  # seconds for a new run to find the cause of an alarm of the
 OTHERS = "*"  # the subject of the alarm that counts those that are not listed
 
 # These alarms also have an event kind of their own, which predates the codes.
-EVENT_KINDS = {
+EVENT_KINDS: dict[AlarmCode, EventKind] = {
     AlarmCode.DUPLICATE_ID: "double",
     AlarmCode.REALTIME_DENIED: "realtime",
     AlarmCode.HTTP_UNAVAILABLE: "http",
@@ -33,7 +34,7 @@ EVENT_KINDS = {
     AlarmCode.ROUTE_FAILED: "addresses",
 }
 # The kinds among those that are also recorded when the alarm ends.
-ALSO_WHEN_CLEARED = frozenset({"guard", "addresses"})
+ALSO_WHEN_CLEARED: frozenset[EventKind] = frozenset({"guard", "addresses"})
 
 _Key = tuple[AlarmCode, str]  # an alarm's code and subject
 
@@ -232,7 +233,7 @@ class AlarmRegistry:
     def _schedule(self) -> None:
         self._timers.ensure(DELAY, self.publish)
 
-    def _note(self, kind: str, text: str, alarm: Alarm) -> None:
+    def _note(self, kind: EventKind, text: str, alarm: Alarm) -> None:
         about = EventDetails(
             alarm.system,
             code=alarm.code.value,

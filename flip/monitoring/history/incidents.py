@@ -25,6 +25,7 @@ from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config
+from flip.event_kinds import EventKind
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.monitoring.history import event_roles
@@ -34,9 +35,9 @@ from flip.plurals import quantity
 from flip.process.memories import Memory
 from flip.timers import Timers
 
-REPEATING = "repeating"
-REPEATING_ENDED = "repeating-ended"
-PERSISTS = "persists"
+REPEATING: EventKind = "repeating"
+REPEATING_ENDED: EventKind = "repeating-ended"
+PERSISTS: EventKind = "persists"
 
 TOLD = 2  # occurrences of a failure that are told
 WORDINGS = 3  # different texts per signature, because a program's output may differ on each run
@@ -55,7 +56,7 @@ _log = Logger()
 class _Tally(Struct):
     """The occurrences of one signature, by wording and data point; "*" stands for any."""
 
-    kind: str
+    kind: str  # a different version may have written the restart ticket
     last: float
     counts: dict[str, dict[str, int]] = field(default_factory=dict)
 
@@ -82,7 +83,7 @@ class _Condition(Struct):
     """A condition that has not ended, with the event that began it."""
 
     since: float
-    kind: str
+    kind: str  # as in `_Tally`
     text: str
     about: EventDetails
     told: bool
@@ -113,14 +114,14 @@ class _Incident(Struct):
     def is_quarantined(self) -> bool:
         return event_roles.quarantine_condition(self.scope.system) in self.conditions
 
-    def last_similar(self, kind: str, text: str, about: EventDetails) -> float | None:
+    def last_similar(self, kind: EventKind, text: str, about: EventDetails) -> float | None:
         """Return when an event last occurred for any data point; None if it is new."""
         tally = self.tallies.get(event_roles.signature(kind, about))
         if tally is None or not tally.knows(event_roles.wording(kind, text, about)):
             return None
         return tally.last
 
-    def count(self, kind: str, text: str, about: EventDetails, now: float) -> int:
+    def count(self, kind: EventKind, text: str, about: EventDetails, now: float) -> int:
         """Count an event, and return how often it has occurred."""
         tally = self.tallies.setdefault(event_roles.signature(kind, about), _Tally(kind, now))
         tally.last = now
@@ -250,7 +251,7 @@ class Incidents:
         """Record no further notices."""
         self._timers.stop()
 
-    def _mark(self, kind: str, text: str, about: EventDetails) -> EventDetails:
+    def _mark(self, kind: EventKind, text: str, about: EventDetails) -> EventDetails:
         if kind in (REPEATING, REPEATING_ENDED, PERSISTS):
             return about
         now = self._clock.seconds()
@@ -272,7 +273,7 @@ class Incidents:
         return replace(about, repeated=incident.count(kind, text, about, now) > TOLD)
 
     def _mark_failure(
-        self, incident: _Incident, kind: str, text: str, about: EventDetails
+        self, incident: _Incident, kind: EventKind, text: str, about: EventDetails
     ) -> EventDetails:
         now = self._clock.seconds()
         last_similar = incident.last_similar(kind, text, about)
@@ -331,7 +332,7 @@ class Incidents:
         _log.info("{text}", text=text)
         self._journal.note_event(REPEATING_ENDED, text, incident.scope)
 
-    def _warn(self, kind: str, text: str, about: EventDetails) -> None:
+    def _warn(self, kind: EventKind, text: str, about: EventDetails) -> None:
         self._on_news()
         _log.warn("{text}", text=text)
         self._journal.note_event(kind, text, about)

@@ -9,6 +9,7 @@ from twisted.logger import LogLevel
 
 from flip.abbreviation import few
 from flip.config import ConfigSource
+from flip.event_kinds import EventKind
 from flip.journal.journal import EventDetails, Journal
 from flip.journal.store import NOTHING
 from flip.log import Logger
@@ -82,12 +83,12 @@ class MembershipLogger:
                 )
                 self.warn("unreleased", text, EventDetails(name, data))
 
-    def warn(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
+    def warn(self, kind: EventKind, text: str, about: EventDetails = NOTHING) -> None:
         """Log a warning and record it as an event."""
         _log.warn("{text}", text=text)
         self._journal.note_event(kind, text, about)
 
-    def note(self, kind: str, text: str, about: EventDetails = NOTHING) -> None:
+    def note(self, kind: EventKind, text: str, about: EventDetails = NOTHING) -> None:
         """Log an informational message and record it as an event."""
         _log.info("{text}", text=text)
         self._journal.note_event(kind, text, about)
@@ -95,7 +96,7 @@ class MembershipLogger:
     def _note_member(
         self,
         member: str,
-        kind: str,
+        kind: EventKind,
         text: str,
         level: NamedConstant = LogLevel.info,
         system: str | None = None,

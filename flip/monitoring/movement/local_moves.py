@@ -15,6 +15,7 @@ from collections.abc import Sequence
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.event_kinds import EventKind
 from flip.journal.journal import EventDetails, Journal
 from flip.monitoring.movement.move_messages import TAKEN, UNSERVED
 from flip.monitoring.movement.moves import GATHER, MoveTracker
@@ -75,7 +76,7 @@ class LocalMoves:
             self._unreported[system, member] = now
         self._timers.ensure(DELAY, self._expire)
 
-    def _moved(self, kind: str, about: EventDetails) -> None:
+    def _moved(self, kind: EventKind, about: EventDetails) -> None:
         """Note what a move event says about this node, and whether that matches its holdings."""
         if (
             kind == UNSERVED

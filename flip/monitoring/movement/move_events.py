@@ -15,6 +15,7 @@ from twisted.logger import LogLevel
 
 from flip.config import Config
 from flip.config.resources import resource_of
+from flip.event_kinds import EventKind
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import NO_CLAIMS
@@ -45,7 +46,7 @@ _log = Logger()
 class _Key(NamedTuple):
     """What the data points of one event have in common; see `MoveEvents.note`."""
 
-    kind: str
+    kind: EventKind
     system: str
     source: str | None
     target: str | None
@@ -77,7 +78,7 @@ class MoveEvents:
         causes: MoveCauses,
         service: Callable[[], Mapping[str, DataStatus]],
     ) -> None:
-        self.observers: list[Callable[[str, EventDetails], None]] = []
+        self.observers: list[Callable[[EventKind, EventDetails], None]] = []
         self._config = config
         self._former = config  # has the members of data points that were removed
         self._membership = membership
@@ -96,7 +97,7 @@ class MoveEvents:
         for name, system in config.systems.items():
             if system.disabled == self._former.is_disabled(name):
                 continue
-            kind = DISABLED.reason if system.disabled else ENABLED.reason
+            kind: EventKind = "disabled" if system.disabled else "enabled"
             text = f"{name} is {kind}"
             if system.disabled:
                 text += f", and is not served until 'flip enable {name}'"
@@ -115,7 +116,7 @@ class MoveEvents:
 
     def note(
         self,
-        kind: str,
+        kind: EventKind,
         system: str,
         data: Sequence[str],
         cause: Cause | None,
@@ -227,7 +228,9 @@ class MoveEvents:
             members += point.members if point is not None else (datum,)
         return tuple(members)
 
-    def record(self, kind: str, about: EventDetails, cause: Cause, release: float = 0.0) -> None:
+    def record(
+        self, kind: EventKind, about: EventDetails, cause: Cause, release: float = 0.0
+    ) -> None:
         """Log and store an event now, and call the observers."""
         # An event lists the members only if they differ from the data points.
         members = () if about.members == about.data else about.members

@@ -6,13 +6,14 @@ from constantly import NamedConstant
 from twisted.logger import LogLevel
 
 from flip.abbreviation import few
+from flip.event_kinds import EventKind
 from flip.journal.journal import Event, EventDetails
 from flip.monitoring.movement.handovers import PLANNED, REQUESTED
 from flip.monitoring.movement.move_causes import REANNOUNCED, VACANT
 
-TAKEN = "taken"
-RELEASED = "released"
-UNSERVED = "unserved"
+TAKEN: EventKind = "taken"
+RELEASED: EventKind = "released"
+UNSERVED: EventKind = "unserved"
 SHORTEST = 0.05  # seconds; a message omits a shorter time without service
 NAMED = 5  # data points that a message lists
 ROUTINE = PLANNED | {VACANT.reason, REANNOUNCED.reason}  # the reasons that show no failure
@@ -23,7 +24,7 @@ def is_takeover(event: Event) -> bool:
     return event.kind == TAKEN and event.about.reason != REANNOUNCED.reason
 
 
-def log_level(kind: str, about: EventDetails, *, is_demotion: bool) -> NamedConstant:
+def log_level(kind: EventKind, about: EventDetails, *, is_demotion: bool) -> NamedConstant:
     """Return the level of a move event: an outage is critical, and an unplanned move a warning.
 
     :param is_demotion: whether the cause is a failing check that has a penalty.
@@ -36,7 +37,7 @@ def log_level(kind: str, about: EventDetails, *, is_demotion: bool) -> NamedCons
     return LogLevel.info
 
 
-def message(kind: str, about: EventDetails, cause: str, *, verifies: bool = False) -> str:
+def message(kind: EventKind, about: EventDetails, cause: str, *, verifies: bool = False) -> str:
     """Describe a move event.
 
     :param verifies: whether the system verifies each start, which a `taken` event does not await.

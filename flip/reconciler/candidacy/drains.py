@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from flip.config import System
 from flip.config.resources import Resources, origins, resources_by_system, sources
+from flip.event_kinds import EventKind
 from flip.journal.grant_store import DrainScope
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
@@ -182,6 +183,6 @@ class Drains:
                 elif imposed and name not in drain.systems:
                     self._eligibility.remove(ExclusionCause.DRAINED, name)
 
-    def _note(self, kind: str, text: str, about: EventDetails) -> None:
+    def _note(self, kind: EventKind, text: str, about: EventDetails) -> None:
         _log.info("{text}", text=text)
         self._journal.note_event(kind, text, about)

@@ -39,6 +39,7 @@ from twisted.internet.defer import Deferred
 
 from flip.config import Config, System
 from flip.config.resources import system_origins
+from flip.event_kinds import EventKind
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import Change
@@ -561,6 +562,6 @@ class Failback:
             return f"the penalty of {names} is higher"
         return None  # the time has passed, or the incumbents no longer serve anything
 
-    def _note(self, system: str, kind: str, text: str) -> None:
+    def _note(self, system: str, kind: EventKind, text: str) -> None:
         _log.info("{text}", text=text)
         self._journal.note_event(kind, text, EventDetails(system))

@@ -14,6 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.config import System
 from flip.config.resources import system_origins
+from flip.event_kinds import EventKind
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.observers import call_each
@@ -126,6 +127,6 @@ class Pauses:
     def _expire(self, system: str) -> None:
         self.end((system,), "the pause has expired")
 
-    def _note(self, kind: str, system: str, message: str) -> None:
+    def _note(self, kind: EventKind, system: str, message: str) -> None:
         _log.info("{system}: {what}", system=system, what=message)
         self._journal.note_event(kind, f"{system}: {message}", EventDetails(system))

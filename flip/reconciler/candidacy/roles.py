@@ -18,6 +18,7 @@ from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
 from flip.config import Config, System
 from flip.config.resources import origins, resources_by_system
+from flip.event_kinds import EventKind
 from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.process.memories import Memory
@@ -312,7 +313,7 @@ class Roles:
             self._journal.remember_roles(msgspec.to_builtins(memory) or None)
         self._membership.own.amend(roles=encode_roles(reports))
 
-    def _note(self, system: str, kind: str, text: str) -> None:
+    def _note(self, system: str, kind: EventKind, text: str) -> None:
         log = _log.warn if kind == "barred" else _log.info
         log("{text}", text=text)
         self._journal.note_event(kind, text, EventDetails(system))
