@@ -22,11 +22,11 @@ from unittest import SkipTest
 
 from benchmarks.failover.signals import install_signal_handlers
 from tests.chaos import report
-from tests.chaos.installation import DEFECTS, OLD_RELEASE, Versions, install
+from tests.chaos.installation import DEFECTS, Versions, install
 from tests.chaos.lab import interrupted
 from tests.chaos.rounds import Result, play
 from tests.chaos.stories import PROGRAMME
-from tests.end_to_end.releases import installed_release
+from tests.end_to_end.releases import LAST_RELEASE, installed_release
 from tests.network.namespaces import unavailable
 from tests.required import require
 
@@ -39,7 +39,7 @@ def main() -> int:
     try:
         _check_machine()
         # An old node would lack the planted defect, and could hide it. It suits no focus either.
-        old = None if options.plant or options.focus else installed_release(OLD_RELEASE)
+        old = None if options.plant or options.focus else installed_release(LAST_RELEASE)
     except SkipTest as reason:
         print(f"make chaos cannot run: {reason}", file=sys.stderr)
         return 2

@@ -13,8 +13,6 @@ from typing import NamedTuple
 from flip.version import version
 from tests.end_to_end.releases import ROOT
 
-OLD_RELEASE = "e2217122"  # 0.3.0
-
 
 class Defect(NamedTuple):
     """A method or function that does nothing but return a constant."""

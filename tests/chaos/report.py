@@ -12,7 +12,6 @@ from tests.chaos import bounds
 from tests.chaos.causes import is_planned_stop
 from tests.chaos.clusters import Kind, Resource
 from tests.chaos.expectations import bound, is_out
-from tests.chaos.installation import OLD_RELEASE
 from tests.chaos.rounds import Result
 from tests.chaos.timeline import (
     Verb,
@@ -23,6 +22,7 @@ from tests.chaos.timeline import (
     net_duration,
     until,
 )
+from tests.end_to_end.releases import LAST_RELEASE
 
 MOST_BREACHES = 8  # that are printed for a round
 ROW = "{:<17}{:>7}{:>7}{:>14}{:>17}{:>17}{:>8}"
@@ -78,7 +78,7 @@ def summary(results: Sequence[Result]) -> Iterator[str]:
     yield ""
     yield f"Times are the longest wait for service / its bound; {bounds.ALLOWANCE:g} s more pass."
     yield f"So do stalls of the machine, which took {_stalled_share(results):.0%} of the time."
-    yield f"Mixed rounds have nodes of {OLD_RELEASE}."
+    yield f"Mixed rounds have nodes of {LAST_RELEASE}."
     yield _tally("Steps", (step for result in results for step, _ in result.steps))
     commands = [command for result in results for command in result.commands]
     yield _tally("Commands that succeeded", (name for name, status in commands if not status))

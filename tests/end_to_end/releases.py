@@ -15,6 +15,7 @@ from tests.required import require
 ROOT = Path(__file__).resolve().parent.parent.parent
 # The commits that state their version. Any other reports its commit, from PKG-INFO.
 VERSIONS = {"2358fcfe": "0.2.0", "e2217122": "0.3.0"}
+LAST_RELEASE = "e2217122"
 
 
 @cache
@@ -34,4 +35,12 @@ def installed_release(commit):
     subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
     (directory / "PKG-INFO").write_text(f"Name: flip\nVersion: {commit}\n")
     compileall.compile_dir(directory, quiet=1)
+    return directory
+
+
+def install(source, directory):
+    """Put the code in `source` into a directory, in place of any earlier code, as pip does."""
+    for package in ("flip", "twisted"):
+        shutil.rmtree(directory / package, ignore_errors=True)
+        shutil.copytree(source / package, directory / package)
     return directory
