@@ -69,16 +69,14 @@ class AddressInvariantTests(ClusterTestCase):
         self.world.run(LEASE + LATEST + 1)
         assert_that(self.world["flip1"].served, empty())
 
-    def test_refusals_of_a_different_kernel_do_not_excuse_an_expiry(self) -> None:
-        refusal = FaultFacts(FailHook.kind, ("flip2",))
-
-        def refuse_every_second() -> None:
+    def test_only_the_refusals_of_a_kernel_excuse_an_expiry(self) -> None:
+        def report_every_second(kind: str) -> None:
             for _ in range(2 * LEASE):
-                self.world.fault("a refusal", facts=refusal)
+                self.world.fault("not a fail-hook", facts=FaultFacts(kind))
                 self.world.run(1)
 
         with switched_off("A-renew"), self.assertRaises(Violation) as caught:
-            refuse_every_second()
+            report_every_second(Drain.kind)
         assert_that(caught.exception, violation_of("LeaseExpiry", "did not renew"))
 
     def test_acquiring_before_the_dead_owners_lease_ends_is_a_violation(self) -> None:

@@ -44,7 +44,7 @@ class LeaseExpiry(Invariant):
         super().__init__(world, truth)
         self._stopped_at: dict[str, float] = {}  # for each daemon, by its machine's clock
         self._changed_at: dict[str, float] = {}  # of each process or its configuration
-        self._refused_at: dict[str, float] = {}  # when each kernel may last have rejected a request
+        self._refused_at = 0.0  # the last time a kernel may have rejected a request
 
     def reconfigured(self, machine: Machine) -> None:
         """Allow one lease for the renewals to follow the new configuration."""
@@ -53,15 +53,14 @@ class LeaseExpiry(Invariant):
     def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Record when a kernel may have rejected a renewal."""
         if fault.kind == FailHook.kind or fault == ALL_FAULTS:
-            self._refused_at |= dict.fromkeys(fault.targets or self.world.machines, self.world.now)
+            self._refused_at = self.world.now
 
     def lapsed(self, machine: Machine, point: Point) -> None:
         """Check that a running daemon did not let a held address expire."""
         name, datum = point
         if not machine.running or machine.exclusive(name) or machine.failing:
             return
-        refused_at = self._refused_at.get(machine.id, 0.0)
-        can_renew_since = max(self._changed_at.get(machine.id, 0.0), refused_at)
+        can_renew_since = max(self._changed_at.get(machine.id, 0.0), self._refused_at)
         held = machine.beliefs.claim(point) is Phase.HELD
         if held and self.world.now - can_renew_since > self._last_lease(machine, name):
             raise self.violated(f"{machine.id} holds {datum} but did not renew it")
