@@ -66,7 +66,7 @@ from flip.programs.hooks import Hook
 from flip.programs.listing import ResourceListing
 from flip.programs.runner import HookRunner
 from flip.programs.running_hooks import RunningHooks
-from flip.reconciler.departure.shutdown import RetryPolicy
+from flip.reconciler.exits.shutdown import RetryPolicy
 from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.file_watch import summary

@@ -98,7 +98,7 @@ class Moved:
         aliased = name.startswith("flip.") and any(
             module in _ADAPTED or module in _OFFSETS for module in names
         )
-        spec = PathFinder.find_spec(name, path) if aliased else None
+        spec = PathFinder.find_spec(name, path) if aliased or name in _DIVIDED else None
         if spec is not None and isinstance(spec.loader, SourceFileLoader):
             spec.loader = _AliasingLoader(name, spec.loader.path)
         return spec
@@ -130,6 +130,8 @@ class _AliasingLoader(SourceFileLoader):
         former.paths = [path for path in former.paths if _is_member(path)]
         _add_aliases(module, former)
         _add_aliases(module, _Table([UNGROUPED.get(self.name, self.name)]))
+        if self.name in _DIVIDED:
+            _forward_submodules(module, self.name)
 
 
 class _Adapter:
@@ -176,6 +178,7 @@ _FORMER: dict[str, tuple[str, ...]] = {}
 for _released, _current in MOVED.items():
     if _released not in REGROUPED:
         _FORMER[_current] = (*_former_names(_current), _released)
+_DIVIDED = {module.rpartition(".")[0] for module in REGROUPED}  # the packages with folders
 _ADAPTED: dict[str, list[str]] = {}  # the paths in the other tables, by released module
 for _path in (*SIGNATURES, *DECORATED, *TAKE_NODE):
     _ADAPTED.setdefault(_module_of(_path), []).append(_path)
@@ -356,11 +359,16 @@ def _forwarding(name: str) -> property:
 
 
 def _forward_submodules(package: ModuleType, released: str) -> None:
-    """Support ``from released import module``, which Python resolves by the current name."""
+    """Make the modules that a package had under a released name available as its attributes.
+
+    ``from released import module`` needs that too, because Python resolves it by the current name.
+    """
 
     def submodule(name: str) -> ModuleType:
-        if f"{released}.{name}" not in MOVED:
-            raise AttributeError(f"module {package.__name__!r} has no attribute {name!r}")
-        return importlib.import_module(f"{released}.{name}")
+        if f"{released}.{name}" in MOVED:
+            return importlib.import_module(f"{released}.{name}")
+        if (regrouped := f"{package.__name__}.{name}") in REGROUPED:
+            return importlib.import_module(regrouped)
+        raise AttributeError(f"module {package.__name__!r} has no attribute {name!r}")
 
     vars(package)["__getattr__"] = submodule

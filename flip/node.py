@@ -51,9 +51,9 @@ from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import HookProcesses
 from flip.reconciler.cluster.summary_exchange import SummaryFetcher, SummarySender
-from flip.reconciler.departure.hook_retries import resumed_late
-from flip.reconciler.departure.restart import GracefulRestart
-from flip.reconciler.departure.shutdown import Shutdown
+from flip.reconciler.exits.hook_retries import resumed_late
+from flip.reconciler.exits.restart import GracefulRestart
+from flip.reconciler.exits.shutdown import Shutdown
 from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import RestartTicket

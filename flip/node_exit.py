@@ -11,9 +11,9 @@ from flip.alarms import AlarmCode
 from flip.monitoring.parts import NodeParts
 from flip.programs.queue import ProgramControl
 from flip.reconciler.candidacy.lifecycle import Departure
-from flip.reconciler.departure.restart import GracefulRestart
-from flip.reconciler.departure.shutdown import RetryPolicy, Shutdown
-from flip.reconciler.departure.voter_exit import VoterExit
+from flip.reconciler.exits.restart import GracefulRestart
+from flip.reconciler.exits.shutdown import RetryPolicy, Shutdown
+from flip.reconciler.exits.voter_exit import VoterExit
 from flip.reconciler.restart_ticket import RestartTicket
 
 

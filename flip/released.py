@@ -94,7 +94,7 @@ REGROUPED = {
     "flip.reconciler.hook_dispatch": "flip.reconciler.per_system.hook_dispatch",
     "flip.reconciler.hook_outcomes": "flip.reconciler.per_system.hook_outcomes",
     "flip.reconciler.hook_queue": "flip.reconciler.local.hook_queue",
-    "flip.reconciler.hook_retries": "flip.reconciler.departure.hook_retries",
+    "flip.reconciler.hook_retries": "flip.reconciler.exits.hook_retries",
     "flip.reconciler.lease_barriers": "flip.reconciler.changes.lease_barriers",
     "flip.reconciler.lifecycle": "flip.reconciler.candidacy.lifecycle",
     "flip.reconciler.local_ownership": "flip.reconciler.local.local_ownership",
@@ -119,11 +119,11 @@ REGROUPED = {
     "flip.reconciler.release_pacing": "flip.reconciler.per_system.release_pacing",
     "flip.reconciler.replacements": "flip.reconciler.local.replacements",
     "flip.reconciler.resource_table": "flip.reconciler.local.resource_table",
-    "flip.reconciler.restart": "flip.reconciler.departure.restart",
+    "flip.reconciler.restart": "flip.reconciler.exits.restart",
     "flip.reconciler.role_states": "flip.reconciler.candidacy.role_states",
     "flip.reconciler.roles": "flip.reconciler.candidacy.roles",
     "flip.reconciler.service_guard": "flip.reconciler.supervision.service_guard",
-    "flip.reconciler.shutdown": "flip.reconciler.departure.shutdown",
+    "flip.reconciler.shutdown": "flip.reconciler.exits.shutdown",
     "flip.reconciler.situations": "flip.reconciler.per_system.situations",
     "flip.reconciler.slow_releases": "flip.reconciler.local.slow_releases",
     "flip.reconciler.starts": "flip.reconciler.per_system.starts",
@@ -138,7 +138,7 @@ REGROUPED = {
     "flip.reconciler.unseen_rivals": "flip.reconciler.outdated.unseen_rivals",
     "flip.reconciler.verification": "flip.reconciler.per_system.verification",
     "flip.reconciler.vip_first": "flip.reconciler.per_system.vip_first",
-    "flip.reconciler.voter_exit": "flip.reconciler.departure.voter_exit",
+    "flip.reconciler.voter_exit": "flip.reconciler.exits.voter_exit",
     "flip.reconciler.voter_watch": "flip.reconciler.supervision.voter_watch",
     "flip.reconciler.waiting_points": "flip.reconciler.changes.waiting_points",
     "flip.reconciler.whole_systems": "flip.reconciler.outdated.whole_systems",
@@ -344,7 +344,7 @@ MOVED = {
     "flip.holdings.commits": "flip.journal.grant_store",
     "flip.holdings.course": "flip.programs.groups",
     "flip.holdings.decision": "flip.reconciler.per_system.decision",
-    "flip.holdings.departure": "flip.reconciler.departure.shutdown",
+    "flip.holdings.departure": "flip.reconciler.exits.shutdown",
     "flip.holdings.difference": "flip.reconciler.alarms",
     "flip.holdings.disk": "flip.journal.disk",
     "flip.holdings.distress": "flip.reconciler.alarms",
@@ -419,7 +419,7 @@ MOVED = {
     "flip.keeper.bulletin": "flip.reconciler.local.hook_queue",
     "flip.keeper.cluster_view": "flip.reconciler.cluster.cluster_view",
     "flip.keeper.decision": "flip.reconciler.per_system.decision",
-    "flip.keeper.departure": "flip.reconciler.departure.shutdown",
+    "flip.keeper.departure": "flip.reconciler.exits.shutdown",
     "flip.keeper.division": "flip.reconciler.per_system.placement",
     "flip.keeper.failback": "flip.reconciler.candidacy.failback",
     "flip.keeper.fitness": "flip.reconciler.candidacy.eligibility",
@@ -733,6 +733,8 @@ flip.cli.drain
 flip.cli.events
     UNITS flip.cli.arguments.UNITS
     PATIENCE TIMEOUT_MARGIN
+flip.cli.inspection.status
+    Point Ownership
 flip.cli.join
     FILE flip.config.paths.SYSTEM_FILE
 flip.cli.local_nodes
@@ -1657,7 +1659,7 @@ flip.reconciler.restart
     RESTARTING flip.adapters.eligibility.RESTARTING
 flip.reconciler.shutdown
     GOOD_BYES LEAVE_MESSAGES
-    RELEASE_LIMIT flip.reconciler.departure.shutdown.RETRY_WINDOW
+    RELEASE_LIMIT flip.reconciler.exits.shutdown.RETRY_WINDOW
     leave flip.adapters.shutdown.leave
 flip.reconciler.situations
     Situations.__init__ division=placement

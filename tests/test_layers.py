@@ -303,7 +303,7 @@ class LayerTests(SynchronousTestCase):
 
 # The folders of the large packages, lowest first. "." stands for the modules outside any folder.
 FOLDERS = {
-    "reconciler": "local outdated cluster candidacy per_system changes . supervision departure",
+    "reconciler": "local outdated cluster candidacy per_system changes . supervision exits",
     "monitoring": "assessment movement history . reports conditions progress",
     "addresses": "vips draining neighbours assignment diagnosis peers .",
 }

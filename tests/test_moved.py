@@ -130,6 +130,20 @@ assert Fitness.__base__ is Eligibility
             set(shadowed) - {"flip.holdings.guard", "flip.holdings.guard.__main__"}, empty()
         )
 
+    def test_no_folder_has_the_name_of_a_module_in_a_former_package(self):
+        """Both would be the same attribute, because a package is one object under all its names."""
+        hidden = []
+        for name, current in MOVED.items():
+            parent, _, last = name.rpartition(".")
+            is_same_object = parent in MOVED and not any(
+                path.startswith(f"{parent}.") for path in REPLACED
+            )
+            if is_same_object:
+                namesake = f"{MOVED[parent]}.{last}"
+                if namesake != current and (ROOT / namesake.replace(".", "/")).is_dir():
+                    hidden.append(name)
+        assert_that(hidden, empty())
+
     def test_guard_still_runs_from_its_released_path(self) -> None:
         """A 0.1 daemon starts the guard by path, without site-packages."""
         path = ROOT / "flip" / "holdings" / "guard"
@@ -152,6 +166,14 @@ class ImportOrderTests(SynchronousTestCase):
     def test_instance_from_a_different_module_has_its_released_members(self):
         run("from flip.kernel.blocking import table_of; table_of([], []).put_all")
 
+    def test_module_in_a_folder_is_still_an_attribute_of_its_package(self):
+        run(
+            "import flip.node\n"
+            "flip.monitoring.status.status, flip.reconciler.system.SystemReconciler\n"
+            "from flip.keeper import departure\n"
+            "assert departure is flip.reconciler.shutdown"
+        )
+
     def test_star_import_includes_names_that_are_now_in_other_modules(self):
         run("from flip.config.loading import *; load_file, load")
 
@@ -159,7 +181,8 @@ class ImportOrderTests(SynchronousTestCase):
         run(
             "from flip.journal.journal import About, Trust\n"
             "from flip.holdings.holding import pause, LONGEST_PAUSE\n"
-            "from flip.simulation.invariants import Violation"
+            "from flip.simulation.invariants import Violation\n"
+            "from flip.cli.inspection.status import Point"
         )
 
     def test_renamed_function_can_be_sent_to_a_process_pool(self):

@@ -48,7 +48,7 @@ from flip.process import realtime
 from flip.process.reactor import use_monotonic_clock
 from flip.process.signals import Signals
 from flip.programs.hooks import Hook
-from flip.reconciler.departure.shutdown import Shutdown
+from flip.reconciler.exits.shutdown import Shutdown
 from flip.reconciler.restart_ticket import MutedVips, RestartTicket
 from flip.tap import BAD_CONFIGURATION, Options, makeService
 from tests.cluster.case import EXAMPLE_CONFIG

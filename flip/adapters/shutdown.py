@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.internet.interfaces import IReactorTime
 
 from flip.membership.service import Membership
-from flip.reconciler.departure.shutdown import RetryPolicy, Shutdown
+from flip.reconciler.exits.shutdown import RetryPolicy, Shutdown
 from flip.reconciler.reconciler import Reconciler
 
 STATE_HOOK_GRACE = 1.0  # seconds; a usable `limit` for stopping state hooks

@@ -23,7 +23,7 @@ from flip.monitoring.history.membership_log import MembershipLogger
 from flip.monitoring.movement.moves import MoveTracker
 from flip.monitoring.unit_watch import UnitWatch
 from flip.programs.queue import ProgramControl
-from flip.reconciler.departure.shutdown import Shutdown
+from flip.reconciler.exits.shutdown import Shutdown
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.supervision.state_hooks import StateHooks
 from flip.reconciler.supervision.voter_watch import VoterWatch

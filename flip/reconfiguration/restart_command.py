@@ -33,7 +33,7 @@ from flip.log import Logger
 from flip.monitoring.parts import RunningNode
 from flip.process.output import print_error
 from flip.process.predecessor import DESCRIPTION, Predecessor
-from flip.reconciler.departure.restart import StartupCheck
+from flip.reconciler.exits.restart import StartupCheck
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconfiguration.reload import witness_obstacle
 from flip.subprocesses import run_command

@@ -26,9 +26,7 @@ DEFECTS = {
     "ignored-grants": Defect("flip.exclusive.voter", "_Ledger.is_free", True),
     "no-failover": Defect("flip.membership.roster", "Roster.accuse", None),
     "no-deadline": Defect("flip.addresses.draining.copies", "LoopbackCopies._seconds_left", 1.0),
-    "hasty-voters": Defect(
-        "flip.reconciler.departure.voter_exit", "VoterExit._find_dependents", ()
-    ),
+    "hasty-voters": Defect("flip.reconciler.exits.voter_exit", "VoterExit._find_dependents", ()),
     "hasty-commands": Defect("flip.cli.progress", "follow", {"state": "served", "text": ""}),
     "service-first": Defect("flip.reconciler.per_system.vip_first", "VipFirst.applies", False),
     "always-planned": Defect(

@@ -21,9 +21,9 @@ from flip.monitoring.reports.status import status
 from flip.reconciler.candidacy.lifecycle import Departure
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.cluster.exiting_voters import is_exiting
-from flip.reconciler.departure import voter_exit
-from flip.reconciler.departure.restart import RestartConditions
-from flip.reconciler.departure.shutdown import RetryPolicy
+from flip.reconciler.exits import voter_exit
+from flip.reconciler.exits.restart import RestartConditions
+from flip.reconciler.exits.shutdown import RetryPolicy
 from tests.cluster.case import larger
 from tests.cluster.fence_case import Resets
 from tests.cluster.service_case import DB, MOUNT, UNITS, VIP, ServiceCase, Steps

@@ -5,7 +5,7 @@ from twisted.internet.defer import Deferred, succeed
 
 from flip.addresses.draining.progress import DrainingProgress, DrainingVips
 from flip.errors import CannotRestart
-from flip.reconciler.departure.restart import PREPARE_LIMIT, Stage
+from flip.reconciler.exits.restart import PREPARE_LIMIT, Stage
 from flip.simulation.distributions import Uniform
 from tests.cluster.command_line_case import NOT_SERVED, CommandLineCase
 from tests.cluster.draining_case import SECONDS, VIP, DrainingCase, described

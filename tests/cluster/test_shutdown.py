@@ -17,7 +17,7 @@ from twisted.internet.defer import Deferred
 from flip.alarms import Severity
 from flip.monitoring.reports.status import status
 from flip.monitoring.reports.systemd_reporter import SystemdReporter
-from flip.reconciler.departure.shutdown import RetryPolicy
+from flip.reconciler.exits.shutdown import RetryPolicy
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults

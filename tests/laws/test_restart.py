@@ -16,7 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.monitoring.reports.status import status
 from flip.reconciler.candidacy.eligibility import Exclusion
 from flip.reconciler.candidacy.quarantine import Quarantine
-from flip.reconciler.departure.restart import GracefulRestart, must_hand_over
+from flip.reconciler.exits.restart import GracefulRestart, must_hand_over
 from flip.reconciler.per_system.system import SystemReconciler
 from flip.reconfiguration.restart_command import decode_ticket, encode_ticket
 from flip.simulation.faults import read, schedule_faults

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.departure.shutdown`."""
+"""Tests for `flip.reconciler.exits.shutdown`."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
 from flip.journal.journal import Held
-from flip.reconciler.departure.shutdown import LEAVE_MESSAGES, Shutdown, leave
+from flip.reconciler.exits.shutdown import LEAVE_MESSAGES, Shutdown, leave
 from flip.wire.claims import Phase
 from flip.wire.messages import Status
 from tests.configuration import config, system

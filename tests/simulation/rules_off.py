@@ -46,7 +46,7 @@ from flip.reconciler.candidacy.quarantine import Quarantine
 from flip.reconciler.candidacy.readiness import Readiness
 from flip.reconciler.changes.orphaned import OrphanedResources
 from flip.reconciler.cluster.cluster_view import NO_RIVALS, ClusterView
-from flip.reconciler.departure.shutdown import Shutdown
+from flip.reconciler.exits.shutdown import Shutdown
 from flip.reconciler.local.resource_table import Holding, ResourceTable
 from flip.reconciler.outdated.config_ranks import ConfigRanks
 from flip.reconciler.per_system.attempts import AttemptResult, Attempts

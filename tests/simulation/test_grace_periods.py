@@ -6,7 +6,7 @@ from flip.kernel.interface import AddAddress
 from flip.membership import detector
 from flip.membership.quorum import QuorumTracker
 from flip.membership.roster import Roster
-from flip.reconciler.departure.shutdown import Shutdown
+from flip.reconciler.exits.shutdown import Shutdown
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.schedules.stops import LEAVING, StopLimit
 from flip.simulation.world import Violation

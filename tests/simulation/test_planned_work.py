@@ -6,7 +6,7 @@ from dataclasses import replace
 from hamcrest import assert_that, empty, equal_to, has_items, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.departure import shutdown, voter_exit
+from flip.reconciler.exits import shutdown, voter_exit
 from flip.reconciler.per_system.system_gates import SystemGates
 from flip.reconfiguration import config_commands, disable_command, disabled_review
 from flip.simulation.scaling import configured

@@ -3,7 +3,7 @@
 from hamcrest import assert_that, equal_to, greater_than
 from twisted.internet.task import deferLater
 
-from flip.reconciler.departure.shutdown import Shutdown
+from flip.reconciler.exits.shutdown import Shutdown
 from flip.simulation.distributions import Uniform
 from flip.simulation.schedules.clusters import STATE_HOOKS
 from flip.simulation.schedules.stops import LEAVING, StopLimit

@@ -15,7 +15,7 @@ from flip.consensus.stopping import obstructing
 from flip.monitoring.conditions import disabled_systems, service_alarms
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status, lease_status
-from flip.reconciler.departure.shutdown import RetryPolicy
+from flip.reconciler.exits.shutdown import RetryPolicy
 from flip.reconciler.local import slow_releases
 from flip.wire.claims import Phase
 

@@ -14,7 +14,7 @@ from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.assessment.status_types import ConnectionDrainingStatus
 from flip.monitoring.history.wording import countdown
 from flip.monitoring.parts import NodeParts
-from flip.reconciler.departure.restart import AwaitedConnections
+from flip.reconciler.exits.restart import AwaitedConnections
 
 if TYPE_CHECKING:
     from flip.addresses.draining.progress import DrainingVips, ForwardedVips

@@ -120,7 +120,7 @@ class PowerOff(Leave):
 def _handle_host_shutdown(machine: Machine) -> None:
     # Late, because flip --help imports the faults.
     from flip.assembly import ReconfigurableNode
-    from flip.reconciler.departure.shutdown import RetryPolicy
+    from flip.reconciler.exits.shutdown import RetryPolicy
 
     node = machine.running_node
     assert isinstance(node, ReconfigurableNode)

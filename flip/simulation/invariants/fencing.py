@@ -11,7 +11,7 @@ import math
 
 from flip.points import Point
 from flip.programs.runner import HookCall
-from flip.reconciler.departure.voter_exit import LIMIT
+from flip.reconciler.exits.voter_exit import LIMIT
 from flip.simulation.faults.facts import ALL_FAULTS, FaultFacts
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth

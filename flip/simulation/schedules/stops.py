@@ -10,7 +10,7 @@ from collections.abc import Callable
 from functools import partial
 
 from flip.programs.call import LONGEST_PAUSE, HookCall
-from flip.reconciler.departure.restart import ACK_LIMIT, BACKOFF, PREPARE_LIMIT
+from flip.reconciler.exits.restart import ACK_LIMIT, BACKOFF, PREPARE_LIMIT
 from flip.simulation.invariants.exits import awaits_peer
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver

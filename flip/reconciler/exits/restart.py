@@ -28,7 +28,7 @@ from flip.exclusive.lease import RENEWALS, LeaseTerms, majority
 from flip.journal.journal import Journal
 from flip.membership.service import Membership
 from flip.process.memories import Memories
-from flip.reconciler.departure.shutdown import HANDOVER_LIMIT, RetryPolicy, awaited_releases
+from flip.reconciler.exits.shutdown import HANDOVER_LIMIT, RetryPolicy, awaited_releases
 from flip.reconciler.per_system.verification import CHECK
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips, RestartTicket

@@ -2,7 +2,7 @@
 
 The procedure has no time limit of its own. All other parts of the node keep running meanwhile, so
 peers see its claims, and voters renew its leases. A lease voter then stays while a peer needs it;
-see `flip.reconciler.departure.voter_exit`.
+see `flip.reconciler.exits.voter_exit`.
 
 Every `down` gets one complete run, however long it is queued. A `down` that has failed is retried
 for as long as its `RetryPolicy` allows.
@@ -30,7 +30,7 @@ from flip.programs.queue import ProgramControl
 from flip.reconciler.candidacy.lifecycle import Departure
 from flip.reconciler.changes import orphaned
 from flip.reconciler.cluster.membership import ClusterMembership
-from flip.reconciler.departure.voter_exit import VoterExit
+from flip.reconciler.exits.voter_exit import VoterExit
 from flip.reconciler.local.hook_queue import STUCK
 from flip.reconciler.local.resource_table import Holding
 from flip.reconciler.reconciler import Reconciler
