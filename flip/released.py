@@ -1666,14 +1666,14 @@ flip.reconciler.situations
     Situations.division placement
 flip.reconciler.system
     SystemReconciler.__init__ turn=scheduler division=placement looker=verify_runner
-    SystemReconciler.acting flip.adapters.holdings_state.acting
+    SystemReconciler.acting flip.adapters.system_gates.acting
     SystemReconciler.division placement
     SystemReconciler.doubt claim_unsure
     SystemReconciler.forsake force_release
     SystemReconciler.given_up flip.adapters.holdings_state.given_up
-    SystemReconciler.has_quorum flip.adapters.holdings_state.has_quorum
+    SystemReconciler.has_quorum flip.adapters.system_gates.has_quorum
     SystemReconciler.heed claims_changed
-    SystemReconciler.in_touch flip.adapters.holdings_state.has_quorum
+    SystemReconciler.in_touch flip.adapters.system_gates.has_quorum
     SystemReconciler.look update standing=state
 flip.reconciler.verification
     Verification.__init__ turn=scheduler
@@ -2054,6 +2054,6 @@ WRITABLE = {
     "flip.adapters.address_parts.asked",
     "flip.adapters.address_parts.ends",
     "flip.adapters.cluster_view.divided",
-    "flip.adapters.holdings_state.acting",
-    "flip.adapters.holdings_state.has_quorum",
+    "flip.adapters.system_gates.acting",
+    "flip.adapters.system_gates.has_quorum",
 }

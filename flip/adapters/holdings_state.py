@@ -145,16 +145,6 @@ def recovered(self: Failback, system: str, before: EligibilityState) -> None:
     self.update()
 
 
-acting = property(
-    lambda self: self.gates.acting,
-    lambda self, to: setattr(self.gates, "acting", to),
-)
-has_quorum = property(
-    lambda self: self.gates.has_quorum,
-    lambda self, to: setattr(self.gates, "has_quorum", to),
-)
-
-
 def register(
     self: GrantStore,
     disk: Disk,
