@@ -11,15 +11,19 @@ SPHINX := $(VENV)/docs
 ARM_TREE := build/arm64/.unpacked
 MEASURED := $(VENV)/coverage
 LAN_TEMP := _trial_temp_lan
-QUICK_TESTS ?= tests.suites.quick
-COVERAGE_TESTS ?= $(QUICK_TESTS)
+# Tests of real processes run after those that keep the CPUs busy.
+ifeq ($(origin QUICK_TESTS),undefined)
+QUICK_TESTS := tests.suites.quick
+PROCESS_TESTS := tests.suites.processes
+endif
+COVERAGE_TESTS ?= $(QUICK_TESTS) $(PROCESS_TESTS)
 COVERAGE_PACKAGES ?= flip
 # A fixed order of sets, so that every run tries the same cases.
 TEST_ENV := PYTHONHASHSEED=0 PYTHONPATH=.
 TOP ?= 20
 # HTTP, and the other code that relies on details of a library.
-LOWEST_TESTS ?= tests.web tests.end_to_end.test_http tests.checks tests.wire tests.process \
-	tests.config tests.cli tests.units.test_crashes
+LOWEST_TESTS ?= tests.web tests.checks tests.wire tests.config tests.cli
+LOWEST_PROCESS_TESTS ?= tests.end_to_end.test_http tests.process tests.units.test_crashes
 HOSTS_TESTS ?= tests.hosts.scenarios tests.hosts.foreground tests.hosts.installations tests.hosts.upgrades tests.hosts.migration tests.hosts.procedures tests.hosts.servers tests.hosts.proxy tests.hosts.proxy_draining tests.hosts.dns tests.hosts.gateway tests.hosts.scripts tests.hosts.units tests.hosts.unit_jobs tests.hosts.unit_hazards tests.hosts.services tests.hosts.database_hangs tests.hosts.shutdowns tests.hosts.database_upgrades tests.hosts.failback tests.hosts.firewalld tests.hosts.draining tests.hosts.older_systemd tests.hosts.ansible
 # A command that runs its arguments in a virtual machine with the kernel to test.
 KERNEL_WRAPPER ?=
@@ -37,7 +41,7 @@ SEED ?= 0
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
-.PHONY: test-arm test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite lan-suite timing-suite restart-suite $(SEED_RANGES)
+.PHONY: test-arm test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite nodes-suite lan-suite timing-suite restart-suite package-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems draining pacemaker clean
 .PHONY: docs test-docs pin coverage
 
@@ -56,14 +60,21 @@ demo: $(STAMP)   ## a failover demo with real processes, sockets and hooks
 test: $(STAMP)   ## unit and cluster tests and a real failover, in WORKERS processes
 	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # once, not in each worker
 	FLIP_TEST_SAMPLES=small $(TEST_ENV) $(BIN)/trial --jobs=$(WORKERS) $(QUICK_TESTS)
+ifdef PROCESS_TESTS
+	FLIP_TEST_SAMPLES=small $(TEST_ENV) $(BIN)/trial --jobs=$(WORKERS) $(PROCESS_TESTS)
+endif
 
 test-slow: $(STAMP)  ## the tests that `make test` leaves out, and the full samples
-	@$(MAKE) --no-print-directory --jobs=2 --keep-going slow-suite lan-suite LAN_OUTPUT='> $(LAN_TEMP).log 2>&1'; \
-		status=$$?; cat $(LAN_TEMP).log; \
+	@$(MAKE) --no-print-directory slow-suite; status=$$?; \
+		$(MAKE) --no-print-directory --jobs=2 --keep-going nodes-suite lan-suite \
+			LAN_OUTPUT='> $(LAN_TEMP).log 2>&1' || status=1; cat $(LAN_TEMP).log; \
 		$(MAKE) --no-print-directory --jobs=1 --keep-going timing-suite restart-suite && exit $$status
 
 slow-suite: $(STAMP)
 	$(TEST_ENV) $(BIN)/trial --jobs=$(WORKERS) tests.suites.slow
+
+nodes-suite: $(STAMP)
+	$(TEST_ENV) $(BIN)/trial --jobs=$(WORKERS) tests.suites.nodes
 
 lan-suite: $(STAMP)
 	$(TEST_ENV) $(BIN)/trial --temp-directory=$(LAN_TEMP) tests.suites.lan $(LAN_OUTPUT)
@@ -78,7 +89,7 @@ test-all: $(STAMP)  ## all tests
 	@$(MAKE) --no-print-directory --jobs=1 --keep-going test test-slow
 
 slowest: $(STAMP)  ## the TOP modules, classes and tests of `make test`, by CPU time
-	FLIP_TEST_SAMPLES=small $(TEST_ENV) $(BIN)/python -m tests.suites.slowest --top $(TOP) $(QUICK_TESTS)
+	FLIP_TEST_SAMPLES=small $(TEST_ENV) $(BIN)/python -m tests.suites.slowest --top $(TOP) $(QUICK_TESTS) $(PROCESS_TESTS)
 
 coverage: export COVERAGE_FILE = build/coverage/run
 coverage: $(MEASURED)/.installed  ## the lines and branches of COVERAGE_PACKAGES that COVERAGE_TESTS do not reach
@@ -99,6 +110,7 @@ test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions t
 	$(LOWEST)/bin/pip install --quiet --disable-pip-version-check -r $(LOWEST)/requirements.txt -e .
 	$(LOWEST)/bin/flip demo
 	$(TEST_ENV) $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_TESTS)
+	$(TEST_ENV) $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_PROCESS_TESTS)
 
 docs: $(SPHINX)/.installed  ## the manual as a searchable site, in build/docs; fails on a dead link
 	rm -rf build/docs
@@ -129,6 +141,9 @@ lock: $(STAMP)   ## update the libraries that the Debian package bundles
 		--output-file debian/requirements.txt
 
 test-deb: $(STAMP) deb  ## lintian, and a node started from the extracted package
+	@$(MAKE) --no-print-directory package-suite
+
+package-suite: $(STAMP)
 	PYTHONPATH=. $(BIN)/trial --jobs=2 tests.package
 
 test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt install systemd-container debootstrap)

@@ -5,6 +5,9 @@ on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
@@ -15,9 +18,12 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        command: [.ci/run, make dist]
+        command:
+          # Changes get the first tier. The nightly run, and one that is started by hand, get both.
+          - ${{ contains(fromJSON('["push", "pull_request"]'), github.event_name) && '.ci/run' || '.ci/run --full' }}
+          - make dist
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    timeout-minutes: 180
     container:
       image: debian:12
       # The tests create network namespaces, and need a process that reaps orphans.

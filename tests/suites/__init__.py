@@ -1,17 +1,32 @@
-"""Divides all tests into suites: `quick` for `make test`, and the others for `make test-slow`.
+"""Divides all tests into suites: two for `make test`, and the others for `make test-slow`.
 
 Each filters what trial discovers, so every test is in one of them. A quick test with a sample
 (`tests.samples`) is also in `slow`, because `make test` runs only a part of the sample.
+
+For CI, each suite of `make test-slow` is divided again into two *tiers*; see `first_tier`.
 """
 
+import os
 from unittest import TestSuite
 
 from twisted.trial.runner import ErrorHolder, TestLoader
 
 from tests.samples import has_sample
-from tests.suites.lists import LAN, QUICK, RESTART, SLOW, TIMING, WAITING
+from tests.suites.first_tier import FIRST_TIER
+from tests.suites.lists import LAN, NODES, PROCESSES, QUICK, RESTART, SLOW, TIMING
 
-SUITES = {"quick": QUICK, "slow": SLOW, "lan": LAN, "timing": TIMING, "restart": RESTART}
+SUITES = {
+    "quick": QUICK,
+    "processes": PROCESSES,
+    "slow": SLOW,
+    "nodes": NODES,
+    "lan": LAN,
+    "timing": TIMING,
+    "restart": RESTART,
+}
+MAKE_TEST = ("quick", "processes")  # the suites of `make test`, which are wholly in the first tier
+TIERS = ("first", "second")
+TIER_VARIABLE = "FLIP_TEST_TIER"
 _SUITE_BY_NAME = {name: suite for suite, names in SUITES.items() for name in names}
 
 
@@ -35,26 +50,38 @@ def runs_in(test, suite):
     return own_suite == suite
 
 
+def tier_of(test_id, suite):
+    """Return the tier in which a suite runs one of its tests."""
+    return "first" if suite in MAKE_TEST or is_listed(test_id, FIRST_TIER) else "second"
+
+
 def select(suite):
-    """Return one of the `SUITES`. A module that cannot be imported fails in each of them."""
+    """Return one of the `SUITES`, or its part in the tier that FLIP_TEST_TIER names.
+
+    A module that cannot be imported fails in each suite that may have a test of it.
+
+    :raises ValueError: the tier is unknown.
+    """
+    tier = os.environ.get(TIER_VARIABLE)
+    if tier and tier not in TIERS:
+        raise ValueError(f"{TIER_VARIABLE} must be 'first', 'second' or unset, not {tier!r}")
+
+    def is_chosen(test):
+        if isinstance(test, ErrorHolder):
+            return True
+        return runs_in(test, suite) and (not tier or tier == tier_of(test.id(), suite))
+
+    # Only these two have unlisted tests, and importing all modules takes seconds.
+    names = ["tests"] if suite in ("quick", "slow") else SUITES[suite]
     loader = TestLoader()
-    found = flatten(loader.loadByName("tests", recurse=True))
-    chosen = (test for test in found if isinstance(test, ErrorHolder) or runs_in(test, suite))
-    return loader.suiteFactory(interleave(chosen))
-
-
-def interleave(tests):
-    """Spread the waiting tests over the first quarter, so that not all workers wait at once."""
-    ordered, waiting = [], []
-    for test in tests:
-        (waiting if is_listed(test.id(), WAITING) else ordered).append(test)
-    step = len(ordered) // 4 // max(1, len(waiting))
-    for number, test in enumerate(waiting):
-        ordered.insert(number * (step + 1), test)
-    return ordered
+    found = (test for name in names for test in flatten(loader.loadByName(name, recurse=True)))
+    return loader.suiteFactory(filter(is_chosen, found))
 
 
 def flatten(suite):
-    """Yield the tests of a nested suite."""
+    """Yield the tests of a nested suite, or a single test."""
+    if not isinstance(suite, TestSuite):
+        yield suite
+        return
     for test in suite:
-        yield from flatten(test) if isinstance(test, TestSuite) else [test]
+        yield from flatten(test)

@@ -36,15 +36,17 @@ RESTART = (
     "tests.end_to_end.test_upgrade.SixthReleaseRestartTests",
 )
 
-# Only one process at a time may have a LAN. These get a process of their own beside the slow
-# suite, because trial's workers would wait for each other.
+# Only one process at a time may have a LAN. These get a process of their own beside `NODES`,
+# because trial's workers would wait for each other.
 LAN = ("tests.differential", "tests.interop", "tests.network")
 
+# Real daemons on the loopback interface. Nothing that keeps the CPUs busy runs beside them.
+NODES = ("tests.end_to_end", "tests.hooks.test_examples", "tests.process.test_log_noise")
+
 SLOW = (
-    # Whole clusters, simulated or real.
+    # Whole simulated clusters.
     "tests.cli.test_edit.DialogueTests",
     "tests.cluster",
-    "tests.end_to_end",
     "tests.laws.test_changes",
     "tests.laws.test_preview",
     "tests.laws.test_restart",
@@ -75,10 +77,8 @@ SLOW = (
     "tests.cli.test_setup.CacheTests",
     "tests.cli.test_simulate",
     "tests.config.test_growth",
-    "tests.hooks.test_examples",
     "tests.importer.test_growth",
     "tests.process.test_heap",
-    "tests.process.test_log_noise",
     "tests.test_conventions.ImportTests",
     "tests.test_documents",
     "tests.test_layers",
@@ -93,12 +93,17 @@ SLOW = (
     "tests.test_released",
 )
 
-REAL_FAILOVERS = (
+# The quick tests that wait for real processes. `make test` runs them after the others.
+PROCESSES = (
+    "tests.demo.test_cluster",
     "tests.end_to_end.test_daemon.FailoverTests.test_killed_node_fails_over_and_back",
+    "tests.guard.test_process",
+    "tests.programs.test_runner.ProcessTests",
+    "tests.units.test_crashes",
 )
+
 # The exceptions to `SLOW`.
 QUICK = (
-    *REAL_FAILOVERS,
     # A simulated cluster for each main feature.
     "tests.cluster.test_address_systems.InterfaceTests",
     "tests.cluster.test_caretakers.SuccessorTests",
@@ -142,5 +147,3 @@ QUICK = (
     # Unit tests of the simulator.
     "tests.simulation.test_network",
 )
-# Quick tests that mostly wait for real processes.
-WAITING = (*REAL_FAILOVERS, "tests.guard.test_process", "tests.programs.test_runner.ProcessTests")

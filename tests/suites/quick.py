@@ -1,4 +1,4 @@
-"""The tests of `make test`."""
+"""The tests of `make test` that keep the CPUs busy."""
 
 from tests.suites import select
 

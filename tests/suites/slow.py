@@ -1,4 +1,4 @@
-"""The tests of `make test-slow` that run in parallel."""
+"""The tests of `make test-slow` that keep the CPUs busy."""
 
 from tests.suites import select
 
