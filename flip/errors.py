@@ -101,6 +101,10 @@ class HookNotFound(FlipError):
     """A hook cannot be found or is not executable."""
 
 
+class DeliveryFailed(FlipError):
+    """An alert could not be delivered."""
+
+
 class HookFailed(FlipError):
     """A hook failed.
 

@@ -99,6 +99,7 @@ LAYERS: dict[str, set[str]] = {
     "flip.addresses": CLUSTER | HOST | {"flip.exclusive", "flip.guard", "flip.reconciler"},
     "flip.consensus": CLUSTER | HOST | {"flip.exclusive", "flip.guard"},
     "flip.monitoring": CLUSTER | HOST | OWNERSHIP | CONSENSUS,
+    "flip.alerts": CLUSTER | HOST | OWNERSHIP | {"flip.monitoring"},
     "flip.control": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.monitoring"},
     "flip.web": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.control", "flip.monitoring"},
     "flip.node_exit": HOST | OWNERSHIP | {"flip.monitoring"},

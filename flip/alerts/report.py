@@ -1,0 +1,83 @@
+"""A *report* is one message to the operator, and a *destination* is a place that receives it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Literal, NamedTuple, Protocol
+
+from twisted.internet.defer import Deferred
+
+ReportSeverity = Literal["ok", "warning", "critical"]
+Served = Literal["yes", "no", "unknown"]
+
+
+class ReportedProblem(NamedTuple):
+    """A problem in a report. `code` is an alarm code or the kind of an event."""
+
+    code: str
+    subject: str
+    severity: ReportSeverity
+    message: str
+    remedy: str | None
+
+
+class ReportedEvent(NamedTuple):
+    """An event in a report, at a Unix time."""
+
+    time: float
+    kind: str
+    text: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Report:
+    """The text of one message, and the same facts as fields.
+
+    Any string may contain names and the output of programs, so each destination must escape it.
+
+    :ivar node: the sender.
+    :ivar time: Unix time.
+    :ivar served: whether clients are served.
+    :ivar unserved: the data points that are not served, or may not be.
+    :ivar ended: the problems that are over.
+    :ivar owners: the data points of each node that has some.
+    """
+
+    node: str
+    time: float
+    severity: ReportSeverity
+    served: Served
+    subject: str
+    body: str
+    is_test: bool = False
+    unserved: tuple[str, ...] = ()
+    problems: tuple[ReportedProblem, ...] = ()
+    ended: tuple[ReportedProblem, ...] = ()
+    owners: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    events: tuple[ReportedEvent, ...] = ()
+
+    @property
+    def text(self) -> str:
+        """The subject, an empty line, and the body."""
+        return f"{self.subject}\n\n{self.body}"
+
+
+class Destination(Protocol):
+    """One mail address, the webhook or the program."""
+
+    @property
+    def name(self) -> str:
+        """What messages call it, such as "mail to ops@example.org". It contains no secret."""
+
+    @property
+    def identity(self) -> str:
+        """What is equal on all nodes exactly if they reach the same readers. It may be a secret."""
+
+    def send(self, report: Report) -> Deferred[None]:
+        """Make one attempt to deliver a report, without blocking.
+
+        The caller limits its time by cancelling it, which ends the attempt at once.
+
+        :raises DeliveryFailed: the destination has not accepted the report.
+        """
