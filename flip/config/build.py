@@ -20,6 +20,7 @@ from flip.config.declarations import TYPES, program, value_of
 from flip.config.paths import Paths
 from flip.config.sections import (
     address_provider,
+    alert,
     checks,
     exclusive,
     http,
@@ -75,6 +76,7 @@ def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
         log_format=value("log_format"),
         watchdog_device=value("watchdog_device"),
         key_file=key_file.location(key_path, file.parent) if key_path else None,
+        alert=alert.alert(parts.top),
     )
 
 

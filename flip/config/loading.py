@@ -27,6 +27,7 @@ from flip.config.schema import faults
 from flip.config.sections import (
     address_provider,
     addresses,
+    alert,
     checks,
     exclusive,
     http,
@@ -186,6 +187,7 @@ def from_document(
         units,
         witness,
         http,
+        alert,
         keepalived_notify,
     ):
         errors += module.faults(parts)

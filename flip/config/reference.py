@@ -14,6 +14,7 @@ from collections.abc import Iterable, Sequence
 from flip.config.declarations import HOOK, ID, NAME, Setting
 from flip.config.editor_schema import schema_text
 from flip.config.sections.address_settings import CONFIG
+from flip.config.sections.alert import ALERT
 from flip.config.sections.checks import CHECK
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY
@@ -57,6 +58,12 @@ SHORT_FORMS = (
 # The title, the introduction and the settings of each table.
 SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
     ("Top-level settings", "", TOP),
+    (
+        "alert",
+        "Set one or more of `mail`, `webhook` and `run`. They apply to the whole cluster;"
+        " [Alerts](../operations/alerts.md) describes what is reported.",
+        ALERT,
+    ),
     (
         "witness",
         "If a node reaches exactly half of the servers, itself included, it has quorum as long"

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from flip.config.changes.disclosure import quoted
 from flip.config.locations import JsonPath, ValidationIssue, closest, place, suggestion
+from flip.config.sections.alert import ALERT
 from flip.config.sections.checks import CHECK
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
@@ -30,6 +31,7 @@ _SECTIONS = (
         "cluster.system.NAME.check",
         [setting for setting in CHECK if setting.name not in ("name", "host")],
     ),
+    ("alert", ALERT),
 )
 
 

@@ -30,6 +30,7 @@ from flip.config.declarations import (
     value_of,
     whole,
 )
+from flip.config.sections.alert import ALERT
 from flip.config.sections.http import HTTP
 from flip.config.system_settings import SYSTEM
 
@@ -171,6 +172,13 @@ TOP = (
         None,
         "A directory in which flip looks for programs: after this file's directory, and before"
         " `PATH`.",
+        "none",
+    ),
+    Setting(
+        "alert",
+        structure('an object with destinations, such as {"mail": "ops@example.org"}', ALERT),
+        None,
+        "Where the cluster [reports its problems](#alert): by mail, to a webhook or to a program.",
         "none",
     ),
     Setting(

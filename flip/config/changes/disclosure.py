@@ -24,6 +24,7 @@ from typing import Any
 from flip.config.declarations import HOOK, REQUIRED, Setting, whole
 from flip.config.locations import JsonPath, closest, printable, shown
 from flip.config.sections.address_settings import ANNOUNCE, CONFIG
+from flip.config.sections.alert import ALERT, address_problem
 from flip.config.sections.checks import CHECK, DELAYED_FAILBACK, VERIFY
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY
@@ -57,6 +58,7 @@ _SHORTEST_ECHO = 4  # characters of a word that count as an echo even without th
 # The settings in each kind of object, by its path; "*" stands for a name that the user chooses.
 _SECTIONS: dict[str, Iterable[Setting]] = {
     "": TOP,
+    "alert": ALERT,
     "witness": WITNESS,
     "http": HTTP,
     "servers": (),
@@ -139,6 +141,10 @@ def _public_user(text: str) -> str:
     return _public_name(_cut(text, len(name + colon)))
 
 
+def _public_mail_address(text: str) -> str:
+    return HIDDEN if address_problem(text) else text
+
+
 def _public_word(text: str) -> str:
     return text if _WORD_OR_NUMBER.fullmatch(text) else HIDDEN
 
@@ -155,10 +161,11 @@ _PUBLIC: dict[str, Callable[[str], str]] = {
         "servers", "interface", "label", "virtual_mac", "unwatched_links", "ca_file", "clients",
     ), _public_name),
     **dict.fromkeys(
-        ("ip", "bind", "ping", "listen", "names", "tcp", "http", "host", "server_name"),
+        ("ip", "bind", "ping", "listen", "names", "tcp", "http", "host", "server_name", "smtp"),
         public_address,
     ),
     **dict.fromkeys(("key_file", "certificate", "private_key"), public_key_path),
+    **dict.fromkeys(("mail", "from"), _public_mail_address),
     "user": _public_user,
 }  # fmt: skip
 

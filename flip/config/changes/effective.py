@@ -13,12 +13,13 @@ from pathlib import Path
 from typing import Any
 
 from flip.config.declarations import Setting
+from flip.config.sections.alert import ALERT
 from flip.config.sections.checks import CHECK
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY
 from flip.config.settings import SERVER, TOP, WITNESS
 from flip.config.system_settings import SYSTEM
-from flip.config.values import Check, Config, Http, NotifyScripts, Point, Server, System
+from flip.config.values import Alert, Check, Config, Http, NotifyScripts, Point, Server, System
 
 # For the fields of `Config` and `System` that are not named after their setting: that setting.
 NAMES = {"keys": "key", "common_config": "config", "verify_check": "verify"}
@@ -44,6 +45,8 @@ def effective_settings(config: Config, other: Config) -> dict[str, Any]:
         values["witness"] = _section(WITNESS, witness)
     if config.http:
         values["http"] = _http(config.http)
+    if config.alert:
+        values["alert"] = _alert(config.alert)
     return _section(TOP, values)
 
 
@@ -80,9 +83,19 @@ def _json(value: Any) -> Any:
 
 
 def _http(http: Http) -> dict[str, Any]:
-    host = f"[{http.host}]" if ":" in http.host else http.host
     tls = _fields(http.tls) if http.tls else {}
-    return _section(HTTP, _fields(http) | tls | {"listen": f"{host}:{http.port}"})
+    return _section(HTTP, _fields(http) | tls | {"listen": _endpoint(http.host, http.port)})
+
+
+def _alert(alert: Alert) -> dict[str, Any]:
+    values = _fields(alert)
+    values["smtp"] = _endpoint(*alert.smtp)
+    values["from"] = alert.sender
+    return _section(ALERT, values)
+
+
+def _endpoint(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def _server(server: Server) -> dict[str, Any]:
