@@ -65,6 +65,7 @@ class Draft:
         parent, name, initial = {
             TOP: ({}, TOP, self.file),
             "witness": (self.file, "witness", {"ping": [states.WITNESS]}),
+            "alert": (self.file, "alert", {"mail": "root"}),
             "http": (self.file, "http", {}),
             "servers": (self.servers, self.id, None),
             "cluster": (self.systems, self.name, None),
@@ -269,6 +270,7 @@ GENERATORS = {
         "max_packet": one_of(700, 4000),
         "bind": one_of("0.0.0.0"),
         "hook_dir": one_of("/opt/hooks"),
+        "alert": one_of({"mail": "ops@example.org"}, {"run": "page"}),
         "notify": programs("tell"),
         "state_dir": one_of("/srv/flip/{id}"),
         "control": one_of("/run/other/{id}.sock"),
@@ -279,6 +281,13 @@ GENERATORS = {
         "servers": servers,
         "cluster": cluster,
         "$schema": one_of("flip.schema.json"),
+    },
+    "alert": {
+        "mail": one_of("ops@example.org", ["root", "ops@example.org"]),
+        "smtp": one_of("127.0.0.1", "[::1]:2525", mail="root"),
+        "from": one_of("flip@example.org", mail="root"),
+        "webhook": one_of("http://127.0.0.1/alerts", "https://flip:password@127.0.0.1/"),
+        "run": programs("page"),
     },
     "witness": {
         "ping": one_of(["10.0.0.253"], [states.WITNESS, "10.0.0.253"]),

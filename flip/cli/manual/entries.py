@@ -22,6 +22,7 @@ SYSTEM = "cluster.system.NAME."
 # For each table of settings, what precedes their names in a path. The usual place comes first.
 PLACES = {
     "top-level-settings": [""],
+    "alert": ["alert."],
     "witness": ["witness."],
     "http": ["http."],
     "servers": ["servers.ID."],

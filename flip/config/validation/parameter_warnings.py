@@ -44,8 +44,8 @@ DISTINCT_NAMES = frozenset((
 ))  # fmt: skip
 # The names that are taken for flip's only with a value that the setting would accept.
 DISTINCT_WITH_VALUE = frozenset((
-    "check", "check_interval", "lease", "prefer", "provider", "quorum", "retry_after", "type",
-    "units", "voters", "witness",
+    "alert", "check", "check_interval", "lease", "prefer", "provider", "quorum", "retry_after",
+    "type", "units", "voters", "witness",
 ))  # fmt: skip
 SAFETY_SETTINGS = ("exclusive", "on_isolation", "watchdog_device")  # recognized despite a typo
 ADDRESS_HOOKS = ("ip_up", "ip_down")  # they read only `interface`
