@@ -11,6 +11,7 @@ which one it runs. Oldest first:
     ROLE_ANSWERS   that bit, and the bit `ROLE_ANSWERS`
     EXCLUSIVE_HOLD those bits, and the bit `EXCLUSIVE_HOLD`
     MAINTENANCE    those bits, and the bit `MAINTENANCE`
+    ALERTS         those bits, and the bit `ALERTS`
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from flip.config.locations import ValidationIssue
 from flip.consensus.revision import Values
 from flip.membership.roster import Roster
 from flip.wire.messages import (
+    ALERTS,
     EXCLUSIVE_HOLD,
     MAINTENANCE,
     ROLE_ANSWERS,
@@ -65,7 +67,9 @@ def _by_features(features: int) -> Generation:
         return Generation.ROLE_ANSWERS
     if not features & MAINTENANCE:
         return Generation.EXCLUSIVE_HOLD
-    return Generation.MAINTENANCE
+    if not features & ALERTS:
+        return Generation.MAINTENANCE
+    return Generation.ALERTS
 
 
 def older_members(

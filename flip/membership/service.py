@@ -46,6 +46,7 @@ from flip.observers import call_each
 from flip.process.memories import Memory, Parts
 from flip.wire.claims import data_digest
 from flip.wire.messages import (
+    ALERTS,
     CONFIG_SUMMARIES,
     EXCLUSIVE_HOLD,
     FORMER_LISTS,
@@ -621,5 +622,5 @@ def _addresses(config: Config) -> dict[str, tuple[str, int]]:
 
 def _features() -> int:
     """Return the bits of `Record.features` that this version understands."""
-    settings = SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK | EXCLUSIVE_HOLD | MAINTENANCE
+    settings = SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK | EXCLUSIVE_HOLD | MAINTENANCE | ALERTS
     return settings | PEER_PROBES | GRANT_POLLS | CONFIG_SUMMARIES | FORMER_LISTS

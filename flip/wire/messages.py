@@ -42,6 +42,7 @@ CONFIG_SUMMARIES = 32  # `SummaryRequest` and `Record.comparisons`
 FORMER_LISTS = 64  # claims as bitmaps over a former list
 EXCLUSIVE_HOLD = 128  # `"on_isolation": "hold"` in an exclusive system, and `shared` checks
 MAINTENANCE = 256  # `connection_draining` and the other settings that came with it
+ALERTS = 512  # `alert`
 
 RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
 

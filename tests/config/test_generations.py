@@ -13,6 +13,7 @@ from tests.config.pins import SYSTEM, declared
 CHANGELOG = Path(__file__).parents[2] / "CHANGELOG.md"
 # The places at which `additions` looks for the names in each field of `AcceptedSettings`.
 GATED = {
+    "": "top",
     "servers.*": "server",
     SYSTEM: "system",
     f"{SYSTEM}.check": "check",
@@ -20,6 +21,10 @@ GATED = {
     f"{SYSTEM}.keepalived_notify": "notify_entry",
     f"{SYSTEM}.config": "addresses",
 }
+
+
+def path_of(place, name):
+    return f"{place}.{name}" if place else name
 
 
 def released(pin):
@@ -37,7 +42,7 @@ def accepted(generation):
     for place, field in GATED.items():
         names = getattr(generation, field)
         for name in places[place] - names:
-            places.pop(f"{place}.{name}", None)
+            places.pop(path_of(place, name), None)
         places[place] = names
     return places
 
@@ -45,7 +50,7 @@ def accepted(generation):
 def differences(first, second):
     """Return the settings and values that only one of two results of `declared` has."""
     return [
-        f"{place}.{name}"
+        path_of(place, name)
         for place in first | second
         for name in first.get(place, set()) ^ second.get(place, set())
     ]

@@ -37,7 +37,7 @@ MORE_SYSTEMS = {
     "web": {**HOOKS, "provider": "address", "data": ["192.0.2.20"]},
     "service": {**HOOKS, "exclusive": True, "data": ["job"]},
 }
-# What 0.2.0 lacks: each setting's place below `cluster.system`, and a value.
+# What 0.3.0 has added: each setting's place below `cluster.system`, and a value.
 NEW_SETTINGS = {
     "connection_draining": (("ip", "config"), 5000),
     "vip_first": (("web",), True),
@@ -223,7 +223,8 @@ class RoundTripTests(ProcedureCase):
     """From 0.2.0 to this version and back, with the commands of the manual."""
 
     def setUp(self):
-        assert_that({*NEW_SETTINGS}, equal_to(pins.added_since("0.2.0")))
+        added = pins.added_since("0.2.0") - pins.added_since("0.3.0")
+        assert_that({*NEW_SETTINGS}, equal_to(added))
         self.boot(3)
         self.first = self.hosts[0]
         shutil.copy(packages.earlier("2358fcfe"), self.network.shared)

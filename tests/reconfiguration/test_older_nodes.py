@@ -121,6 +121,20 @@ class OlderNodeTests(ReconfigurationCase):
         self.restart("n2")
         assert_that(self.apply(changed)["outcome"], equal_to("decided"))
 
+    def test_alert_is_refused_until_the_last_node_is_upgraded(self):
+        self.running()
+        older = self.patch(service, "ALERTS", 0)
+        self.restart("n2")
+        changed = self.file | {"alert": {"mail": "root"}}
+        refusal = string_contains_in_order("alert", "n2", phrases.UNSUPPORTED)
+        assert_that(self.refused(self.apply, changed, force=True), refusal)
+        assert_that(self.refused(self.reload, "n0", changed), refusal)
+        supported = with_system(self.file, vip_first=False)
+        assert_that(self.apply(supported)["outcome"], equal_to("decided"))
+        older.restore()
+        self.restart("n2")
+        assert_that(self.apply(changed)["outcome"], equal_to("decided"))
+
     def test_disable_is_refused(self):
         self.running()
         self.patch(service, "MAINTENANCE", 0)

@@ -17,6 +17,10 @@ from flip.config.validation.partial import PartialDocument, Section, listed
 
 # What `Generation.FIRST` accepts in each kind of section. `POINT` has not changed since.
 PROGRAMS = ("alive", "down", "verify", "notify")
+TOP = frozenset({
+    "quorum", "gossip_interval", "key", "ping_per_interval", "ping_timeout", "config_version",
+    "max_packet", "servers", "cluster",
+})  # fmt: skip
 SERVER = {"ip", "port", "systems", "system", "priority", "weight"}
 SYSTEM = {
     *PROGRAMS, "provider", "type", "config", "data", "delay", "hook_timeout", "hook_concurrency",
@@ -45,6 +49,7 @@ class Generation(enum.IntEnum):
     ROLE_ANSWERS = 3
     EXCLUSIVE_HOLD = 4
     MAINTENANCE = 5
+    ALERTS = 6
 
 
 class Form(enum.Flag):
@@ -70,6 +75,7 @@ class AcceptedSettings(NamedTuple):
     addresses: set[str]
     forms: Form
     notify_entry: Set[str] = NOTIFY_ENTRY
+    top: Set[str] = TOP  # without the node-local settings
 
 
 _FIRST = AcceptedSettings(SERVER, SYSTEM, CHECK, ADDRESSES, Form(0))
@@ -96,14 +102,16 @@ _ROLE_ANSWERS = _SERVICES._replace(check=_SERVICES.check | {"standby", "timeout_
 _EXCLUSIVE_HOLD = _ROLE_ANSWERS._replace(
     check=_ROLE_ANSWERS.check | {"shared"}, forms=_ROLE_ANSWERS.forms | Form.EXCLUSIVE_HOLD
 )
-# What the latest generation accepts. The functions below need only the earlier ones.
-CURRENT = _EXCLUSIVE_HOLD._replace(
+_MAINTENANCE = _EXCLUSIVE_HOLD._replace(
     system=_EXCLUSIVE_HOLD.system | {"disabled", "vip_first"},
     addresses=_EXCLUSIVE_HOLD.addresses | {"connection_draining"},
 )
+# What the latest generation accepts.
+CURRENT = _MAINTENANCE._replace(top=TOP | {"alert"})
 
 # Newest first, so that an addition is attributed to the last generation that lacks it.
 RELEASES = {
+    Generation.MAINTENANCE: _MAINTENANCE,  # released at commit e2217122
     Generation.EXCLUSIVE_HOLD: _EXCLUSIVE_HOLD,  # released at commit 2358fcfe
     Generation.ROLE_ANSWERS: _ROLE_ANSWERS,  # released at commit 61165770
     Generation.SERVICES: _SERVICES,  # released at commit f0a11edb
@@ -152,6 +160,8 @@ def introduced(before: Section, after: Section) -> list[Addition]:
 
 def _unsupported(parts: PartialDocument, release: AcceptedSettings) -> Iterator[Addition]:
     """Yield what a release does not support."""
+    cluster_wide = {name: value for name, value in parts.top.items() if name in CURRENT.top}
+    yield from _unknown_names((), cluster_wide, release.top)
     for id, server in parts.servers.items():
         yield from _unknown_names(("servers", id), server, release.server)
     for name in parts.systems:
