@@ -92,7 +92,7 @@ class ImportTests(ImportCase):
         assert_that(files["flip.json"], contains_string("// The first healthy node serves."))
         assert_that(f"{files}{self.err.getvalue()}", not_(contains_string("hunter2")))
         for text in (files["import-report.txt"], self.err.getvalue()):
-            assert text.index("Unsupported: smtp_alert") < text.index("Differences from")
+            assert text.index("No mail") < text.index("Differences from")
         assert_that(self.run_line("flip check"), equal_to(0), self.err.getvalue())
 
     def test_every_host_is_told_to_open_its_port_and_that_of_the_cutover(self):

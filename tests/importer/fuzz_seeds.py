@@ -7,6 +7,9 @@ global_defs {
     script_user nobody
     vrrp_garp_master_refresh 60
     notification_email { ops@example.com }
+    notification_email_from lb@example.com
+    smtp_server 127.0.0.1 2525
+    smtp_alert
 }
 vrrp_script proxy {
     script "sh -c 'exit 0'"

@@ -14,6 +14,7 @@ from typing import Any
 from flip.importer import syntax
 from flip.importer.keepalived import (
     health,
+    mail,
     matching,
     reading,
     script_timing,
@@ -57,7 +58,8 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     ledger = Ledger()
     on_node = options.here is not None
     files = []
-    for path, host, parsed in _parse(paths, count):
+    parsed_files = _parse(paths, count)
+    for path, host, parsed in parsed_files:
         files.append(reading.read(ledger, path, host, parsed, on_node=on_node))
         virtual_servers.review(ledger, parsed.directives)
     if not any(instance.addresses for file in files for instance in file.instances):
@@ -76,6 +78,7 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     lease = _add_timing(ledger, conversion, elections)
     if realtime := max(file.realtime for file in files):
         conversion.settings["realtime"] = realtime
+    mail.add_alert(ledger, conversion, (parsed.directives for _, _, parsed in parsed_files))
     plans = _plans(ledger, groups, nodes)
     scripts = ScriptConversion(ledger, options)
     # `exclusive` concerns units that several systems share, not flip's exclusive systems.

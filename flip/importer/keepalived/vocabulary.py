@@ -41,7 +41,7 @@ _PROTOCOL = "flip does not use VRRP"
 _PROCESS = "concerns only keepalived's processes"
 _KERNEL_EVENTS = "flip follows the kernel's link events"
 _ANNOUNCING = 'flip paces its announcements itself; see "announce"'
-_MAIL = 'flip sends no mail. Set "notify" to a program that does; see docs/guides/hooks.md.'
+_MAIL = "unused, or a sample value"  # `mail.add_alert` converts the directives that count
 _EVENTS = "Use a \"notify\" program or 'flip events' instead; see docs/guides/hooks.md."
 _LVS = (
     "flip does not manage LVS. Keep keepalived for that with only its virtual servers"
@@ -158,11 +158,11 @@ GLOBAL: Vocabulary = {
         " 'systemctl edit flip'.",
     ),
     **_not_needed(
-        "notification_email_from smtp_server smtp_helo_name smtp_connect_timeout no_email_faults"
-        " no_checker_emails",
-        "flip sends no mail",
+        "notification_email notification_email_from smtp_server smtp_alert smtp_alert_vrrp", _MAIL
     ),
-    **_unsupported("notification_email smtp_alert smtp_alert_vrrp smtp_alert_checker", _MAIL),
+    **_not_needed("smtp_helo_name smtp_connect_timeout", "flip chooses this itself"),
+    **_not_needed("no_email_faults no_checker_emails", "flip reports problems, not transitions"),
+    **_unsupported("smtp_alert_checker", _LVS),
     **_unsupported(
         "lvs_sync_daemon lvs_timeouts lvs_flush lvs_flush_on_stop lvs_flush_onstop nftables_ipvs"
         " nftables_ipvs_priority nftables_ipvs_start_fwmark rs_init_notifies"
@@ -188,7 +188,7 @@ GLOBAL: Vocabulary = {
 
 _TRACKING_AND_NOTIFYING: Vocabulary = {
     **_not_needed("notify_priority_changes", _PROCESS),
-    **_unsupported("smtp_alert", _MAIL),
+    **_not_needed("smtp_alert", _MAIL),
     **_unsupported("track_bfd", _BFD),
     **_unsupported("track_file", _FILE),
     **_unsupported(
