@@ -124,6 +124,7 @@ async def examine(reactor: Any, file: str, id: str | None) -> Rehearsal:
     """Load a file as the daemon does, and test what it needs."""
     from flip.checks.probes import Probes
     from flip.consensus.active_config import read
+    from flip.programs.hooks import alert_warnings
     from flip.programs.runner import HookRunner
     from flip.units.rehearsal import Rehearsal, own_user
 
@@ -137,6 +138,7 @@ async def examine(reactor: Any, file: str, id: str | None) -> Rehearsal:
         )
         return Rehearsal(tuple(placed), (), own_user())
     issues += (issue for issue, _ in unit_faults(config, Systemd(), permissions=True))
+    issues += alert_warnings(config, os.environ.get("PATH", os.defpath))
     problems = tuple(issue.problem for issue in issues)
     prober = Probes(config, reactor, HookRunner(reactor, os.environ), loaded.hooks)
     return Rehearsal(problems, tuple(await failed_checks(config, prober, reactor)), own_user())

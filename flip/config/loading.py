@@ -210,6 +210,7 @@ def with_warnings(config: Config, document: Document) -> Config:
         encoding=sys.getfilesystemencoding(),
         mounts=_mounts(),
         promoting=_promoting(interfaces),
+        settings_mode=document.settings_mode or document.mode,
     )
     return dataclasses.replace(config, warnings=warnings(config, host, parts))
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from flip.config.locations import JsonPath
+from flip.config.sections.alert import ALERT
 from flip.config.settings import SCHEMA_LINK, SERVER, TOP
 from flip.config.system_settings import POINT, SYSTEM
 
@@ -23,6 +24,8 @@ def _declared_names(path: JsonPath) -> list[str]:
     match path:
         case ():
             return [setting.name for setting in (SCHEMA_LINK, *TOP)]
+        case ("alert",):
+            return [setting.name for setting in ALERT]
         case ("servers", _):
             return [setting.name for setting in SERVER]
         case ("cluster", "system", _):

@@ -146,6 +146,7 @@ without `voters` |
 
 - a quorum that is not a majority, or is lost when one node fails;
 - a key that is a known example or placeholder, world-readable or under 16 characters;
+- a `webhook` in a world-readable file, and a program in `alert` that this host cannot run;
 - a witness that has no tie to break, or could give quorum to both halves;
 - an even number of voters;
 - more exclusive systems than are [tested](exclusive.md#number-of-systems);

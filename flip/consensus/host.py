@@ -6,6 +6,7 @@ import hashlib
 import os
 import socket
 from collections.abc import Container, Iterable, Mapping, Sequence
+from dataclasses import replace
 from typing import NamedTuple, Protocol
 
 from flip.config import Config, Problem, System
@@ -16,7 +17,7 @@ from flip.config.unvalidated import stated_id
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets, subnets_of
-from flip.programs.hooks import Hook, find_hooks, find_notified, search_hooks
+from flip.programs.hooks import Hook, alert_warnings, find_hooks, find_notified, search_hooks
 from flip.units.findings import Survey
 
 SYSTEMD_TIMEOUT = 5.0  # seconds for a query; a review must end within 10
@@ -132,9 +133,12 @@ class LocalHost:
         source = hashlib.sha256(repr((document.value, document.faults, id)).encode()).digest()
         previous = self._validated  # read once, because several threads call this method
         if previous is not None and previous.source == source:
-            return with_warnings(previous.config, document)
-        config = from_document(self.path, document, id)
-        self._validated = _Validated(source, config)
+            config = with_warnings(previous.config, document)
+        else:
+            config = from_document(self.path, document, id)
+            self._validated = _Validated(source, config)
+        for issue in alert_warnings(config, os.environ.get("PATH", os.defpath)):
+            config = replace(config, warnings=(*config.warnings, issue.problem))
         return config
 
     def programs(self, config: Config) -> Programs:

@@ -113,8 +113,8 @@ class ScriptComparison:
         :param as_root: stands in for the old daemon where that has no script to run.
         :raises CutoverFailed: it cannot, or it does.
         """
-        if service.problems:
-            problems = "; ".join(str(problem).removesuffix(".") for problem in service.problems)
+        if service.obstacles:
+            problems = "; ".join(str(problem).removesuffix(".") for problem in service.obstacles)
             raise CutoverFailed(f"flip could not start as {service.user}: {problems}.")
         refusals = []
         as_root = cache(as_root)

@@ -36,6 +36,7 @@ _SHELL_SYNTAX = re.compile(r"[|&;<>$`*?(\n]|^\w+=|^!|(^|\s)~")
 __all__ = [
     "OWN",
     "Hook",
+    "alert_warnings",
     "find_hook",
     "find_hooks",
     "find_notified",
@@ -186,6 +187,17 @@ def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[Validati
             except HookNotFound as error:
                 faults.append(ValidationIssue(place, str(error)))
     return hooks, faults
+
+
+def alert_warnings(config: Config, path: str) -> Iterator[ValidationIssue]:
+    """Yield a warning if this process cannot run the program in `alert`; it is never an error."""
+    if config.alert is None or config.alert.run is None:
+        return
+    try:
+        find_hook(config.alert.run, base=config.path.parent, hook_dir=config.hook_dir, path=path)
+    except HookNotFound as error:
+        message = f"{config.id} cannot deliver alerts to this program: {error.details}"
+        yield ValidationIssue(("alert", "run"), message)
 
 
 def _unrunnable_checks(system: System, base: Path) -> Iterator[ValidationIssue]:

@@ -22,7 +22,6 @@ from flip.config import Config
 from flip.config.changes.disabled import flags_of, with_flags
 from flip.config.changes.rules import differences
 from flip.config.hosts import host
-from flip.config.parsing.document import Document
 from flip.config.sections.key_file import listed
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.base import base_of
@@ -139,7 +138,7 @@ class SaveCommand:
         document = access.read()
         file = document.value
         # The faults stay, because saving repairs neither a duplicate setting nor a lost key file.
-        saved = Document({**committed, **local(file)}, document.faults, document.mode)
+        saved = document._replace(value={**committed, **local(file)})
         after = access.configure(saved, loaded.config.id)
         if after.bind != loaded.config.bind and (
             reason := unreachable_bind(after, access.has_address)

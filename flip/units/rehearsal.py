@@ -43,6 +43,11 @@ class Rehearsal(NamedTuple):
     failures: tuple[FailedCheck, ...]
     user: str
 
+    @property
+    def obstacles(self) -> list[Problem]:
+        """The `problems` except those of alerts, without which the service still serves."""
+        return [problem for problem in self.problems if problem.place != "alert.run"]
+
 
 def rehearse(unit: str | None, path: Path, id: str | None = None) -> Rehearsal:
     """Load a file, resolve its programs and run the node's health checks once. Blocks.

@@ -45,6 +45,11 @@ class CheckTests(CommandCase):
         self.description["witness"] = {"ping": ["10.0.0.254"]}
         return Path(self.description["state_dir"], AGREEMENT)
 
+    def test_missing_alert_program_is_only_a_warning(self) -> None:
+        self.description["alert"] = {"run": "/nonexistent/page"}
+        assert_that(self.check(), equal_to(0))
+        assert_that(self.out.getvalue(), contains_string("alert.run"))
+
     def test_file_that_cannot_start_with_the_stored_revision_is_invalid(self) -> None:
         stored = self.store_exclusive_revision()
         before = stored.read_bytes()

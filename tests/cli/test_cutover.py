@@ -324,6 +324,11 @@ class UnitTests(CutoverCase):
         self.patch(checklist, "unit_of", lambda _: Unit("keepalived.service", "BoundBy=a.service"))
         self.refused("a.service has BindsTo=keepalived.service")
 
+    def test_missing_alert_program_is_no_obstacle(self):
+        self.commands = ()
+        self.service = Rehearsal((Problem("alert.run", "does not exist"),), (), "flip")
+        self.accepted()
+
     def test_standby_whose_service_cannot_start_is_refused(self):
         self.commands, self.addresses[:] = (), []
         self.service = Rehearsal((Problem("key_file", "permission denied"),), (), "flip")

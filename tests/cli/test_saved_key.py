@@ -127,6 +127,13 @@ class RedirectionTests(SaveCase):
             assert_that(self.flip(*words), equal_to(0))
         return "world-readable" in self.err.getvalue()
 
+    def test_webhook_causes_a_warning_although_the_key_is_omitted(self):
+        file = {"key": "secret", "alert": {"webhook": "http://127.0.0.1/token"}}
+        answer = {"file": file, "revision": 1, "key_file": "cluster.key"}
+        self.patch(flip.control.client, "request", lambda *_, **__: answer)
+        assert self.warns(0o644, "config", "--socket", str(self.socket))
+        assert "alert.webhook is a secret" in self.err.getvalue()
+
     def test_only_a_world_readable_file_causes_a_warning(self):
         node = "--socket", str(self.socket)
         for words in (("keygen",), ("key", "--show", *node), ("config", *node)):

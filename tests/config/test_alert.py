@@ -9,6 +9,7 @@ from hamcrest import (
 )
 
 from flip.config.values import Alert
+from flip.consensus.host import LocalHost
 from tests.config.case import ConfigurationCase
 
 MAIL = "ops@example.org"
@@ -145,3 +146,35 @@ class ErrorTests(AlertCase):
             "https://chat/?channel=#ops": "%23",
         }.items():
             self.assert_refused({"webhook": url}, "alert.webhook: ", remedy)
+
+
+class WarningTests(AlertCase):
+    def test_webhook_in_a_world_readable_file_beside_a_private_key_file(self):
+        key_file = self.path.with_name("cluster.key")
+        key_file.write_text(self.description.pop("key"))
+        key_file.chmod(0o600)
+        self.description["key_file"] = key_file.name
+        for mode, given, places in (
+            (0o644, {"webhook": URL}, ["alert.webhook"]),
+            (0o640, {"webhook": URL}, []),
+            (0o644, {"mail": MAIL}, []),
+        ):
+            self.mode = mode
+            self.description["alert"] = given
+            assert_that([warning.place for warning in self.load().warnings], equal_to(places))
+
+    def test_node_only_warns_until_it_can_run_the_program(self):
+        self.alert(run="./page")
+        host = LocalHost(str(self.path))
+
+        def warnings():
+            config = host.configure(host.read(), "flip")
+            host.programs(config)  # raises for a program that a node cannot do without
+            return [str(warning) for warning in config.warnings]
+
+        assert_that(warnings(), contains_exactly(string_contains_in_order("alert.run", "exist")))
+        program = self.path.with_name("page")
+        program.write_text("#!/bin/sh\n")
+        assert_that(warnings(), contains_exactly(string_contains_in_order("alert.run", "chmod")))
+        program.chmod(0o700)
+        assert_that(warnings(), equal_to([]))

@@ -20,6 +20,7 @@ def settings():
     parameters = {"password": SECRET, "pin": PIN, "id": SECRET, "tokens": [SECRET]}
     request = {"send": f"AUTH flip {SECRET}\r\n", "expect": f"+{SECRET}"}
     url = f"http://127.0.0.1:81/{SECRET}?token={SECRET}"
+    webhook = url.replace("//", f"//flip:{SECRET}@")
     system = {
         "type": "failover",
         "alive": command,
@@ -40,6 +41,7 @@ def settings():
     file = {
         "key": f"{SECRET} is the passphrase",
         "notify": command,
+        "alert": {"mail": "root", "smtp": "127.0.0.1:81", "webhook": webhook, "run": command},
         "servers": {"a": server | {"system_config": {"s": {"password": SECRET}}}},
         "cluster": {"config": {"password": SECRET}, "system": {"s": system}},
     }
@@ -98,6 +100,7 @@ def _rename(file, chance):
         "key": ["key_file"],
         "http": ["tcp", "run", "host", "server_name", "expect", "verify"],
         "run": ["tcp", "http", "standby"],
+        "webhook": ["mail", "smtp", "from", "run", "url"],
         "send": ["expect", "run", "http"],
     }
     names = [name[1:], name.upper(), *related.get(name, ())]
@@ -106,7 +109,8 @@ def _rename(file, chance):
 
 def _add_credentials(file, chance):
     """Write a password into an address, as other programs accept it."""
-    addresses = [(at, name) for at, name in _members(file) if name in ("tcp", "http", "host", "ip")]
+    names = ("tcp", "http", "host", "ip", "smtp")
+    addresses = [(at, name) for at, name in _members(file) if name in names]
     section, name = chance.choice(addresses)
     scheme, slashes, rest = section[name].rpartition("//")
     before = [f"{SECRET}@", f"me:{SECRET}@", f"redis://:{SECRET}@", f"{SECRET}/x@", f"me:{PIN}#@"]

@@ -56,6 +56,13 @@ class ProgramTests(RehearsalCase):
         (problem,) = self.successResultOf(Deferred.fromCoroutine(examined)).problems
         assert_that(problem.message, contains_string("/nonexistent/hook"))
 
+    def test_alert_program_that_the_service_cannot_see_is_reported(self):
+        self.description["alert"] = {"run": "/nonexistent/page"}
+        examined = service_check.examine(Clock(), self.write(), None)
+        found = self.successResultOf(Deferred.fromCoroutine(examined))
+        assert_that([problem.place for problem in found.problems], equal_to(["alert.run"]))
+        assert_that(found.obstacles, empty())
+
     def test_problem_of_the_whole_file_names_the_file(self):
         examined = service_check.examine(Clock(), str(self.path), None)
         (problem,) = self.successResultOf(Deferred.fromCoroutine(examined)).problems

@@ -335,6 +335,9 @@ def show(args: argparse.Namespace) -> int:
         print(printable(line))  # JSON's own escapes, so that the output can be applied again
     if "key" in file:
         warn_if_output_is_public()
+    elif "webhook" in file.get("alert", {}):
+        print("# alert.webhook is a secret; remove it before you share this", file=sys.stderr)
+        warn_if_output_is_public("the URL of the webhook")
     return 0
 
 

@@ -105,6 +105,7 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each thing that this host lacks to run the node."""
     from flip.addresses.diagnosis.witness_routes import witness_warnings
     from flip.cli.installation.subnet_warnings import subnet_warnings
+    from flip.programs.hooks import alert_warnings
 
     address = config.bind or config.me.ip
     try:
@@ -123,6 +124,7 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     yield from missing_permissions(config)
     if missing := realtime.problem(config.realtime):
         yield ValidationIssue(("realtime",), f"not permitted here: {missing}")
+    yield from alert_warnings(config, os.environ.get("PATH", os.defpath))
     yield from _ip_up_problems(config)
     yield from _watchdog_problems(config)
     yield from unit_warnings(config)

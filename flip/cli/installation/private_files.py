@@ -194,8 +194,8 @@ def _sync_directory(path: Path) -> None:
         os.close(directory)
 
 
-def warn_if_output_is_public() -> None:
-    """Warn after a command has printed the key, if the shell has put it into a public file.
+def warn_if_output_is_public(secret: str = "the cluster key") -> None:
+    """Warn after a command has printed a secret, if the shell has put it into a public file.
 
     The file keeps its mode, because a node may be among the others that read it.
     """
@@ -203,7 +203,7 @@ def warn_if_output_is_public() -> None:
         mode = os.fstat(sys.stdout.fileno()).st_mode
         if stat.S_ISREG(mode) and mode & stat.S_IROTH:
             print(
-                "warning: the output has the cluster key, and its file is world-readable. Run"
+                f"warning: the output has {secret}, and its file is world-readable. Run"
                 " 'chmod o-r' on it.",
                 file=sys.stderr,
             )

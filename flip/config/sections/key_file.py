@@ -53,7 +53,7 @@ def with_key(document: Document, directory: Path) -> Document:
     except (UndecodableFile, ValueError) as error:
         return _failed(document, f"{name}: {error}")
     value = {**document.value, "key": keys[0] if len(keys) == 1 else keys}
-    return Document(value, document.faults, mode)
+    return Document(value, document.faults, mode, settings_mode=document.mode)
 
 
 def is_misplaced_key(setting: str, path: Path, known_keys: Sequence[str] = ()) -> bool:

@@ -77,6 +77,7 @@ class Host:
     :ivar encoding: the locale's encoding for file names and program arguments.
     :ivar mounts: the file system type by mount point.
     :ivar promoting: the interfaces with `promote_secondaries` on; "all" applies to every interface.
+    :ivar settings_mode: the permission bits of the configuration file.
     """
 
     interfaces: Collection[str]
@@ -84,6 +85,7 @@ class Host:
     encoding: str
     mounts: Mapping[str, str]
     promoting: Collection[str] = ()
+    settings_mode: int = 0
 
 
 WarningRule = Callable[[Config, Host], Iterator[ValidationIssue]]
@@ -201,6 +203,13 @@ def key(config: Config, host: Host) -> Iterator[ValidationIssue]:
         file = config.key_file or config.path
         message = f"readable by every user of this host; run chmod o-r {file}"
         yield ValidationIssue(("key",), message)
+
+
+def webhook(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of a webhook's URL in a world-readable file."""
+    if config.alert and config.alert.webhook and host.settings_mode & stat.S_IROTH:
+        message = f"this secret is readable by every user of this host; run chmod o-r {config.path}"
+        yield ValidationIssue(("alert", "webhook"), message)
 
 
 def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -424,6 +433,8 @@ def _programs(config: Config) -> Iterator[tuple[JsonPath, Program]]:
     """Yield the JSON path and the value of each program that this node runs."""
     if config.notify is not None:
         yield ("notify",), config.notify
+    if config.alert and config.alert.run:
+        yield ("alert", "run"), config.alert.run
     for name in config.me.systems:
         system = config.systems[name]
         path = ("cluster", "system", name)
@@ -584,6 +595,7 @@ RULES: tuple[WarningRule, ...] = (
     voters,
     exclusive_count,
     key,
+    webhook,
     interfaces,
     routes,
     lasting_routes,
