@@ -49,7 +49,7 @@ class Authorities(Generic[T]):
 
         :param timeout: the seconds to wait beyond `PATIENCE`, if no read has succeeded before.
         """
-        self._start_read()
+        self.start_read()
         if self._last is not None and self._is_stale:
             return succeed(self._last)
         waiter: Deferred[T] = Deferred(canceller=self._waiting.remove)
@@ -57,7 +57,8 @@ class Authorities(Generic[T]):
         limit = PATIENCE + timeout if self._last is None else PATIENCE
         return within(self._reactor, limit, waiter).addErrback(self._fall_back)
 
-    def _start_read(self) -> None:
+    def start_read(self) -> None:
+        """Begin a read, unless one is running."""
         if self in _threads:
             return
         try:
@@ -100,7 +101,7 @@ class Authorities(Generic[T]):
             raise error
         self._is_stale = True
         _log.warn(
-            "{problem}; the HTTPS check keeps the authorities that it read last. Check the disk",
+            "{problem}; HTTPS keeps the authorities that it read last. Check the disk",
             problem=error.details,
         )
         return self._last

@@ -116,13 +116,13 @@ class HttpProbe:
     def _failed(self, failure: Failure, tls: TlsClient | None = None) -> None:
         if isinstance(failure.value, ResponseFailed | RequestTransmissionFailed):
             reasons = failure.value.reasons
-            reason = "; ".join(_reason(cause, tls) for cause in reasons)
+            reason = "; ".join(request_failure(cause, tls) for cause in reasons)
         else:
             reason = described(failure)
         raise check_error(failure, f"{public_address(self._check.target)}: {reason}")
 
 
-def _reason(failure: Failure, tls: TlsClient | None) -> str:
+def request_failure(failure: Failure, tls: TlsClient | None) -> str:
     """Return why a request failed on an established connection."""
     tls_reason = None if tls is None else tls.explain(failure)
     if tls_reason:

@@ -45,7 +45,7 @@ class MailExampleTests(SynchronousTestCase):
         self.addCleanup(self.server.server_close)
         self.server.server_bind()
         self.server.recipients = []
-        for name in ("cat", "id", "tr"):
+        for name in ("cat", "head", "id", "tr"):
             (self.directory / name).symlink_to(shutil.which(name))
         (self.directory / "python3").symlink_to(sys.executable)
         (self.directory / "sendmail").write_text('#!/bin/sh\necho "sendmail $*"; cat\n')
@@ -64,6 +64,7 @@ class MailExampleTests(SynchronousTestCase):
         return subprocess.run(
             ["/bin/sh", "-c", script],
             env={"PATH": self.directory, "FLIP_EVENT": event, "FLIP_TEXT": text, "FLIP_NODE": "me"},
+            input="the whole report",
             capture_output=True,
             text=True,
             check=False,
@@ -91,6 +92,11 @@ class MailExampleTests(SynchronousTestCase):
         self.listen()
         self.send("Köln $(id)\n.\nBcc: x\u2028y")
         assert_that(self.server.message["Subject"], equal_to("flip: Köln $(id) . Bcc: x y"))
+
+    def test_report_of_an_alert_is_mailed(self):
+        self.listen()
+        self.send(event="report")
+        assert_that(self.server.message.get_content(), starts_with("the whole report"))
 
     def test_refused_recipient_is_a_failure(self):
         self.listen()

@@ -98,6 +98,7 @@ FIRST_TIER = (
     "tests.end_to_end.test_exclusive.GuardTests",
     "tests.end_to_end.test_http",
     "tests.end_to_end.test_reset_announcement",
+    "tests.interop.test_alert_destinations",
     "tests.interop.test_proxies.HaproxyTests",
     "tests.network.test_planned_moves",
     "tests.network.test_provider.FailoverTests",

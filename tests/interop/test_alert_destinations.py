@@ -1,0 +1,178 @@
+"""Reports reach aiosmtpd, the standard library's HTTP server and a shell."""
+
+import json
+import os
+import signal
+import socket
+import ssl
+import subprocess
+import sys
+from email import message_from_bytes, policy
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
+from threading import Thread
+
+from hamcrest import assert_that, contains_string, empty, ends_with, equal_to, has_entries, none
+from twisted.trial.unittest import SynchronousTestCase
+
+from tests.required import require
+from tests.waiting import LIMIT, wait_until
+from tests.web.certificates import write_pem
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+def mail(port, host="localhost"):
+    return {"mail": ["ops@example.org"], "smtp": [host, port]}
+
+
+def all_kinds(port, host="localhost"):
+    webhooks = [{"webhook": f"{scheme}://{host}:{port}/secret"} for scheme in ("http", "https")]
+    return [mail(port, host), *webhooks]
+
+
+class SenderCase(SynchronousTestCase):
+    def setUp(self):
+        self.folder = Path(self.mktemp()).absolute()
+        self.folder.mkdir()
+        self.ca_file = self.folder / "ca.pem"
+        self.ca = write_pem(self.ca_file, "Test CA")
+
+    def spawn(self, *words, **options):
+        process = self.enterContext(subprocess.Popen(words, **options))
+        self.addCleanup(process.kill)
+        return process
+
+    def start(self, alert):
+        words = (sys.executable, "-m", "tests.interop.alert_sender", json.dumps(alert))
+        environ = {**os.environ, "SSL_CERT_FILE": str(self.ca_file)}
+        pipe = subprocess.PIPE
+        return self.spawn(*words, cwd=ROOT, env=environ, stdout=pipe, stderr=pipe, text=True)
+
+    def reason(self, sender):
+        """Return why the delivery failed, or None. It must not have imported a module."""
+        output, errors = sender.communicate(timeout=LIMIT)
+        assert_that(errors, equal_to(""))
+        outcome = json.loads(output)
+        assert_that(outcome, has_entries(imported=[], pool=False))
+        return outcome["reason"]
+
+    def send(self, alert):
+        return self.reason(self.start(alert))
+
+
+class MailTests(SenderCase):
+    def serve(self, *options, host="127.0.0.1"):
+        require("aiosmtpd")
+        family = socket.AF_INET6 if ":" in host else socket.AF_INET
+        with socket.create_server((host, 0), family=family) as free:
+            port = free.getsockname()[1]
+        handler = ("-c", "aiosmtpd.handlers.Mailbox", self.folder / "mail")
+        self.spawn("aiosmtpd", "-n", "-l", f"{host}:{port}", *options, *handler)
+
+        def is_listening():
+            with socket.socket(family) as client:
+                return client.connect_ex((host, port)) == 0
+
+        wait_until(is_listening, "aiosmtpd listens")
+        return mail(port)
+
+    def test_server_may_offer_starttls_with_a_self_signed_certificate(self):
+        file = self.folder / "own.pem"
+        write_pem(file, "own")
+        alert = self.serve("--tlscert", file, "--tlskey", file, "--no-requiretls")
+        assert_that(self.send(alert), none())
+        (stored,) = self.folder.glob("mail/new/*")
+        message = message_from_bytes(stored.read_bytes(), policy=policy.default)
+        assert_that(message["Subject"], equal_to("flip Köln"))
+        assert_that(message.get_content(), equal_to("Köln\n\n.\nend\n"))
+
+    def test_localhost_may_listen_on_ipv6_only(self):
+        assert_that(self.send(self.serve(host="::1")), none())
+
+    def test_refused_message_fails(self):
+        assert_that(self.send(self.serve("--size", "10")), contains_string("552"))
+
+
+class Receiver(BaseHTTPRequestHandler):
+    """Answers with the status in the path."""
+
+    def do_POST(self):
+        self.server.received.append(
+            json.loads(self.rfile.read(int(self.headers["Content-Length"])))
+        )
+        self.send_response(int(self.path[1:]))
+        self.end_headers()
+
+    def log_message(self, *_):
+        pass
+
+
+class WebhookTests(SenderCase):
+    def post(self, status=200, **certificate):
+        server = self.enterContext(HTTPServer(("127.0.0.1", 0), Receiver))
+        self.received = server.received = []
+        if certificate:
+            write_pem(self.folder / "server.pem", "server", **certificate)
+            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+            context.load_cert_chain(self.folder / "server.pem")
+            server.socket = context.wrap_socket(server.socket, server_side=True)
+        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        self.addCleanup(server.shutdown)
+        scheme = "https" if certificate else "http"
+        return self.send({"webhook": f"{scheme}://localhost:{server.server_port}/{status}"})
+
+    def test_http(self):
+        assert_that(self.post(204), none())
+        assert_that(self.received[0], has_entries(text="Köln\n\n.\nend", severity="ok"))
+
+    def test_https(self):
+        assert_that(self.post(issuer=self.ca, host="localhost"), none())
+
+    def test_error_fails(self):
+        assert_that(self.post(503, issuer=self.ca, host="localhost"), contains_string("503"))
+
+    def test_untrusted_server_receives_nothing(self):
+        assert_that(self.post(host="localhost"), ends_with("self-signed"))
+        assert_that(self.received, empty())
+
+    def test_server_with_a_different_name_receives_nothing(self):
+        assert_that(self.post(issuer=self.ca, host="other.test"), ends_with("not localhost"))
+        assert_that(self.received, empty())
+
+
+class OutageTests(SenderCase):
+    def setUp(self):
+        super().setUp()
+        self.server = self.enterContext(socket.socket())
+        self.server.bind(("127.0.0.1", 0))
+        self.server.settimeout(LIMIT)
+        self.port = self.server.getsockname()[1]
+
+    def test_server_is_down(self):
+        for alert in all_kinds(self.port, "127.0.0.1"):
+            assert_that(self.send(alert), contains_string("refused"))
+
+    def test_cancellation_disconnects_from_a_hung_server(self):
+        self.server.listen()
+        for alert in all_kinds(self.port):
+            sender = self.start(alert)
+            with self.server.accept()[0]:
+                sender.send_signal(signal.SIGUSR1)
+                assert_that(self.reason(sender), contains_string("in time"))
+
+    def test_hung_lookup_does_not_delay_the_exit(self):
+        for alert in all_kinds(self.port, "hangs.test"):
+            assert_that(self.send(alert), contains_string("cannot connect"))
+
+
+class ProgramTests(SenderCase):
+    def test_program_reads_the_report(self):
+        file = self.folder / "report"
+        script = '{ echo "$FLIP_EVENT $FLIP_SEVERITY"; cat; } > "$0"'
+        assert_that(self.send({"run": ["sh", "-c", script, str(file)]}), none())
+        assert_that(file.read_text(), equal_to("report ok\nKöln\n\n.\nend\n"))
+
+    def test_cancellation_kills_the_program(self):
+        alert = {"run": ["sh", "-c", "kill -USR1 $PPID; exec sleep 1000"]}
+        assert_that(self.send(alert), contains_string("killed"))
