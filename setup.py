@@ -80,11 +80,12 @@ setup(
         "jsonschema>=4.18",
         "msgspec>=0.18.6",
         "prometheus_client>=0.20",
+        "pyOpenSSL>=24",
         "rich>=13",
         "service-identity>=23.1",
     ],
     extras_require={
-        "https": ["pyOpenSSL>=24"],
+        "https": [],  # released, and now part of every installation
         "test": TEST,
         "dev": TEST + CHECKERS,
     },
