@@ -43,7 +43,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
 .PHONY: test-arm test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite nodes-suite lan-suite timing-suite restart-suite package-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems draining pacemaker clean
-.PHONY: docs test-docs pin coverage
+.PHONY: alerts docs test-docs pin coverage
 
 # Not a prerequisite, because other prerequisites could start to download beside it.
 ifneq ($(filter deb dist image test-deb test-hosts test-container pacemaker,$(MAKECMDGOALS)),)
@@ -221,6 +221,9 @@ failover: $(STAMP)  ## flip compared with keepalived and serf (root; apt install
 
 partial-failures: $(STAMP)  ## flip and keepalived with failing disks, logs, checks and LANs (root; about 12 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.partial
+
+alerts: $(STAMP)  ## the messages that incidents and planned work cause (root; about 10 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.alerts
 
 many-systems: $(STAMP)  ## the cost of hundreds of systems, beside keepalived (root; about 11 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.systems

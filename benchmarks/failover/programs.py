@@ -26,6 +26,7 @@ APT = {
     "mkfs.ext4": "e2fsprogs",
     "haproxy": "haproxy",
     "nginx": "nginx",
+    "aiosmtpd": "python3-aiosmtpd",
     "curl": "curl",
     "openssl": "openssl",
 }

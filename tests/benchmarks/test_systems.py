@@ -34,6 +34,10 @@ class VerdictTests(SynchronousTestCase):
                     results = {few: [sample()], many: [sample(**{key: cost})]}
                     assert_that(met(results), equal_to([expected]))
 
+    def test_alert_is_judged_by_what_it_adds_to_the_mean(self) -> None:
+        samples = [sample(), sample(), sample(owner=1.7, standby=1.5, crash=1.4)]
+        assert_that(met({"release": [sample()], "alert": samples}), equal_to([False, True, False]))
+
     def test_outlier_is_shown_but_not_judged(self) -> None:
         results = {"few": [sample()], "many": [sample(), sample(stop=2), sample(stop=99)]}
         assert_that(met(results), equal_to([True]))

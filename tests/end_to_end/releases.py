@@ -19,14 +19,14 @@ LAST_RELEASE = "e2217122"
 
 
 @cache
-def installed_release(commit):
+def installed_release(commit: str) -> Path:
     """Return a directory with the code of a commit, which all tests of this process share.
 
     It is compiled, like any installation. Otherwise each start may compile it again, which on a
     busy machine outlasts the grace period of `flip restart`.
     """
     require("git")
-    args = ["git", "-C", ROOT, "archive", commit, "flip", "twisted"]
+    args = ["git", "-C", str(ROOT), "archive", commit, "flip", "twisted"]
     archive = subprocess.run(args, capture_output=True, check=False)
     if archive.returncode:
         raise SkipTest(f"this checkout does not have commit {commit}")
@@ -38,7 +38,7 @@ def installed_release(commit):
     return directory
 
 
-def install(source, directory):
+def install(source: Path, directory: Path) -> Path:
     """Put the code in `source` into a directory, in place of any earlier code, as pip does."""
     for package in ("flip", "twisted"):
         shutil.rmtree(directory / package, ignore_errors=True)

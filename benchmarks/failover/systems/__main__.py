@@ -7,20 +7,30 @@ from __future__ import annotations
 
 import argparse
 import compileall
+import os
 import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import product
 from pathlib import Path
+from unittest import SkipTest
 
-from benchmarks.failover.flip_program import ROOT
+from benchmarks.failover.flip_program import BASELINE, ROOT
 from benchmarks.failover.lab import NotStable
 from benchmarks.failover.programs import missing
 from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.systems.report import report, verdicts
-from benchmarks.failover.systems.trial import SETUPS, Sample, idle_samples, perform
+from benchmarks.failover.systems.trial import (
+    RELEASE,
+    SETUPS,
+    USUAL_ROWS,
+    Sample,
+    idle_samples,
+    perform,
+)
 from benchmarks.failover.trial import lab_directory
+from tests.end_to_end.releases import installed_release
 from tests.network.namespaces import unavailable
 
 
@@ -40,7 +50,7 @@ def _step(name: str, logs: Path | None, failures: list[str]) -> Iterator[Path]:
 def main() -> int:
     """Run the trials, print the report, and return the exit status."""
     parser = argparse.ArgumentParser("python -m benchmarks.failover.systems", description=__doc__)
-    parser.add_argument("--rows", nargs="+", choices=SETUPS, default=SETUPS, help="only these")
+    parser.add_argument("--rows", nargs="+", choices=SETUPS, default=USUAL_ROWS, help="only these")
     parser.add_argument("--runs", type=int, default=3, help="trials per row (%(default)s)")
     parser.add_argument("--logs", type=Path, metavar="DIR", help="keep the files of each trial")
     args = parser.parse_args()
@@ -49,6 +59,11 @@ def main() -> int:
     tools = [tool for row in args.rows for tool in SETUPS[row].program.needs]
     if lacking := missing(["ip", "bridge", "nft", *tools]) or unavailable():
         parser.error(lacking)
+    if "release" in args.rows:
+        try:
+            os.environ[BASELINE] = str(installed_release(RELEASE))
+        except SkipTest as error:
+            parser.error(str(error))
     install_signal_handlers()
     compileall.compile_dir(ROOT / "flip", quiet=1)
     setups = {row: SETUPS[row] for row in args.rows}

@@ -5,10 +5,12 @@ from __future__ import annotations
 import os
 import signal
 import sys
+from collections.abc import Sequence
+from pathlib import Path
 from typing import Any
 
-from benchmarks.failover.flip_program import ROOT
-from benchmarks.failover.network import INTERFACE
+from benchmarks.alerts.receivers import alert_setting
+from benchmarks.failover.network import INTERFACE, Network
 from benchmarks.failover.partial.programs import CLI, ImportedFlip
 from benchmarks.failover.vrrp import PRIORITIES, Keepalived
 
@@ -64,7 +66,23 @@ class Systems(ImportedFlip):
         :raises subprocess.CalledProcessError: it failed.
         """
         socket = self.directory / f"{self.name(OWNER)}.sock"
-        self.host(OWNER).run(sys.executable, "-c", CLI, *words, f"--socket={socket}", cwd=ROOT)
+        self.host(OWNER).run(
+            sys.executable, "-c", CLI, *words, f"--socket={socket}", cwd=self._root
+        )
+
+
+class AlertingSystems(Systems):
+    """With mail and a webhook on the client, where nothing listens: no trial awaits a report."""
+
+    def configuration(self) -> dict[str, Any]:
+        return {**super().configuration(), "alert": alert_setting(self.network.client)}
+
+
+class ReleasedSystems(Systems):
+    """Runs the earlier release."""
+
+    def __init__(self, network: Network, addresses: Sequence[str], directory: Path) -> None:
+        super().__init__(network, addresses, directory, baseline=True)
 
 
 class OneSystem(Systems):

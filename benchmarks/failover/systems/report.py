@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from statistics import median
+from statistics import mean, median
 from typing import NamedTuple
 
 from benchmarks.failover.systems.programs import Systems
@@ -48,6 +48,8 @@ TARGETS = (
     Target("many", "few", 12),
     Target("many-exclusive", "few-exclusive", 12),
 )
+# What `alert` may add to the mean of the release. The margin for a crash is for noise.
+ALERT_MARGINS = {"owner": 0.2, "standby": 0.2, "crash": 0.1}
 
 
 class Verdict(NamedTuple):
@@ -62,6 +64,9 @@ def verdicts(results: Results) -> Iterator[Verdict]:
     for target in TARGETS:
         if target.row in results and target.base in results:
             yield _judge(target, results)
+    if "alert" in results and "release" in results:
+        for key, margin in ALERT_MARGINS.items():
+            yield _judge_alert(key, margin, results)
     interrupted = []
     for row, samples in results.items():
         if issubclass(SETUPS[row].program, Systems):
@@ -83,6 +88,18 @@ def _judge(target: Target, results: Results) -> Verdict:
     listed = ", ".join(f"{title} {ratio:.2f}" for title, ratio in ratios.items())
     text = f"{rows}, at most {target.factor} times: {listed}"
     return Verdict(text, max(ratios.values()) <= target.factor)
+
+
+def _judge_alert(key: str, margin: float, results: Results) -> Verdict:
+    """Compare means, because a median would hide work that only some idle samples include."""
+    title, unit, _ = COLUMNS[key]
+    costs = _values(results["alert"], key)
+    base = _values(results["release"], key)
+    if not (costs and base):
+        return Verdict(f"`alert` against the release: {title} was not measured", met=False)
+    added = mean(costs) - mean(base)
+    text = f"`alert` against the release, at most {margin:+} {unit}: mean {title} {added:+.2f}"
+    return Verdict(text, added <= margin)
 
 
 def report(results: Results) -> list[str]:

@@ -18,9 +18,11 @@ from benchmarks.failover.measures import Event
 from benchmarks.failover.systems.programs import (
     OWNER,
     STANDBY,
+    AlertingSystems,
     ExclusiveSystems,
     Instances,
     OneSystem,
+    ReleasedSystems,
     Systems,
 )
 from benchmarks.failover.trial import phase
@@ -58,7 +60,11 @@ SETUPS = {
     "many-exclusive": _exclusive(TESTED_EXCLUSIVE),
     "few-keepalived": Setup("keepalived, 25 instances", Instances, 25),
     "many-keepalived": Setup("keepalived, 250 instances", Instances, 250),
+    "alert": Setup("250 systems with `alert`", AlertingSystems, 250),
+    "release": Setup("250 systems, 0.3.0", ReleasedSystems, 250),
 }
+USUAL_ROWS = [row for row in SETUPS if row not in ("alert", "release")]
+RELEASE = "e2217122"  # 0.3.0, the last release without `alert`
 
 
 def idle_samples(

@@ -1,0 +1,1 @@
+"""The messages that incidents and planned work cause on real nodes."""
