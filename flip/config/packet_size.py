@@ -14,6 +14,7 @@ from flip.config.values import Config, System
 
 RECORD_SIZE = 200  # bytes of a packet with one record, excluding the parts below
 DRAINING_SIZE = 400  # bytes for the VIPs whose connections drain; further ones do not drain
+ALERTS_SIZE = 140  # bytes for what a node has reported; further problems may be reported twice
 _IDS_PER_PACKET = 5  # server IDs in such a packet
 _IMPAIRMENTS_SIZE = 66  # bytes for four kinds of defect at once
 _ENTRY_SIZE = 4  # bytes per ineligible system besides its name: the length, state and cause
@@ -39,6 +40,8 @@ def needed_packet_size(config: Config) -> int:
             size += len(name.encode()) + _ROLE_SIZE + longest_id
     if any(system.drains_connections for system in config.systems.values()):
         size += DRAINING_SIZE
+    if config.alert is not None:
+        size += ALERTS_SIZE
     return size + _subnets_size(config.systems.values())
 
 

@@ -88,6 +88,7 @@ class OwnRecord:
         comparisons: bytes | None = None,
         other_subnets: bytes | None = None,
         draining: bytes | None = None,
+        alerts: bytes | None = None,
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed.
 
@@ -108,6 +109,7 @@ class OwnRecord:
             "comparisons": comparisons,
             "other_subnets": other_subnets,
             "draining": draining,
+            "alerts": alerts,
         }
         changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding

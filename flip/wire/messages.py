@@ -107,6 +107,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     comparisons: LongBytes = b""  # encoded by `flip.wire.summaries`
     other_subnets: LongBytes = b""  # like `subnets`, but without effect on eligibility
     draining: LongBytes = b""  # encoded by `flip.wire.draining`
+    alerts: LongBytes = b""  # encoded by `flip.wire.alerts`
 
     @property
     def stamp(self) -> tuple[int, int]:
