@@ -266,6 +266,17 @@ class Journal:
             self._contents.slow_releases = durations
             self._writer.write(partial(Store.remember_slow_releases, durations=durations))
 
+    @property
+    def alerts(self) -> str:
+        """What has been reported to the operator, as `flip.alerts.storage` encodes it."""
+        return self._contents.alerts
+
+    def remember_alerts(self, encoded: str) -> None:
+        """Replace `alerts`."""
+        if encoded != self._contents.alerts:
+            self._contents.alerts = encoded
+            self._writer.write(partial(Store.remember, name="alerts", value=encoded))
+
     def inherit_fences(self, device: str | None, leases: Iterable[float]) -> None:
         """Record the watchdog device and leases with which this node ran before an upgrade.
 

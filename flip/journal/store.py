@@ -182,6 +182,7 @@ class Contents:
     :ivar inherited_fences: each `watchdog_device` and lease with which an earlier version ran here;
         None until `Journal.inherit_fences` has been called.
     :ivar slow_releases: by system, the seconds of the longest release that outlasted its margin.
+    :ivar alerts: what has been reported to the operator, as `flip.alerts.storage` encodes it.
     """
 
     held: dict[tuple[str, str], Held] = field(default_factory=dict)
@@ -196,6 +197,7 @@ class Contents:
     unleased: tuple[tuple[str, ...], ...] = ()
     inherited_fences: tuple[tuple[str | None, float], ...] | None = None
     slow_releases: dict[str, float] = field(default_factory=dict)
+    alerts: str = ""
 
     def copy(self) -> Contents:
         """Return a snapshot that a different thread can read."""
@@ -284,6 +286,7 @@ class Store:
         contents.unleased = tuple(map(tuple, json.loads(facts.get("unleased", "[]"))))
         slow_releases = json.loads(facts.get("slow releases", "[]"))
         contents.slow_releases = {system: float(seconds) for system, seconds in slow_releases}
+        contents.alerts = str(facts.get("alerts", ""))
         if "inherited fences" in facts:
             fences = json.loads(facts["inherited fences"])
             contents.inherited_fences = tuple((device, float(lease)) for device, lease in fences)
@@ -318,6 +321,7 @@ class Store:
         self.remember_release_duties(contents.release_duties)
         self.remember_unleased(contents.unleased)
         self.remember_slow_releases(contents.slow_releases)
+        self.remember("alerts", contents.alerts)
         if contents.inherited_fences is not None:
             self.remember_inherited_fences(contents.inherited_fences)
         for code, failures in contents.failures.items():
