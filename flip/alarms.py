@@ -116,6 +116,7 @@ class AlarmCode(enum.StrEnum):
     STATE_HOOK_FAILED = "state-hook-failed", WARNING, "Fix the hook; flip keeps retrying it"
     NOTIFY_SCRIPT_FAILED = "notify-script-failed", WARNING, "Fix the script, then run 'flip retry'"
     NOTIFY_FAILED = "notify-failed", WARNING, "Fix the program, then run 'flip retry'"
+    ALERT_FAILED = "alert-failed", WARNING, "Fix the destination, then run 'flip test-notify'"
     UNIT_RESTARTING = "unit-restarting", WARNING, "See the unit's journal"
     PAUSED = "paused", WARNING, "Run 'flip resume' on that node when your work is done"
     QUARANTINED = "quarantined", WARNING, "Fix the cause, then run 'flip retry'"

@@ -19,6 +19,7 @@ from twisted.python.failure import Failure
 
 from flip.addresses.on_demand import import_provider
 from flip.addresses.vips.managed import with_addresses
+from flip.alerts.on_demand import DestinationFactory
 from flip.checks.prober import Prober
 from flip.config import Config
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
@@ -71,6 +72,7 @@ class NodeEnvironment:
     :ivar prober: makes the object that runs the health checks of a configuration.
     :ivar echo: makes the pinger for the witnesses.
     :ivar route_lookup: returns the host's route to a witness.
+    :ivar destinations: makes the destinations of the setting `alert`.
     """
 
     reactor: Any
@@ -95,6 +97,7 @@ class NodeEnvironment:
     before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None
     write: Callable[..., Deferred[Any]] = maybeDeferred
     route_lookup: RouteLookup | None = None
+    destinations: DestinationFactory = lambda config: ()
 
 
 class ReconfigurableNode(Node):
@@ -164,6 +167,7 @@ class ReconfigurableNode(Node):
             unit_query=env.unit_query,
             route_lookup=env.route_lookup,
             watch_expiry=self._watch_expiry,
+            destinations=env.destinations,
         )
 
     @property
@@ -257,6 +261,8 @@ class ReconfigurableNode(Node):
             env.guard(config, 0.0)  # discarded, so its hook timeout does not matter
         if config.witness:
             env.echo()
+        if config.alert is not None:
+            import_module("flip.alerts.service")
         return prober
 
     def _watch_expiry(self, begin: float | None, end: float) -> None:

@@ -46,7 +46,7 @@ from flip.control.commands import commands
 from flip.control.postponement import Postponement
 from flip.control.server import Command, ControlService
 from flip.control.socket_discovery import directories
-from flip.errors import BAD_CONFIGURATION, FlipError
+from flip.errors import BAD_CONFIGURATION, FlipError, NotifyTestFailed
 from flip.guard.fence import RECORD
 from flip.journal.disk import StateDirectory
 from flip.kernel.interface import Kernel
@@ -77,6 +77,7 @@ from flip.web.service import WebService
 from flip.wire.seal import stretch
 
 if TYPE_CHECKING:
+    from flip.alerts.report import Destination
     from flip.guard.daemon import RemoteGuard
 
 # Seconds for `notify` programs after the node has left. They only report, and no peer waits for
@@ -137,6 +138,7 @@ class Daemon(MultiService):
         )
         environ = os.environ | {"FLIP_GATE": self._hooked.name}
         self._runner = runner = HookRunner(reactor, environ, running_hooks=running_hooks)
+        self._alert_runner = HookRunner(reactor, os.environ, running_hooks=running_hooks)
         stored: AcceptorState | None = None
         if consensus_state is None:
             loaded = ActiveConfig(
@@ -168,6 +170,7 @@ class Daemon(MultiService):
             crash_source=partial(_crash_source, reactor),
             unit_query=_unit_query(reactor),
             route_lookup=host_route,
+            destinations=partial(_destinations, reactor, self._alert_runner),
         )
         self.node = node = ReconfigurableNode(environment, loaded, stored, ticket)
         extra_commands = self._extra_commands(disk, history, no_restart)
@@ -220,10 +223,26 @@ class Daemon(MultiService):
             "prepare-save": lambda request: node.save_command.prepare(request),
             "accept-save": lambda request: node.save_command.accept(request),
             "restart": restart,
-            "test-notify": lambda request: Deferred.fromCoroutine(
-                self.notifier.send_test(time.time())
-            ),
+            "test-notify": lambda request: Deferred.fromCoroutine(self._send_tests()),
         }
+
+    async def _send_tests(self) -> list[str]:
+        """Test the destinations of `alert` and the notify programs, and return their names.
+
+        :raises NotifyTestFailed: there are none, or one has failed.
+        """
+        outcomes = await self.node.alerts.send_test()
+        reached = [name for name, error in outcomes.items() if error is None]
+        errors = [f"{name}: {error}" for name, error in outcomes.items() if error is not None]
+        if self.notifier.has_programs or not outcomes:
+            try:
+                reached += await self.notifier.send_test(time.time())
+            except NotifyTestFailed as error:
+                errors.append(error.details)
+        if errors:
+            successes = (f"{name}: delivered" for name in reached)
+            raise NotifyTestFailed("; ".join([*errors, *successes]))
+        return reached
 
     def privilegedStartService(self) -> None:
         """Do the setup that may need root, after daemonizing and before --uid takes effect."""
@@ -478,6 +497,13 @@ def _kernel(reactor: Any) -> Kernel:
     from flip.kernel.linux import LinuxKernel
 
     return LinuxKernel(reactor)
+
+
+def _destinations(reactor: Any, runner: HookRunner, config: Config) -> list[Destination]:
+    """Return the destinations of the setting `alert`, imported lazily."""
+    from flip.alerts.destinations.configured import destinations_of
+
+    return destinations_of(config, reactor, runner, os.environ)
 
 
 def _echo(reactor: Any) -> Echo:

@@ -9,6 +9,7 @@ from typing import Any
 
 from flip.addresses.diagnosis.witness_routes import WitnessRoutes
 from flip.addresses.on_demand import OnDemandAddresses
+from flip.alerts.on_demand import DestinationFactory, OnDemandAlerts
 from flip.checks.health import HealthChecks
 from flip.checks.prober import Prober
 from flip.config import Config, ConfigHolder
@@ -93,6 +94,8 @@ class Node(OrderedService):
     :param unit_query: asks systemd which units are active.
     :param route_lookup: returns the host's route to a witness.
     :param watch_expiry: tells the lease watchdog when exclusive VIPs may expire.
+    :param destinations: makes the destinations of the setting `alert`.
+    :ivar alerts: reports problems to those; available once the node has started.
     :ivar log_limit: omits repeated log lines, once the daemon has installed it.
     :ivar restart: prepares a graceful restart; available once the node has started.
     :ivar shutdown: takes the node out of the cluster; available once the node has started.
@@ -124,6 +127,7 @@ class Node(OrderedService):
         unit_query: UnitQuery | None = None,
         route_lookup: RouteLookup | None = None,
         watch_expiry: Callable[[float | None, float], None] = lambda begin, end: None,
+        destinations: DestinationFactory = lambda config: (),
     ) -> None:
         super().__init__()
         self.setName("flip")
@@ -146,6 +150,8 @@ class Node(OrderedService):
         self._unit_query = unit_query
         self._route_lookup = route_lookup
         self._watch_expiry = watch_expiry
+        self._destinations = destinations
+        self._is_restart = ticket is not None  # even if the ticket expires
         self._kernel = kernel
         self._has_address = is_local
         self._is_local = is_local or (lambda ip: False)
@@ -204,6 +210,9 @@ class Node(OrderedService):
             scripts,
             partial(awaited_connections, parts),
         )
+        self.alerts = OnDemandAlerts(
+            parts, self._wall, self._destinations, is_restart=self._is_restart
+        )
         self._exit = NodeExit(
             parts,
             self.shutdown,
@@ -211,6 +220,7 @@ class Node(OrderedService):
             scripts=scripts,
             memories=self.memories,
             failed=self._failed,
+            report_exit=self.alerts.send_last,
         )
         membership.on_duplicate(self._exit.duplicate_found)
         self.add(self._components(), memories, graceful=self._ticket is not None)
@@ -374,6 +384,13 @@ class Node(OrderedService):
             # `about_peers` must resume after every observer of the roster has subscribed.
             Component("restart", switch=self.restart.reconfigured, remembers=about_peers),
             Component("impairments", start=reporter.start, stop=reporter.stop, switch=reporter.run),
+            Component(
+                "alerts",
+                start=self.alerts.start,
+                stop=self.alerts.stop,
+                switch=self.alerts.switch,
+                remembers={"alerts": self.alerts}.copy,
+            ),
             # Last, so that the first packet carries this node's claims (R4), and so that every
             # other component still runs while the node hands over its resources (R5).
             Component(

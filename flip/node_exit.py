@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec import Raw
 from twisted.internet.defer import Deferred
@@ -23,6 +23,7 @@ class NodeExit:
     :param scripts: the notify scripts, which must finish before the node leaves.
     :param memories: returns what the node's components remember, for the next run.
     :param failed: called when this node must exit, after it has released its resources.
+    :param report_exit: sends the last alerts, given the systems that the node has released.
     """
 
     def __init__(
@@ -34,6 +35,7 @@ class NodeExit:
         scripts: ProgramControl,
         memories: Callable[[], dict[str, Raw]],
         failed: Callable[[], None],
+        report_exit: Callable[[Sequence[str]], Awaitable[None]],
     ) -> None:
         self._parts = parts
         self._shutdown = shutdown
@@ -41,6 +43,7 @@ class NodeExit:
         self._scripts = scripts
         self._memories = memories
         self._failed = failed
+        self._report_exit = report_exit
 
     async def leave(self) -> RestartTicket | None:
         """Leave the cluster, or keep the resources if a graceful restart has set a deadline.
@@ -55,6 +58,7 @@ class NodeExit:
     async def _hand_over(self) -> RestartTicket | None:
         """Release everything and leave. If the process restarts, keep only the memories."""
         parts = self._parts
+        held = list(parts.reconciler.claims())
         voter_exit = None
         if not self._restart.stage.replaces:  # the process exits
             self._restart.cancel()
@@ -62,6 +66,7 @@ class NodeExit:
         await self._shutdown.leave((parts.state_hooks, self._scripts), voter_exit)
         if self._restart.stage.replaces:  # the process executes the installed version
             return RestartTicket(deadline=0.0, memories=self._memories())
+        await self._report_exit(held)
         return None
 
     async def _keep_resources(self, deadline: float) -> RestartTicket:

@@ -103,18 +103,27 @@ LAYERS: dict[str, set[str]] = {
     "flip.control": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.monitoring"},
     "flip.web": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.control", "flip.monitoring"},
     "flip.node_exit": HOST | OWNERSHIP | {"flip.monitoring"},
-    "flip.node": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.monitoring", "flip.node_exit"},
+    "flip.node": CLUSTER
+    | HOST
+    | OWNERSHIP
+    | CONSENSUS
+    | {"flip.alerts", "flip.monitoring", "flip.node_exit"},
     "flip.reconfiguration": CLUSTER
     | HOST
     | OWNERSHIP
     | CONSENSUS
     | {"flip.control", "flip.monitoring"},
-    "flip.assembly": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.node", "flip.reconfiguration"},
+    "flip.assembly": CLUSTER
+    | HOST
+    | OWNERSHIP
+    | CONSENSUS
+    | {"flip.alerts", "flip.node", "flip.reconfiguration"},
     "flip.daemon": CLUSTER
     | HOST
     | OWNERSHIP
     | CONSENSUS
-    | {"flip.assembly", "flip.control", "flip.monitoring", "flip.reconfiguration", "flip.web"},
+    | {"flip.alerts", "flip.assembly", "flip.control", "flip.monitoring"}
+    | {"flip.reconfiguration", "flip.web"},
     "flip.tap": {"flip.daemon", "flip.reconfiguration"} | CLUSTER | HOST | OWNERSHIP | CONSENSUS,
     "flip.startup_check": {"flip.failed_start", "flip.process", "flip.reconfiguration", "flip.tap"},
     "flip.service_check": CLUSTER
@@ -128,7 +137,7 @@ LAYERS: dict[str, set[str]] = {
     | OWNERSHIP
     | CONSENSUS
     | {"flip.assembly", "flip.control", "flip.monitoring", "flip.node", "flip.reconfiguration"}
-    | {"flip.hooks"},
+    | {"flip.alerts", "flip.hooks"},
 }
 ABOVE_ALL = {"flip.adapters", "flip.cli", "flip.cutover", "flip.demo"}  # may import anything
 

@@ -29,6 +29,7 @@ from flip.simulation.health import SimulatedProber
 from flip.simulation.history import SimulatedHistory
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.host import PATH, SimulatedHost, found_hooks
+from flip.simulation.inbox import SimulatedDestination, destination_names
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
@@ -94,6 +95,10 @@ class SimulatedNode(ReconfigurableNode):
             history=SimulatedHistory(machine.disk, machine.wall),
             crash_source=partial(SimulatedCrashSource, machine.services, reactor),
             unit_query=lambda names: succeed(machine.services.active(names)),
+            destinations=lambda config: [
+                SimulatedDestination(name, world.inbox, reactor, lambda: world.now)
+                for name in destination_names(config)
+            ],
         )
         super().__init__(environment, loaded, stored, machine.ticket)
         machine.ticket = None  # it is valid for this run only

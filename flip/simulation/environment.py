@@ -14,6 +14,7 @@ from flip.points import Point
 from flip.programs.call import HookCall
 from flip.simulation.clock import Agenda
 from flip.simulation.faults.facts import FaultFacts
+from flip.simulation.inbox import Inbox
 from flip.simulation.network import Network
 from flip.simulation.primaries import Primaries
 from flip.simulation.reactor import VirtualReactor
@@ -68,6 +69,7 @@ class Environment(Generic[M]):
         self.machines: dict[str, M] = {}
         self.foreign_hosts: dict[str, str] = {}
         self.observers: Observers[M] = Observers()
+        self.inbox = Inbox()
         self.history: deque[str] = deque(maxlen=60)
         self.agenda = Agenda()
         self.schedule = self.agenda.after

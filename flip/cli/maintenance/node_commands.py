@@ -103,8 +103,8 @@ def _format_resume(names: list[str]) -> str:
     return f"Resumed on this node: {', '.join(names)}." if names else "There was no such pause."
 
 
-def _format_test(programs: list[str]) -> str:
-    return f"Sent a test event to {', '.join(programs)}. Check that the message arrives."
+def _format_test(receivers: list[str]) -> str:
+    return f"Sent a test: {', '.join(receivers)}. Check that the message arrives."
 
 
 def _add_release_arguments(parser: argparse.ArgumentParser) -> None:
@@ -191,14 +191,14 @@ ORDERS = {
         examples=("flip release --force ip 192.0.2.10",),
     ),
     "test-notify": NodeCommand(
-        help="send a test event to a node's notify programs",
-        description="Have a running node call each of its notify programs with a test event, as"
-        " its own user and in its sandbox, and wait for them. The exit status is 1 if a program"
-        " fails, or if the node has none.",
+        help="send a test to a node's alert destinations and notify programs",
+        description="Have a running node send a test to each destination of 'alert' and to each"
+        " notify program, as its own user and in its sandbox, and wait for them. The exit status"
+        " is 1 if one fails, or if the node has none.",
         done="",
         arguments=_add_no_arguments,
         formatter=_format_test,
-        timeout=90.0,
+        timeout=120.0,
         examples=("flip test-notify",),
     ),
 }

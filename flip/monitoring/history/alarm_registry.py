@@ -175,7 +175,7 @@ class AlarmRegistry:
         """Log and record an active alarm if it is new, or no longer expected."""
         key = alarm.code, alarm.subject
         is_logged = key in self._reported and key not in self._suspended  # by `set`
-        is_overdue = key in self._expected and not self._is_explained(alarm)
+        is_overdue = key in self._expected and not self.is_explained(alarm)
         if is_overdue:
             del self._expected[key]
             _log_alarm(alarm, is_news=True)
@@ -192,10 +192,10 @@ class AlarmRegistry:
 
     def _classify(self, alarm: Alarm) -> None:
         """Decide whether a new alarm is expected."""
-        if self._is_explained(alarm):
+        if self.is_explained(alarm):
             self._expected[alarm.code, alarm.subject] = self._clock.seconds()
 
-    def _is_explained(self, alarm: Alarm) -> bool:
+    def is_explained(self, alarm: Alarm) -> bool:
         """Return whether an alarm is expected or, for a count, all that it stands for are."""
         if alarm.subject != OTHERS:
             return self.is_expected(alarm)

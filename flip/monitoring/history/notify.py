@@ -171,6 +171,10 @@ class Notifier(Service):
         self._queue.clear(failed)
         return bool(failed)
 
+    @property
+    def has_programs(self) -> bool:
+        return bool(self._programs)
+
     async def send_test(self, now: float) -> list[str]:
         """Deliver a test event to every program, and return their names. No alarm changes.
 
@@ -183,7 +187,7 @@ class Notifier(Service):
         programs = {_command(program): program for program in self._programs.values()}.values()
         if not programs:
             raise NotifyTestFailed(
-                "This node has no notify program. Set \"notify\", and run 'flip reload'."
+                "This node has no notify program or alerts. Set \"alert\" with 'flip edit'."
             )
         text = f"test notification from {self._node}; no action is needed"
         about = EventDetails(code=TEST_CODE, severity="warning")

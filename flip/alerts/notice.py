@@ -1,0 +1,54 @@
+"""Builds this node's notice, which tells its peers what it has reported and what it cannot."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Sequence
+
+from flip.alarms import Severity
+from flip.alerts.channel import Channel
+from flip.alerts.ledger import RECENT
+from flip.alerts.marks import own_marks
+from flip.wire.alerts import Notice
+
+MOST_UNDELIVERED = 2  # codes
+
+
+def own_notice(channels: Sequence[Channel], setting: bytes, node: str, now: float) -> Notice:
+    """Return the notice of `node`, whose destinations have the hash `setting`."""
+    failing = 0
+    severity = Severity.OK
+    undelivered: set[tuple[str, bool]] = set()
+    places_by_marks = defaultdict[bytes, int](int)
+    for place, channel in enumerate(channels):
+        present = {key: entry for key, entry in channel.ledger.entries.items() if entry.is_present}
+        reported = (key.severity for key, entry in present.items() if entry.sent is not None)
+        severity = max([severity, *reported])
+        if channel.is_failing:
+            failing |= 1 << place
+            due = (key for key, entry in present.items() if entry.news_at(turn=0.0) <= now)
+            undelivered.update((key.code, key.is_critical) for key in due)
+        elif marks := own_marks(channel.ledger, node, now):
+            places_by_marks[marks] |= 1 << place
+    critical_first = sorted(undelivered, key=lambda problem: (not problem[1], problem[0]))
+    return Notice(
+        setting,
+        failing,
+        severity,
+        undelivered=tuple(critical_first[:MOST_UNDELIVERED]),
+        marks=tuple((places, marks) for marks, places in places_by_marks.items()),
+    )
+
+
+def next_change(channels: Sequence[Channel], now: float) -> float:
+    """Return when the passing of time alone calls for a new notice."""
+    times = []
+    for channel in channels:
+        times.append(channel.stalls_at)
+        for entry in channel.ledger.entries.values():
+            if entry.sent is not None:
+                times.append(entry.sent + RECENT)
+            if channel.is_failing:
+                times.append(entry.news_at(turn=0.0))
+    return min((time for time in times if time > now), default=math.inf)
