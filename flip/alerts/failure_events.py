@@ -20,8 +20,6 @@ def failure_of(event: Event, config: Config) -> Finding | None:
     match event.kind:
         case "down" if about.source:
             return _failure(absence(about.source), f"{about.source} was down")
-        case "restarted" if about.source:
-            return crash_of(about.source)
         case "taken" if about.system and about.source:
             return _failover(event, about.system, about.source, config.id)
         case "unfit" | "demoted" if about.system:

@@ -10,7 +10,7 @@ from flip.alarms import AlarmCode, Severity
 # critical problems stay below 45 s, and those of other failures below a minute.
 PROMPT = 10.0  # lets a failover finish, so that one report has both the cause and the outcome
 LASTING = 20.0  # for a relapse, and for what a peer can report better
-TRANSITION = 28.0  # for a critical state that planned work may pass through
+TRANSITION = 28.0  # for a critical state that planned work or a failover may pass through
 DOUBTFUL = 40.0  # for a warning that often ends by itself
 
 
@@ -33,6 +33,7 @@ class Finding(NamedTuple):
     :ivar code: the one to look up, which can be more specific than that of the key.
     :ivar patience: the seconds after which it is news; None if it never is by itself.
     :ivar is_symptom: whether it counts as reported with any other problem, despite its patience.
+    :ivar next_owners: of an outage, the nodes that are about to end it by a failover.
     :ivar node: the node that has to be reachable to tell whether it has ended, if any.
     :ivar summed_up_by: once it is over, a peer's report of this problem is enough.
     """
@@ -43,12 +44,15 @@ class Finding(NamedTuple):
     remedy: str | None = None
     patience: float | None = PROMPT
     is_symptom: bool = False
+    next_owners: tuple[str, ...] = ()
     node: str | None = None
     summed_up_by: Key | None = None
 
     @property
     def is_failure(self) -> bool:
-        """Whether it is neither doubtful nor planned, so that any report covers it."""
+        """Whether any report covers it, because it is not doubtful, planned or about to end."""
+        if self.next_owners:
+            return False
         return self.is_symptom or (self.patience is not None and self.patience <= TRANSITION)
 
 

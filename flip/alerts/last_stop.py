@@ -1,18 +1,38 @@
-"""The systems that a stopping node leaves without an owner."""
+"""What a stopping node reports before it exits, because no peer may do so afterwards."""
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterable, Iterator
 
 from flip.abbreviation import few
 from flip.alarms import AlarmCode
 from flip.alerts.findings import Finding, outage
+from flip.alerts.ledger import Ledger
 from flip.alerts.peers import Peers
 from flip.config import System
 from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.parts import NodeParts
 from flip.wire.eligibility import EligibilityState, eligibility_state
 from flip.wire.messages import Status
+
+
+def owes_last_report(
+    ledger: Ledger, outages: Iterable[Finding], me: str, *, has_successor: bool
+) -> bool:
+    """Return whether a problem may go unreported if this node exits without a report.
+
+    :param outages: the result of `abandoned`.
+    :param has_successor: whether a peer stays that can deliver to the ledger's destination.
+    """
+    caused = {finding.key for finding in outages}
+    for key, entry in ledger.entries.items():
+        is_own = key.is_local or entry.finding.node == me
+        is_urgent = key in caused or (is_own and key.is_critical)
+        if is_urgent and entry.is_present and not entry.is_told:
+            return True
+        if entry.owed is not None and (is_own or not has_successor):
+            return True
+    return False
 
 
 def abandoned(node: NodeParts, peers: Peers, held: Container[str]) -> Iterator[Finding]:
@@ -30,7 +50,7 @@ def abandoned(node: NodeParts, peers: Peers, held: Container[str]) -> Iterator[F
         if data := _without_successor(node, peers, system, was_held=name in held):
             message = f"{name}: this node was stopped, and no node takes over {few(data, NAMED)}"
             remedy = "Start flip on its servers again, unless the whole cluster is to stop"
-            yield Finding(outage(name), AlarmCode.UNSERVED, message, remedy, patience=0.0)
+            yield Finding(outage(name), AlarmCode.UNSERVED, message, remedy)
 
 
 def _without_successor(

@@ -184,7 +184,8 @@ class Draft:
 
     @property
     def is_critical(self) -> bool:
-        return any(finding.key.is_critical for finding in (*self.present, *self.context))
+        lasting = (finding for finding in self.context if not finding.next_owners)
+        return any(finding.key.is_critical for finding in (*self.present, *lasting))
 
 
 class Ledger:

@@ -18,8 +18,7 @@ from flip.alerts import storage
 from flip.alerts.channel import TIMEOUT, Channel
 from flip.alerts.failure_events import crash_of, failure_of
 from flip.alerts.findings import Finding, absence
-from flip.alerts.last_stop import abandoned
-from flip.alerts.ledger import Entry
+from flip.alerts.last_stop import abandoned, owes_last_report
 from flip.alerts.marks import peer_marks
 from flip.alerts.notice import next_change, own_notice
 from flip.alerts.peers import LAST_RANK, Peers
@@ -30,8 +29,9 @@ from flip.journal.journal import Event
 from flip.membership.roster import Change, State
 from flip.monitoring.assessment.status_types import NodeStatus
 from flip.monitoring.history.events import PAGE
+from flip.monitoring.history.membership_log import is_unannounced_restart
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import is_removed, status
 from flip.timers import Timers
 from flip.wire.alerts import encode_notice
 
@@ -115,38 +115,28 @@ class AlertService:
         if not self._channels:
             return
         self.stop()
+        me = self._node.config.id
         deadline = self._now() + EXIT_LIMIT
         outages = self._abandoned(held)
-        if outages and not held:  # let the last owner report it
-            rank = sorted(self._node.config.servers).index(self._node.config.id)
-            await deferLater(self._node.clock, (1 + min(rank, LAST_RANK)) * EXIT_TURN)
+        if outages:  # nodes that stop together all find them
+            rank = sorted(self._node.config.servers).index(me)
+            await deferLater(self._node.clock, min(rank, LAST_RANK) * EXIT_TURN)
             outages = self._abandoned(held)
         peers = self._peers()
         situation = self._situation(self._observe(peers, outages), peers)
         attempts = []
         for place, channel in enumerate(self._channels.values()):
-            entries = channel.ledger.entries.values()
             has_successor = bool(peers.senders(place))
-            if any(self._would_be_lost(entry, has_successor=has_successor) for entry in entries):
+            if owes_last_report(channel.ledger, outages, me, has_successor=has_successor):
                 attempts.append(self._send(channel, situation, deadline - self._now()))
         await gatherResults(attempts)
         if attempts:
             self._node.membership.push_to_all()
 
     def _abandoned(self, held: Sequence[str]) -> list[Finding]:
-        if self.awaits_quorum_until is not None:
-            return []  # this run has served nothing, and no peer has counted on it
+        if self.awaits_quorum_until is not None or is_removed(self._node):
+            return []  # no peer has counted on this node
         return list(abandoned(self._node, self._peers(), held))
-
-    def _would_be_lost(self, entry: Entry, *, has_successor: bool) -> bool:
-        """Return whether a problem may go unreported if this node exits without a report."""
-        finding = entry.finding
-        is_own = finding.key.is_local or finding.node == self._node.config.id
-        if entry.is_present and not entry.is_told:
-            is_abandoned = finding.patience == 0
-            if is_abandoned or (is_own and finding.key.is_critical):
-                return True
-        return entry.owed is not None and (is_own or not has_successor)
 
     def _event_recorded(self, event: Event) -> None:
         if event.kind == "in-touch":
@@ -164,6 +154,9 @@ class AlertService:
             channel.ledger.note_failure(failure, self._now())
 
     def _member_changed(self, change: Change) -> None:
+        # The event `restarted` does not tell a crash from `flip restart`.
+        if change.member != self._node.config.id and is_unannounced_restart(change):
+            self._note_failure(crash_of(change.member))
         has_just_left = change.state is State.LEFT and change.state_before is not State.LEFT
         if has_just_left and change.record_before is not None:
             self._left_at[change.member] = self._now()

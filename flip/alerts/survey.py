@@ -26,6 +26,7 @@ from flip.durations import PLANNED_WORK
 from flip.monitoring.assessment.problems import ABSENCES, NAMED, failing_data
 from flip.monitoring.assessment.status_types import NodeStatus, TroubleFields
 from flip.monitoring.parts import NodeParts
+from flip.monitoring.reports.status import is_removed
 from flip.wire.eligibility import ExclusionCause, exclusion_cause
 from flip.wire.impairments import reported
 from flip.wire.messages import Status
@@ -105,7 +106,7 @@ class Survey:
         for problem in self._status["troubles"]:
             for finding in self._classify(problem):
                 _add(found, finding)
-        for finding in (*self._unlisted_outages(), *self._of_peers(found)):
+        for finding in (*self._unlisted_outages(), *self._silent_peers(), *self._of_peers(found)):
             _add(found, finding)
         findings = list(found.values())
         if any(key.code in CAUSES for key in found) or self._has_impaired_member():
@@ -133,7 +134,7 @@ class Survey:
         finding = Finding(key, code, problem["text"], problem["cure"], self._patience(key))
         if code in OUTAGES:
             if subject in self._status["data"]:  # otherwise it only counts further alarms
-                yield finding._replace(key=outage(subject))
+                yield self._outage(finding)
         elif code in (*ABSENCES, AlarmCode.NODE_CONFIRMED_DOWN):
             yield from (self._absence(finding, id) for id in subject.split(","))
         elif key.is_local and (code, subject, problem["text"]) in self._risks:
@@ -178,13 +179,24 @@ class Survey:
         records = (self._node.membership.own.record, *self._peers.records.values())
         return any(faults.no_witness or faults.no_grants for faults in map(reported, records))
 
+    def _outage(self, finding: Finding) -> Finding:
+        """Give a failover that waits for a lease or a slow start the time to finish."""
+        name = finding.key.subject
+        finding = finding._replace(key=outage(name))
+        system = self._status["data"][name]
+        starting = system.get("starting", {})
+        claimed = {datum for data in starting.values() for datum in data}
+        is_acquired = finding.code == AlarmCode.UNSERVED and claimed >= {*system["unserved"]}
+        if is_acquired and self._status["in_touch"]:
+            return finding._replace(patience=TRANSITION, next_owners=tuple(starting))
+        return finding
+
     def _absence(self, finding: Finding, id: str) -> Finding:
         member = self._status["members"].get(id)
         is_overdue = any((code, id) in self._alarms for code in ABSENCES)
         is_planned = member is None or member["status"] in (None, "left")
-        is_removed = (AlarmCode.NODE_REMOVED, "") in self._alarms  # so its peers ignore it
         patience: float | None = PROMPT
-        if is_removed:
+        if is_removed(self._node):  # so its peers ignore it
             patience = None
         elif is_planned and not is_overdue:
             patience = PLANNED_WORK
@@ -241,6 +253,16 @@ class Survey:
             if data := failing_data(system):
                 message = f"{name}: the service of {few(data, NAMED)} fails its check"
                 yield Finding(outage(name), code, message, code.remedy)
+
+    def _silent_peers(self) -> Iterator[Finding]:
+        """Yield the peers that `no-quorum` stands for, so that their return is no further news."""
+        if self._status["in_touch"] or is_removed(self._node):
+            return
+        for id, member in self._status["members"].items():
+            if member["reachable"] is False and member["status"] not in (None, "left"):
+                message = f"{id} does not respond to this node"
+                code = AlarmCode.NODE_UNREACHABLE
+                yield Finding(absence(id), code, message, patience=None, is_symptom=True)
 
     def _of_peers(self, own: dict[Key, Finding]) -> Iterator[Finding]:
         """Yield the problems of peers that this node's health does not show."""

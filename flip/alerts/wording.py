@@ -73,7 +73,10 @@ def compose(draft: Draft, situation: Situation, earlier_error: str | None = None
     cause = _cause(draft, problems, me) or f"alerts from {me} are delivered again"
     if elsewhere:
         cause += f"; problems remain on {few(sorted(elsewhere), NAMED)}"
-    subject = f"{severity.name}: {_clients(served, unserved, owners, me)}; {cause}"
+    clients = _clients(served, unserved, owners, me)
+    if next_owners := _next_owners(draft):
+        clients += f" YET, but starting on {few(next_owners, NAMED)}"
+    subject = f"{severity.name}: {clients}; {cause}"
     remaining = (f"{id} still has a problem that it has reported" for id in elsewhere)
     lines = [
         *_section("Problems", [*(_line(finding, me) for finding in problems), *remaining]),
@@ -112,6 +115,13 @@ def _severity(draft: Draft) -> Severity:
     return Severity.WARNING if draft.present or draft.recurring else Severity.OK
 
 
+def _next_owners(draft: Draft) -> list[str]:
+    """Return the nodes that are taking over, if nothing but their failover is critical."""
+    if draft.is_critical:
+        return []
+    return sorted({id for finding in draft.context for id in finding.next_owners})
+
+
 def _urgency(finding: Finding, draft: Draft) -> tuple[bool, ...]:
     """Return a sort key that puts critical problems first, then news, and then causes."""
     key = finding.key
@@ -122,8 +132,11 @@ def _urgency(finding: Finding, draft: Draft) -> tuple[bool, ...]:
 def _cause(draft: Draft, problems: Sequence[Finding], me: str) -> str | None:
     """Return the part of the subject that names what has happened, if anything has."""
 
-    def first(findings: Iterable[Finding]) -> str:
-        return _summary(min(findings, key=lambda finding: _urgency(finding, draft)), me)
+    def first(findings: Sequence[Finding]) -> str:
+        worst = min(findings, key=lambda finding: _urgency(finding, draft))
+        text = _summary(worst, me).partition("; ")[0]
+        down = [finding for finding in findings if finding.code == AlarmCode.NODE_DOWN]
+        return f"{_summary(down[0], me)}; {text}" if down and worst.key.is_critical else text
 
     if draft.is_critical:
         return first(problems)
@@ -172,7 +185,7 @@ def _clients(
     held = few(list(dict.fromkeys(datum for data in owners.values() for datum in data)), NAMED)
     nodes = few(list(owners), NAMED)
     if served == "yes":
-        return f"{held} served by {nodes}" if owners else "no outage"
+        return f"{held} served by {nodes}" if owners else "no unplanned outage"
     doubt = f"clients MAY NOT BE SERVED ({me} cannot tell)"
     return f"{held} held by {nodes}, but {doubt}" if owners else doubt
 
@@ -200,6 +213,8 @@ def _events(situation: Situation) -> tuple[ReportedEvent, ...]:
 def _footer(draft: Draft, situation: Situation, earlier_error: str | None) -> list[str]:
     status = situation.status
     lines = []
+    if _next_owners(draft):
+        lines.append("A critical report follows within 45 s unless that start succeeds.")
     if draft.recurring or draft.has_repetition:
         lines.append(
             "A problem has recurred. Short relapses are not reported, and its end only after"

@@ -1,4 +1,4 @@
-"""The base class of tests of procedures that cause no warning, mail or critical verdict."""
+"""The base class for procedures that cause no warning, mail, alert or critical verdict."""
 
 from functools import partial
 
@@ -12,12 +12,13 @@ SAMPLING = 0.7  # seconds between two verdicts
 
 class QuietCase(LogCase):
     def perform(self, file, *steps):
-        self.file = file
+        self.file = file = file | {"alert": {"run": "page"}}
         self.world = self.cluster(file)
         self.world.agree(file)
         self.noise = {}  # the step that first caused each line
         self.read = {}  # the last event of each node
         self.is_outage = False
+        self.has_reported_outage = False
         self.world.run = partial(self.run_sampled, self.world.run)
         for step in steps:
             self.step = step.__name__
@@ -38,6 +39,15 @@ class QuietCase(LogCase):
             self.sample()
 
     def sample(self):
+        for message in self.world.inbox.messages:
+            report = message.report
+            # A node that stops tells of the outage that it leaves, and later of its end.
+            ends_outage = report.ended and self.has_reported_outage and report.severity == "ok"
+            if self.is_outage and report.served == "no":
+                self.has_reported_outage = True
+            elif not ends_outage:
+                self.note([f"{report.node} alerts {report.subject}"])
+        self.world.inbox.messages.clear()
         for id, machine in self.world.machines.items():
             if machine.node is None or not machine.node.running:
                 continue

@@ -9,6 +9,10 @@ from tests.reconfiguration.case import data_of, with_data, with_servers, with_sy
 
 
 class QuietLogTests(QuietCase):
+    @property
+    def has_role(self):
+        return self.file["cluster"] is FILES["role"]["cluster"]
+
     def operate(self, name):
         steps = self.drain, self.stop, self.upgrade, self.change, self.pause, self.stop_all
         self.perform(FILES[name], self.start, *steps)
@@ -29,7 +33,7 @@ class QuietLogTests(QuietCase):
     def stop(self):
         for id in self.world.machines:
             # No other node can serve for a primary, so a longer stop is an outage.
-            self.is_outage = self.file is FILES["role"] and id == "n0"
+            self.is_outage = self.has_role and id == "n0"
             self.inject(f"leave {id}", 3 if self.is_outage else PAUSE, then=5)
 
     def upgrade(self):
@@ -45,7 +49,7 @@ class QuietLogTests(QuietCase):
             self.world.run(5)
 
     def pause(self):
-        if self.file is not FILES["role"]:
+        if not self.has_role:
             self.inject(f"pause {min(self.world.machines)}", 3, then=2)
 
     def restart_owner(self):

@@ -116,7 +116,7 @@ class MembershipLogger:
             self._report_confirmation(change.member)
         elif change.new_votes and not mine and change.state in (State.PROBABLY_DOWN, State.DOWN):
             self._report_votes(change)
-        crashed = not mine and _is_unannounced_restart(change)
+        crashed = not mine and is_unannounced_restart(change)
         if crashed:
             self._report_crash(change)
         if change.state is change.state_before:
@@ -268,7 +268,7 @@ class MembershipLogger:
         return f"no witness responds at {few(witness.addresses if witness else ())}"
 
 
-def _is_unannounced_restart(change: Change) -> bool:
+def is_unannounced_restart(change: Change) -> bool:
     """Return whether a new run has replaced one that was neither down nor known to be ending."""
     before = change.record_before
     after = change.record
