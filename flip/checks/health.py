@@ -189,14 +189,15 @@ class HealthChecks:
             and (runner.condition.fit is False or runner.condition.failures)
         ]
 
+    def condition(self, system: str) -> CheckResults | None:
+        """Return the state of a system's check that is in the worst state; None without checks."""
+        checks = self._checks.get(system)
+        return max(checks, key=_severity).condition if checks else None
+
     @property
     def conditions(self) -> Mapping[str, CheckResults]:
         """The state of the check that is in the worst state, by system."""
-        return {
-            name: max(checks, key=_severity).condition
-            for name, checks in self._checks.items()
-            if checks
-        }
+        return {name: worst for name in self._checks if (worst := self.condition(name))}
 
     def memory(self) -> ChecksMemory:
         """Return the state of all checks."""

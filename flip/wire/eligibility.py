@@ -25,12 +25,14 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from itertools import zip_longest
 from types import MappingProxyType
 from typing import Annotated
 
 import msgspec
 
+from flip.identity_cache import identity_cache
 from flip.wire.messages import Record
 from flip.wire.roles import ServiceRole, role_report
 
@@ -164,15 +166,29 @@ ROLE_CAUSES = frozenset({ExclusionCause.STANDBY, ExclusionCause.BARRED})
 _CAUSES = {cause.value: cause for cause in ExclusionCause}
 
 
+@identity_cache(64)
+def _places(ineligible: tuple[str, ...]) -> Mapping[str, int]:
+    """Return the first index of each system."""
+    return dict(zip(reversed(ineligible), reversed(range(len(ineligible))), strict=True))
+
+
+def _place(record: Record, system: str) -> int | None:
+    return _places(record.ineligible).get(system) if record.ineligible else None
+
+
+def is_eligible(record: Record | None, system: str) -> bool:
+    """Return whether a member's `eligibility_state` is FIT."""
+    return record is None or _place(record, system) is None
+
+
 def eligibility_state(record: Record | None, system: str) -> EligibilityState:
     """Return a member's eligibility state for a system; FIT if it has no record yet.
 
     A system listed in `ineligible` counts as FAILING if its state is missing (an older node) or
     unrecognized (a newer node).
     """
-    if record is None or system not in record.ineligible:
+    if record is None or (place := _place(record, system)) is None:
         return EligibilityState.FIT
-    place = record.ineligible.index(system)
     value = record.standings[place] if place < len(record.standings) else EligibilityState.FAILING
     if EligibilityState.FIT < value <= EligibilityState.EXCLUDED:
         return EligibilityState(value)
@@ -181,9 +197,10 @@ def eligibility_state(record: Record | None, system: str) -> EligibilityState:
 
 def exclusion_cause(record: Record, system: str) -> ExclusionCause:
     """Return why a member is not eligible, or UNTOLD if it gives no cause known to this version."""
-    if system not in record.ineligible:
+    place = _place(record, system)
+    if place is None:
         return ExclusionCause.UNTOLD
-    place = len(record.ineligible) + record.ineligible.index(system)  # the causes follow the states
+    place += len(record.ineligible)  # the causes follow the states
     value = record.standings[place] if place < len(record.standings) else ExclusionCause.UNTOLD
     return _CAUSES.get(value, ExclusionCause.UNTOLD)
 
@@ -276,8 +293,13 @@ def penalties(record: Record | None) -> Mapping[str, int]:
     if record is None:
         return NO_PENALTIES
     encoded = record.standings[2 * len(record.ineligible) :]  # after the states and the causes
+    return _decoded_penalties(encoded) if encoded else NO_PENALTIES
+
+
+@lru_cache(maxsize=64)
+def _decoded_penalties(encoded: bytes) -> Mapping[str, int]:
     try:
-        return _penalties.decode(encoded) if encoded else NO_PENALTIES
+        return _penalties.decode(encoded)
     except (msgspec.DecodeError, UnicodeDecodeError):
         return NO_PENALTIES
 

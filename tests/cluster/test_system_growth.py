@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import io
 import sys
+from collections import Counter
 from collections.abc import Callable
-from itertools import count
+from dataclasses import replace
 
-from hamcrest import assert_that, contains_string, equal_to, less_than
+from hamcrest import assert_that, contains_string, empty, equal_to, less_than
+from msgspec import structs
 
 from flip.cli.inspection.status import MOST_LINES, MOST_SYSTEMS, show
 from flip.cli.page import Page
 from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.reports.status import status
+from flip.simulation.faults import read
 from flip.simulation.health import true_health
 from flip.simulation.world import World
 from flip.wire.eligibility import ExclusionCause
@@ -22,10 +25,14 @@ from tests.monitoring.statuses import ADDRESS, ask
 
 def lines_run(action: Callable[[], object]) -> int:
     """Count the lines of Python that an action executes, including each turn of a loop."""
-    lines = count()
+    return lines_by_function(action).total()
+
+
+def lines_by_function(action: Callable[[], object]) -> Counter[str]:
+    lines = Counter()
 
     def trace(frame, event, argument):
-        next(lines)
+        lines[frame.f_code.co_qualname] += 1
         return trace
 
     previous = sys.gettrace()
@@ -34,7 +41,7 @@ def lines_run(action: Callable[[], object]) -> int:
         action()
     finally:
         sys.settrace(previous)
-    return next(lines)
+    return lines
 
 
 class ManySystemsCase(ClusterTestCase):
@@ -85,6 +92,76 @@ class WorkTests(ManySystemsCase):
         few, many = self.work(8), self.work(80)
         for step in few:
             assert_that(many[step] / few[step], less_than(12), step)
+
+
+class StatusWorkTests(ManySystemsCase):
+    """Each function counts by itself, because the total hides a small quadratic term."""
+
+    def expect_linear(self, prepare, **settings):
+        def work(systems):
+            world = self.serving(systems, **settings)
+            prepare(world)
+            nodes = [machine.node for machine in world.machines.values() if machine.running]
+            return lines_by_function(lambda: [status(node.parts) for node in nodes])
+
+        few, many = work(5), work(25)
+        assert_that([name for name in many if many[name] > 10 * few[name] + 500], empty())
+
+    def after(self, fault):
+        def prepare(world):
+            read(f"{fault}@0").impose(world)
+            world.run(4)
+
+        return prepare
+
+    def test_all_checks_fail(self):
+        check = {"tcp": "127.0.0.1:80", "fall": 1, "shared": True}
+        self.expect_linear(self.after("fail-check n0,n1"), check=check)
+
+    def test_all_systems_are_unserved(self):
+        self.expect_linear(self.after("reboot n0,n2"))
+
+    def test_all_resources_are_missing_and_their_hooks_fail(self):
+        def prepare(world):
+            for system in world["n0"].node.parts.reconciler.systems.values():
+                for holding in system.holdings.values():
+                    holding.missing = True
+                    holding.error = "exit status 1"
+
+        self.expect_linear(prepare)
+
+    def test_all_systems_are_disabled(self):
+        def prepare(world):
+            parts = world["n0"].node.parts
+            systems = parts.config.systems.items()
+            disabled = {name: replace(system, disabled=True) for name, system in systems}
+            parts.config = replace(parts.config, systems=disabled)
+
+        self.expect_linear(prepare)
+
+    def test_quorum_has_no_spare_vote(self):
+        def prepare(world):
+            parts = world["n0"].node.parts
+            parts.config = replace(parts.config, quorum=3)
+
+        self.expect_linear(prepare)
+
+    def test_names_in_a_record_are_not_searched(self):
+        class Name(str):
+            """Makes the comparisons within `in` and `index` count as lines."""
+
+            __hash__ = str.__hash__
+
+            def __eq__(self, other):
+                return str.__eq__(self, other)
+
+        def prepare(world):
+            self.after("drain n1")(world)
+            member = world["n0"].node.parts.membership.roster["n1"]
+            names = tuple(map(Name, member.record.ineligible))
+            member.record = structs.replace(member.record, ineligible=names)
+
+        self.expect_linear(prepare)
 
 
 class OutputTests(ManySystemsCase):

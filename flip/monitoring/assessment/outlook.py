@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Mapping
+from functools import cached_property
 from types import MappingProxyType
 from typing import NamedTuple
 
@@ -14,20 +15,24 @@ from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.config.build import Layout
 from flip.exclusive.lease import majority
+from flip.identity_cache import identity_cache
 from flip.membership.quorum import can_vote_down, has_quorum
 from flip.plurals import portion
 from flip.points import Point
+from flip.reconciler.cluster.cluster_view import by_system
 from flip.reconciler.outdated.config_ranks import outdated_among
+from flip.wire import impairments
 from flip.wire.claims import Phase
 from flip.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
     eligibility_state,
     exclusion_cause,
+    is_eligible,
     is_excluded_by_setting,
     penalties,
 )
-from flip.wire.impairments import Impairments
+from flip.wire.impairments import Defects, Impairments
 from flip.wire.messages import Record, Status
 from flip.wire.summaries import COMPLETE, comparison_of
 
@@ -61,9 +66,18 @@ class ServerView(NamedTuple):
     impairments: Impairments = Impairments()
 
 
-def data_in(system: System, points: Iterable[Point]) -> set[str]:
+def data_in(system: System, points: frozenset[Point]) -> set[str]:
     """Return the data points among `points` that belong to a system."""
-    return {datum for name, datum in points if name == system.name}
+    if not points:
+        return set()
+    if len(points) <= impairments.NAMED:  # only the defects of this node can have more
+        return {datum for name, datum in points if name == system.name}
+    return set(_by_system(points).get(system.name, ()))
+
+
+@identity_cache(len(Defects._fields))
+def _by_system(points: frozenset[Point]) -> Mapping[str, list[str]]:
+    return by_system(points)
 
 
 def exclusion_of(host: ServerView, system: System) -> ExclusionCause | None:
@@ -212,7 +226,7 @@ class ClusterOutlook:
             return None
         owners = self._next_owners(system, chosen)
         if not (owners <= self._quorate and self._detects_loss()):
-            return self._quorum_risk()
+            return self._quorum_risk
         return self._voter_risk(system, owners) if system.exclusive else None
 
     def can_start(self, system: System) -> bool:
@@ -267,6 +281,7 @@ class ClusterOutlook:
             return servers  # all can do the same, so the expensive placement does not matter
         return {id for id, data in self.placement(system).items() if data}
 
+    @cached_property
     def _quorum_risk(self) -> Alarm:
         text = f"if {self._lost} fails, there is no quorum to fail over"
         alarm = Alarm(AlarmCode.QUORUM_AT_RISK, _because(text, self._quorum_causes()))
@@ -308,17 +323,21 @@ class ClusterOutlook:
             id for id in system.voters if id in running and not running[id].impairments.no_grants
         }
 
+    @cached_property
+    def _systems_by_server(self) -> dict[str, frozenset[str]]:
+        servers = {**self._configured.servers, **self._config.servers}
+        return {id: frozenset(server.systems) for id, server in servers.items()}
+
     def _unable(self, system: System, omitted: Container[str | None]) -> Iterator[str]:
         """Yield why each server of a system that is not `omitted` cannot serve it."""
         for id, host in self.hosts.items():
-            server = self._config.servers.get(id) or self._configured.servers.get(id)
-            if id in omitted or server is None or system.name not in server.systems:
+            if id in omitted or system.name not in self._systems_by_server.get(id, ()):
                 continue
             if host.absence is not None:
                 yield f"{id} {host.absence}"
             elif self._is_held_back(id, system):
                 yield f"{id} runs an outdated configuration"
-            elif host.record is not None and system.name in host.record.ineligible:
+            elif host.record is not None and not is_eligible(host.record, system.name):
                 cause = exclusion_cause(host.record, system.name)
                 description = cause.describe(system.started_parts)
                 yield f"{id} is not eligible" + (f" ({description})" if cause else "")
@@ -345,7 +364,7 @@ class ClusterOutlook:
 
 
 def _may_serve_soon(record: Record, system: str) -> bool:
-    return system not in record.ineligible or exclusion_cause(record, system) in HARMLESS
+    return is_eligible(record, system) or exclusion_cause(record, system) in HARMLESS
 
 
 def _is_sound_standby(record: Record | None, system: str) -> bool:

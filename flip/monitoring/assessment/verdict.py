@@ -91,11 +91,14 @@ def verdict(
     :param hosts: the servers of both.
     """
     data = service(config, configured, hosts, transitions)
+    server_counts = Counter(
+        name for server in configured.servers.values() for name in server.systems
+    )
     # A system with a single server is not meant to survive its loss.
     redundant = [
         system
         for name, system in config.systems.items()
-        if system.data and not system.disabled and _server_count(configured, name) > 1
+        if system.data and not system.disabled and server_counts[name] > 1
     ]
     risks: dict[tuple[AlarmCode, str], Alarm] = {}
     # While a configuration is being activated, the outdated nodes are about to follow.
@@ -126,10 +129,6 @@ def service(
         name: _service(current, system, transitions.get(name, Transitions()))
         for name, system in {**configured.systems, **config.systems}.items()
     }
-
-
-def _server_count(configured: Layout, system: str) -> int:
-    return sum(system in server.systems for server in configured.servers.values())
 
 
 def _overdue_starts(config: Config, hosts: Mapping[str, ServerView]) -> Iterator[Alarm]:
@@ -192,10 +191,10 @@ def _stuck_releases(
     """Yield an alarm for each system in which a peer's release is late, or its cleanup fails."""
     defects = host.impairments.defects
     action = f"See 'flip status' on {id}"
+    failing_cleanups = defects.failing & defects.leftover
     for name, changes in transitions.items():
         claims = host.claims.get(name, {})
-        failing_cleanups = data_in(config.systems[name], defects.failing & defects.leftover)
-        late = changes.overdue.union(failing_cleanups)
+        late = changes.overdue.union(data_in(config.systems[name], failing_cleanups))
         if stuck := sorted(datum for datum in late if claims.get(datum) is Phase.RELEASING):
             text = f"{name}: {id} has not managed to release {few(stuck, NAMED)}"
             yield Alarm(AlarmCode.RELEASE_FAILED, text, f"{name}/{id}", name, action)
@@ -443,7 +442,8 @@ def _twice(
     for host in cluster.hosts.values():
         defects = host.impairments.defects
         # An address that a host has without a claim is one more copy.
-        holders.update(data_in(system, defects.stray) - host.claims.get(system.name, {}).keys())
+        if defects.stray:
+            holders.update(data_in(system, defects.stray) - host.claims.get(system.name, {}).keys())
         if absent:
             holders.update(data_in(system, defects.contested))
     twice = [
@@ -495,7 +495,7 @@ def _initial(
         return set()
     for host in cluster.hosts.values():
         defects = host.impairments.defects
-        awaited -= data_in(system, defects.failing | defects.blocked)
+        awaited -= data_in(system, defects.failing) | data_in(system, defects.blocked)
     return awaited
 
 
@@ -508,7 +508,8 @@ def _moving(
         return set()
     for host in cluster.hosts.values():
         defects = host.impairments.defects
-        planned -= data_in(system, defects.missing | defects.blocked)  # it had arrived, or cannot
+        planned -= data_in(system, defects.missing)  # it had arrived
+        planned -= data_in(system, defects.blocked)  # it cannot arrive
     if any(host.absence for host in cluster.hosts.values()):
         # These data points wait for a lease under a former name; `fenced` does not refer to the
         # watchdog device here. An absent host cannot report its release, so its lease must expire.

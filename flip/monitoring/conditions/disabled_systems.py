@@ -12,7 +12,7 @@ from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
 from flip.config import Config, System
 from flip.membership.roster import NO_CLAIMS, Member, State
-from flip.monitoring.assessment.outlook import NAMED, data_in
+from flip.monitoring.assessment.outlook import NAMED, ServerView, data_in
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import server_view
 from flip.wire.claims import Phase
@@ -41,26 +41,28 @@ def is_suspended(config: Config, alarm: Alarm) -> bool:
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield an alarm for each member on which a disabled system runs, or may run."""
+    disabled = [system for system in node.config.systems.values() if system.disabled]
+    if not disabled:
+        return
     roster = node.membership.roster
-    for system in node.config.systems.values():
-        if not system.disabled:
-            continue
-        # An outdated node judges only itself, because its peers may have enabled the system.
-        is_current = node.reconciler.cluster_view.ranks.planning()
-        members = list(roster) if is_current else [roster[roster.me]]
-        for member in members:
-            is_down = member.id != roster.me and roster.state(member.id) is State.DOWN
-            judge = _unconfirmed if is_down else _still_active
-            if alarm := judge(node, system, member):
+    # An outdated node judges only itself, because its peers may have enabled the system.
+    is_current = node.reconciler.cluster_view.ranks.planning()
+    members = list(roster) if is_current else [roster[roster.me]]
+    views = {member.id: server_view(node, member) for member in members}
+    for system in disabled:
+        for id, view in views.items():
+            if id != roster.me and roster.state(id) is State.DOWN:
+                alarm = _unconfirmed(node, system, roster[id])
+            else:
+                alarm = _still_active(node, system, id, view)
+            if alarm is not None:
                 yield alarm
 
 
-def _still_active(node: NodeParts, system: System, member: Member) -> Alarm | None:
+def _still_active(node: NodeParts, system: System, id: str, view: ServerView) -> Alarm | None:
     """Return an alarm if a member has claims that no orderly stop explains."""
-    id = member.id
     name = system.name
     subject = f"{name}/{id}"
-    view = server_view(node, member)
     claims = view.claims.get(name)
     if not claims:
         return None

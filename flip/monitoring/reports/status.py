@@ -46,6 +46,7 @@ from flip.wire.eligibility import (
     ExclusionCause,
     check_penalty,
     displayed_standing,
+    is_eligible,
     refined,
 )
 from flip.wire.impairments import reported
@@ -73,6 +74,7 @@ def status(node: NodeParts) -> NodeStatus:
     now = node.clock.seconds()
     members = {member.id: _member(node, member, now) for member in membership.roster}
     assessment, absent = availability(node)
+    active = node.alarms.active()
     document: NodeStatus = {
         "id": config.id,
         "incarnation": record.incarnation,
@@ -104,8 +106,8 @@ def status(node: NodeParts) -> NodeStatus:
         "muted": address_status.muted(node),
         "voting": lease_status.voting(node),
         "guard": _guard(node),
-        "alarms": alarms(node),
-        "active_alarms": [alarm.plain() for alarm in node.alarms.active()],
+        "alarms": [str(alarm) for alarm in active],
+        "active_alarms": [alarm.plain() for alarm in active],
         "journal": {"path": node.journal.path, "error": node.journal.error},
         "traffic": dict(membership.protocol.traffic),
         "events": [
@@ -375,7 +377,7 @@ def _claimed_by_system(
     claims = claims or {}
     return {
         name: {
-            "eligible": record is None or name not in record.ineligible,
+            "eligible": is_eligible(record, name),
             "standing": displayed_standing(record, name),
             "penalty": check_penalty(record, name),
             "role": role_report(record, name).role.name.lower() if name in roles else None,
@@ -407,7 +409,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
     record = node.membership.roster[node.config.id].record
     points = reconciler.system.data
     wanted = () if reconciler.system.disabled else reconciler.wanted
-    worst_check = node.health.conditions.get(name)
+    worst_check = node.health.condition(name)
     return {
         "type": reconciler.system.type,
         "disabled": reconciler.system.disabled,
@@ -471,7 +473,7 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
     If it has, return why this node refuses a peer the lease on it, or else None.
     """
     name = reconciler.system.name
-    holding = reconciler.holdings.get(datum, Holding())
+    holding = reconciler.holdings.get(datum) or Holding()
     if reconciler.system.disabled:
         if holding.phase is None:
             return None
