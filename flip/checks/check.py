@@ -14,7 +14,7 @@ Rules for checks that probe:
 - A failure during a stall of this node says nothing about the service and is ignored, but at most
   `fall` times in a row, so that constant stalls cannot hide a real failure.
 - While an operator has paused the system, results are void, except those of a role check and those
-  that decide the first state.
+  that decide the first state. Void failures only set `ignored_since`, for an alarm.
 - A failing check has *timed out* until `fall` of its consecutive failures were not timeouts. Only
   then does a check with a `timeout_penalty` exclude the node, and no timeout reverses that.
 
@@ -74,6 +74,8 @@ class CheckResults(NamedTuple):
     :ivar timed_out: whether a check without a role fails only because of timeouts.
     :ivar routine: whether the check fails, and that has only been reported as routine.
     :ivar never_passed: whether the check has failed ever since its first result.
+    :ivar ignored_since: since when only a pause has kept failures from excluding the node. It ends
+        with a success, or when the check counts as failed after the pause.
     """
 
     fit: bool | None
@@ -89,6 +91,7 @@ class CheckResults(NamedTuple):
     timed_out: bool = False
     routine: bool = False
     never_passed: bool = False
+    ignored_since: float | None = None
 
     def uncounted(self) -> CheckResults:
         """Return the same state, at the beginning of a new series of results."""
@@ -126,6 +129,7 @@ class CheckMemory(Memory, frozen=True):
     timed_out: bool = False
     routine: bool = False
     never_passed: bool = False
+    ignored_since: float | None = None
 
 
 class HealthCheck:
@@ -360,6 +364,7 @@ class HealthCheck:
             self._update_eligibility()
         if not is_void:
             self._judge(error, stalled=result.stalled)
+        self._track_ignored(error, is_void=is_void)
         if error is None and self.condition.fit:
             self.last_pass = result.began
 
@@ -371,8 +376,22 @@ class HealthCheck:
 
     def probe_overdue(self, result: ProbeResult, watched: float) -> None:
         """Count a stuck probe as a failure; it was last seen running at the time `watched`."""
-        if not self._void_if_paused(watched):
+        is_void = self._void_if_paused(watched)
+        if not is_void:
             self._judge(result.error, stalled=result.stalled)
+        self._track_ignored(result.error, is_void=is_void)
+
+    def _track_ignored(self, error: CheckFailed | None, *, is_void: bool) -> None:
+        """Update `CheckResults.ignored_since` after a result."""
+        state = self.condition
+        if state.ignored_since is not None:
+            has_taken_effect = not is_void and not state.fit
+            if error is None or has_taken_effect:
+                self.condition = state._replace(ignored_since=None)
+        elif is_void and error is not None:
+            penalty = self.check.demotion(timed_out=isinstance(error, CheckTimedOut))
+            if penalty is None:
+                self.condition = state._replace(ignored_since=self._clock.seconds())
 
     @property
     def _is_undecided(self) -> bool:

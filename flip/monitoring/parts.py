@@ -54,6 +54,7 @@ class NodeParts:
     :ivar witness_routes: in a daemon, finds the witnesses that are behind a VIP or a peer.
     :ivar incidents: marks the events that a lasting failure repeats.
     :ivar invited: whether this run began with only the file of an invitation.
+    :ivar paused_outages: the systems whose `service-down` is due to a pause on this node.
     """
 
     config: Config
@@ -83,6 +84,7 @@ class NodeParts:
     witness_routes: WitnessRoutes | None = None
     incidents: Incidents | None = None
     invited: bool = False
+    paused_outages: frozenset[str] = frozenset()
 
 
 class RunningNode(Protocol):

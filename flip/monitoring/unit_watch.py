@@ -47,6 +47,8 @@ class UnitsMemory(Memory, frozen=True):
     strays: dict[str, list[str]] = {}  # noqa: RUF012
     excluded: tuple[str, ...] = ()
     restarts: dict[str, RestartHistory] = {}  # noqa: RUF012
+    stopped: dict[str, list[str]] = {}  # noqa: RUF012
+    stopped_since: dict[str, float] = {}  # noqa: RUF012
 
 
 def excludes(survey: Survey, system: System, reconciler: Reconciler) -> bool:
@@ -95,6 +97,7 @@ class UnitWatch:
         self._suspects: set[str] = set()  # the strays of the last survey, before confirmation
         self._strays: dict[str, list[str]] = {}  # by system
         self._stopped: dict[str, list[str]] = {}  # by system: units of held data points
+        self._stopped_since: dict[str, float] = {}  # by unit, for those found so during a pause
         self._permissions_due = 0.0  # when to check them again; 0.0 means in the next survey
         self._unanswered = 0  # consecutive surveys that systemd has not answered
         self._busy = False  # a survey is in progress
@@ -128,7 +131,12 @@ class UnitWatch:
         """Return the state for the next run."""
         faults = {} if self._survey is None else dict(self._survey.faults)
         return UnitsMemory(
-            faults, self._strays, tuple(sorted(self._excluded)), restarts=self._restarts.histories
+            faults,
+            self._strays,
+            tuple(sorted(self._excluded)),
+            restarts=self._restarts.histories,
+            stopped=self._stopped,
+            stopped_since=self._stopped_since,
         )
 
     def resume(self, memory: UnitsMemory) -> None:
@@ -136,6 +144,8 @@ class UnitWatch:
         self._survey = Survey(memory.faults)
         self._excluded = frozenset(memory.excluded)
         self._strays = memory.strays
+        self._stopped = memory.stopped
+        self._stopped_since = memory.stopped_since
         self._restarts.histories = memory.restarts
         self._suspects = {unit for units in memory.strays.values() for unit in units}
 
@@ -173,6 +183,11 @@ class UnitWatch:
     def stopped(self, system: str) -> list[str]:
         """Return the units that the last survey found stopped, although held under a pause."""
         return self._stopped.get(system, []) if system in self._reconciler.pauses else []
+
+    def stopped_since(self, system: str) -> dict[str, float]:
+        """Return when each held unit that still does not run was found stopped during a pause."""
+        since = self._stopped_since
+        return {unit: since[unit] for unit in self._stopped.get(system, ()) if unit in since}
 
     def _configured(self) -> list[System]:
         config = self._config.current
@@ -241,13 +256,20 @@ class UnitWatch:
             self._find_stopped(survey.running)
 
     def _find_stopped(self, running: frozenset[str]) -> None:
+        before = self._stopped_since
         self._stopped = {}
+        self._stopped_since = {}
         for system in self._systems:
             reconciler = self._reconciler.systems.get(system.name)
             claims = {} if reconciler is None else reconciler.claims()
             held = (datum for datum in system.data if claims.get(datum) is Phase.HELD)
             units = (instance(unit, datum) for datum in held for unit in system.units)
-            self._stopped[system.name] = [unit for unit in units if unit not in running]
+            stopped = [unit for unit in units if unit not in running]
+            if stopped:
+                self._stopped[system.name] = stopped
+            for unit in stopped:
+                if unit in before or system.name in self._reconciler.pauses:
+                    self._stopped_since[unit] = before.get(unit, self._clock.seconds())
 
     def _exclude(self, names: frozenset[str]) -> None:
         eligibility = self._reconciler.eligibility

@@ -11,6 +11,7 @@ from flip.membership.roster import Member
 from flip.monitoring.assessment.outlook import ServerView
 from flip.monitoring.assessment.problems import NAMED, failing_data, with_shortages
 from flip.monitoring.assessment.status_types import DataStatus
+from flip.monitoring.conditions import paused_outages
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import data_status, server_view
 from flip.points import Point
@@ -20,6 +21,14 @@ from flip.wire.eligibility import has_failing_check
 def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield `service-down` for each affected system; only a working owner ends it."""
     raised = node.alarms.published(AlarmCode.SERVICE_DOWN)
+    paused = {alarm.subject: alarm for alarm in paused_outages.alarms(node)}
+    node.paused_outages = node.paused_outages.intersection(raised).union(paused)
+    yield from paused.values()
+    yield from (alarm for alarm in _from_verdict(node, raised) if alarm.subject not in paused)
+
+
+def _from_verdict(node: NodeParts, raised: list[str]) -> Iterator[Alarm]:
+    """Yield the outages that the records show; `raised` has the systems that have the alarm."""
     views = [server_view(node, member) for member in _troubled_members(node)]
     impaired = {point for view in views for point in _impaired(view)}
     impaired.update(_stopped_replicas(node))
@@ -75,7 +84,8 @@ def _unverified(node: NodeParts, view: ServerView) -> Iterator[Point]:
     yield from view.impairments.defects.unconfirmed
     if view.impairments.paused:
         for name, system in node.config.systems.items():
-            if system.has_verify:
+            # The check or unit that has shown an outage during the pause also shows its end.
+            if system.has_verify and name not in node.paused_outages:
                 yield from ((name, datum) for datum in view.claims.get(name, ()))
 
 
