@@ -43,6 +43,8 @@ class AcceptorState(msgspec.Struct, frozen=True):
     :ivar reloaded: usually empty. If the file is edited to say what the cluster already runs, it
         becomes the base without a reload. This then has the settings that were last loaded, as
         JSON, so that the next reload can tell whether the cluster has undone that edit since.
+    :ivar replaced: identifies the files that ``flip config --save`` has replaced, and that have not
+        been the base since; see `flip.consensus.replaced_files`.
 
     Before the first revision; see `flip.consensus.bootstrap`:
 
@@ -67,6 +69,7 @@ class AcceptorState(msgspec.Struct, frozen=True):
     founded: str = ""
     precedence: int = 0
     reloaded: bytes = b""
+    replaced: tuple[str, ...] = ()
 
 
 class AcceptorStore:

@@ -39,6 +39,7 @@ from flip.consensus.catch_up import RevisionCatchUp
 from flip.consensus.objections import objections_in, with_objections
 from flip.consensus.paxos import Paxos
 from flip.consensus.proposer import Decision, Members, Outcome, ignore_no_response
+from flip.consensus.replaced_files import Marks, extended, without_file
 from flip.consensus.revision import (
     Barrier,
     Revision,
@@ -305,17 +306,23 @@ class ConsensusService:
             base=encode(file),
             base_revision=reflected(self.state, file),
             reloaded=reloaded,
+            replaced=without_file(self.state.replaced, file),
             own_file="",
             precedence=max(precedence, self.state.precedence),
         ).addErrback(log_write_failure)
 
-    def accept_saved(self, file: Values, number: int) -> Deferred[None]:
+    def accept_saved(self, file: Values, number: int, replaced: Marks = ()) -> Deferred[None]:
         """Make the settings of revision `number` the base; fires when that is durable.
 
+        :param replaced: identifies the file that was overwritten.
         :raises OSError: it is not.
         """
         return self._acceptor_store.write(
-            base=encode(file), base_revision=number, reloaded=b"", own_file=""
+            base=encode(file),
+            base_revision=number,
+            reloaded=b"",
+            replaced=without_file(extended(self.state.replaced, replaced), file),
+            own_file="",
         )
 
     @property
