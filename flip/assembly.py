@@ -10,7 +10,7 @@ import random
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
-from functools import partial
+from functools import cached_property, partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
@@ -184,7 +184,7 @@ class ReconfigurableNode(Node):
 
         return DisableCommand(self, self.config_commands)
 
-    @property
+    @cached_property
     def save_command(self) -> SaveCommand:
         """The node's side of ``flip config --save``."""
         from flip.reconfiguration.save_command import SaveCommand  # most runs never need it

@@ -252,6 +252,10 @@ class EditConflict(CannotAgree):
         self.places = places
 
 
+class ReplacedFile(EditConflict):
+    """Nothing was changed: this is a file that 'flip config --save' has replaced."""
+
+
 class PartlyReloaded(FlipError):
     """The cluster-wide edits are committed, but this node could not activate its file."""
 

@@ -30,6 +30,7 @@ from flip.config.values import Problem
 from flip.consensus.acceptor_store import AGREEMENT, AcceptorState
 from flip.consensus.active_config import stored
 from flip.consensus.base import base_of
+from flip.consensus.replaced_files import was_replaced
 from flip.consensus.revision import Revision, Values, decode, encode, local, shared
 from flip.consensus.successors import with_file
 from flip.container import Remedy
@@ -234,6 +235,7 @@ def _wanted(
 
     :param is_node_file: whether `file` is the one that the running node uses.
     """
+    is_replaced = was_replaced(state.replaced, file)  # a reload refuses such a file
     base = base_of(state)
     if base is not None:
         base = with_kept_flags(base, revision.file)
@@ -248,7 +250,7 @@ def _wanted(
     # A base without "cluster" is the minimal file of `flip join`, which is no basis for a merge.
     if is_node_file and base is not None and "cluster" in base:
         merged = merge(base, file, revision.file)
-        if not merged.conflicts:
+        if not merged.conflicts and not is_replaced:
             return merged.file, ", with the file's edits as 'flip reload' would commit them"
     return file, ", changed as 'flip apply' of this file would change it"
 

@@ -39,6 +39,7 @@ from flip.consensus.active_config import configure
 from flip.consensus.base import base_of, withdrawn_since_base
 from flip.consensus.host import HostAccess
 from flip.consensus.proposer import Outcome
+from flip.consensus.replaced_files import was_replaced
 from flip.consensus.revision import Values, decode, file_digest, shared
 from flip.consensus.service import ConsensusService
 from flip.errors import (
@@ -49,6 +50,7 @@ from flip.errors import (
     NoFirstRevision,
     OutcomeUnknown,
     PartlyReloaded,
+    ReplacedFile,
 )
 from flip.log import Logger
 from flip.reconfiguration.config_commands import (
@@ -169,6 +171,7 @@ class FileEdits:
             state = self._consensus.state
             withdrawn = withdrawn_since_base(state)
             result = edited(base_of(state), wanted, committed, win_conflicts, withdrawn)
+            refuse_replaced(state, wanted, committed, result)
             is_mixture = result is not wanted and result is not committed  # those two are valid
             if is_mixture:
                 _check_combination(self._reloader.host, result)
@@ -215,12 +218,14 @@ class Comparison(NamedTuple):
     :ivar behind: all differences between the file and the committed settings.
     :ivar is_base: whether the file is the base.
     :ivar is_earlier: whether the base is unknown, and an earlier revision had this file.
+    :ivar is_replaced: whether ``flip config --save`` has replaced this file.
     """
 
     outstanding: list[str]
     behind: list[str]
     is_base: bool
     is_earlier: bool
+    is_replaced: bool = False
 
 
 def compare(file: Values, state: AcceptorState) -> Comparison:
@@ -238,7 +243,22 @@ def compare(file: Values, state: AcceptorState) -> Comparison:
         else []
     )
     is_earlier = base is None and file_digest(file) in revision.files
-    return Comparison(outstanding, behind, base == file, is_earlier)
+    return Comparison(
+        outstanding, behind, base == file, is_earlier, was_replaced(state.replaced, file)
+    )
+
+
+def refuse_replaced(
+    state: AcceptorState, wanted: Values, committed: Values, merged: Values
+) -> None:
+    """Raise `ReplacedFile` if a file that a save has replaced would change the cluster.
+
+    :param merged: the result of `edited`.
+    """
+    if was_replaced(state.replaced, wanted) and (changes := differences(committed, merged)):
+        lines = [f"  {change}" for change in changes[:LISTED]]
+        heading = "It would undo the saved changes on all nodes:"
+        raise ReplacedFile("\n".join((heading, *lines, RESOLVE)), tuple(changes))
 
 
 def _is_unedited(base: Values | None, wanted: Values) -> bool:

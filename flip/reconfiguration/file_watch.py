@@ -42,6 +42,7 @@ from flip.config.sections import key_file
 from flip.consensus import older_nodes
 from flip.consensus.active_config import ActiveConfig
 from flip.consensus.base import legacy_base
+from flip.consensus.replaced_files import Marks, was_replaced
 from flip.consensus.revision import Values, encode, fingerprint, local, shared
 from flip.consensus.service import ConsensusService
 from flip.errors import (
@@ -53,13 +54,14 @@ from flip.errors import (
     NoFirstRevision,
     NoMajority,
     NotAccepted,
+    ReplacedFile,
     StopInProgress,
 )
 from flip.exclusive.lease import majority
 from flip.log import Logger
 from flip.monitoring.parts import RunningNode
 from flip.reconfiguration.config_commands import ConfigCommands
-from flip.reconfiguration.edits import Comparison, FileEdits, compare
+from flip.reconfiguration.edits import RESOLVE, Comparison, FileEdits, compare
 from flip.reconfiguration.peer_files import not_restarted
 from flip.reconfiguration.reload import Reload
 from flip.timers import Timers
@@ -71,6 +73,7 @@ KEY_PAUSE = 30.0  # while only a deployment could bring back a revoked key
 RETRY = 10.0  # seconds before a refused commit or a failed check is tried again
 LISTED = 3  # differences in an alarm or a note
 LOCKED_OUT = "this node would be locked out if it lost its state"
+UNDOES_SAVE = "is not in effect, because it would undo what 'flip config --save' has saved"
 MAY_BE_WAITING = "A reload that is still waiting commits by itself; otherwise run 'flip reload'"
 
 _log = Logger()
@@ -133,8 +136,10 @@ class FileWatch:
                 if base != loaded.shared:
                     consensus.accept(loaded.shared)
                 self._requested = file != loaded.shared
-            # Without a known base, the file's differences need not be edits.
-            if self._requested and base is not None:
+            # Without a known base, the file's differences need not be edits. Nor are those of a
+            # file that a save has replaced.
+            has_edits = base is not None and not was_replaced(consensus.state.replaced, file)
+            if self._requested and has_edits:
                 self._reloader.pending = fingerprint(file)
         self._reloader.on_programs(self._publish)
         self._publish()
@@ -187,22 +192,23 @@ class FileWatch:
             _log.info("reloaded {path}: no changes", path=self._reloader.host.path)
         return [*report, behind] if behind else report
 
-    def accept_saved(self, number: int, verify: Callable[[Values], None]) -> Deferred[None]:
+    def accept_saved(self, number: int, verify: Callable[[Values], Marks]) -> Deferred[None]:
         """Load a file that was saved from revision `number`, except for its node-local settings.
 
-        :param verify: raises an error unless a file has that revision's settings.
+        :param verify: raises an error unless a file has that revision's settings. Returns the
+            marks of the file that it has replaced.
         """
         return self._lock.run(self._accept_saved, number, verify)
 
-    async def _accept_saved(self, number: int, verify: Callable[[Values], None]) -> None:
+    async def _accept_saved(self, number: int, verify: Callable[[Values], Marks]) -> None:
         reloader = self._reloader
         file = await reloader.read()
-        verify(file)
+        replaced = verify(file)
         await reloader.take(shared(file) | local(reloader.loaded.file))
         reloader.pending = ""
         self._publish()
         try:
-            await self._consensus.accept_saved(shared(file), number)
+            await self._consensus.accept_saved(shared(file), number, replaced)
         except OSError as error:
             raise NotAccepted(f"It cannot write to its state directory: {error}.") from None
         await self._check_file()
@@ -299,11 +305,18 @@ class FileWatch:
         if not comparison.outstanding or merely_outdated:
             return self._report_committed(file, loaded.file, comparison.behind)
         # An edit that nobody has asked for yet raises no alarm. A loaded file without a base does.
-        if self._requested or (is_loaded and not consensus.has_base):
+        if self._requested and comparison.is_replaced:
+            self._report_replaced(comparison.outstanding)
+        elif self._requested or (is_loaded and not consensus.has_base):
             self._alarm(f"has edits that are not committed ({few(comparison.outstanding, LISTED)})")
             if is_loaded and self._is_due() and await self._all_restarted(file):
                 await self._attempt(shared(file))
         return True
+
+    def _report_replaced(self, changes: list[str]) -> None:
+        message = f"{self._reloader.host.path} {UNDOES_SAVE} ({few(changes, LISTED)})"
+        action = RESOLVE.removesuffix(".")
+        self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message, action=action)
 
     async def _advance_base(self, file: Values, loaded_file: Values) -> None:
         """Make a file the base, because the cluster has committed all of its edits.
@@ -549,6 +562,8 @@ def _in_brief(error: FlipError) -> str:
 
 def summary(error: FlipError) -> str:
     """Describe a failed reload in one line, without the values of a conflict."""
+    if isinstance(error, ReplacedFile):
+        return f"the file {UNDOES_SAVE}; 'flip apply FILE' commits it anyway"
     if isinstance(error, EditConflict):
         return f"conflict at {few(error.places, LISTED)}; 'flip reload' shows the details"
     return " ".join(str(error).split())

@@ -4,7 +4,8 @@ A node usually may not write its file, so the command does that between two requ
 
 1. `prepare` returns the committed settings, and the file's edits that they would overwrite.
 2. `accept` makes the written file the base of the next reload (see `edits.py`). Otherwise the saved
-   changes would count as the operator's edits, and conflict with later commands.
+   changes would count as the operator's edits, and conflict with later commands. The node also
+   remembers the former file, so that restoring it undoes nothing (see `replaced_files.py`).
 
 Neither commits anything, nor activates a node-local setting.
 """
@@ -26,6 +27,7 @@ from flip.config.sections.key_file import listed
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.base import base_of
 from flip.consensus.proposer import Outcome
+from flip.consensus.replaced_files import Marks, marks_for_save
 from flip.consensus.revision import (
     Revision,
     Values,
@@ -62,6 +64,7 @@ class SaveCommand:
         self._reloader = reloader
         self._config_commands = config_commands
         self._file_watch = file_watch
+        self._replaced: Marks = ()  # of the outdated file that `prepare` has last seen
 
     def prepare(self, request: Mapping[str, Any]) -> Deferred[Answer]:
         """Compare the file with the latest revision.
@@ -84,7 +87,12 @@ class SaveCommand:
         self._require_committed_address(revision)
         state = self._config_commands.consensus.state
         committed = self._config_commands.config({})
-        comparison: Answer = await self._reloader.in_thread(self._compare, committed["file"], state)
+        comparison: Answer
+        comparison, replaced = await self._reloader.in_thread(
+            self._compare, committed["file"], state
+        )
+        if replaced:  # the repetition of an interrupted save finds the file already written
+            self._replaced = replaced
         names = ("revision", "seen", "key_file")
         return comparison | {name: committed[name] for name in names}
 
@@ -131,8 +139,8 @@ class SaveCommand:
                 f" address, {committed_ip}. Correct that with 'flip edit' first."
             )
 
-    def _compare(self, committed: Values, state: AcceptorState) -> Answer:
-        """Return the fields of `prepare` that depend on the file; may block."""
+    def _compare(self, committed: Values, state: AcceptorState) -> tuple[Answer, Marks]:
+        """Return the fields of `prepare` that depend on the file, and its marks; may block."""
         loaded = self._reloader.loaded
         access = self._reloader.host
         document = access.read()
@@ -159,7 +167,8 @@ class SaveCommand:
             changes = differences(shared(file), wanted) if "cluster" in file else []
             edits = _uncommitted_edits(shared(file), shared(loaded.file), committed, state)
         node_local = local(file) | local(loaded.file)
-        return {
+        replaced = marks_for_save(None if errors else shared(file), base_of(state), wanted)
+        fields = {
             "file": wanted,
             "fingerprint": fingerprint(wanted),
             "changes": changes,
@@ -171,6 +180,7 @@ class SaveCommand:
             "examined": keyless_digest(file),
             "key_outdated": listed(file.get("key", [])) != listed(committed["key"]),
         }
+        return fields, replaced if state.number else ()
 
     def accept(self, request: Mapping[str, Any]) -> Deferred[None]:
         """Accept the file, given the `revision`, `seen` and `fingerprint` from `prepare`.
@@ -182,13 +192,17 @@ class SaveCommand:
         if not isinstance(number, int) or not isinstance(seen, str):
             raise BadRequest("'revision' and 'seen' must be those that 'prepare-save' returned.")
 
-        def verify(file: Values) -> None:
+        def verify(file: Values) -> Marks:
             if fingerprint(shared(file)) != request.get("fingerprint"):
                 raise NotAccepted("It was changed in the meantime.")
             if seen not in self._config_commands.predecessor().files:
                 raise NotAccepted("The cluster has discarded that revision in the meantime.")
+            return self._replaced
 
-        return self._file_watch.accept_saved(number, verify)
+        def accepted(_: None) -> None:
+            self._replaced = ()
+
+        return self._file_watch.accept_saved(number, verify).addCallback(accepted)
 
 
 def _former_address_warnings(before: Config, after: Config) -> list[str]:

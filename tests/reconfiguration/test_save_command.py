@@ -16,6 +16,8 @@ from flip.simulation.host import SimulatedHost
 from tests.reconfiguration.case import data_of, with_data, with_servers
 from tests.reconfiguration.disable_case import DisableCase
 
+NEW_KEY = {"key": "q3Zr8LwT1vXk5NbYc0HsJd7GmPa2UeRf9OiVt4KxWn8="}
+
 
 class SaveTests(DisableCase):
     def behind(self):
@@ -55,11 +57,77 @@ class SaveTests(DisableCase):
         self.reload("n1")
         assert_that(self.committed(), equal_to(self.file))
 
-    def test_former_file_undoes_the_saved_changes(self):
+    def assert_undo_is_refused(self, file):
+        before = self.committed()
+        assert_that(self.refused(self.reload, "n1", file), contains_string("flip apply"))
+        assert_that(self.committed(), equal_to(before))
+
+    def test_reload_of_the_replaced_file_is_refused_until_it_is_applied(self):
         self.behind()
         self.save("n1")
+        self.assert_undo_is_refused(self.file)
+        self.apply(self.file)
+        self.reload("n1")
+        assert_that(self.alarms("n1"), empty())
+        self.reload("n1", self.added)
         self.reload("n1", self.file)
         assert_that(self.committed(), equal_to(self.file))
+
+    def test_restarts_do_not_commit_a_file_that_one_node_has_replaced(self):
+        self.behind()
+        self.save("n1")
+        for id in ("n0", "n2"):
+            self.reload(id, self.added)
+        for id in ("n0", "n1", "n2"):
+            self.restart(id, self.file)
+        self.world.run(30)
+        assert_that(self.committed(), equal_to(self.added))
+        (alarm,) = self.node("n1").parts.alarms.active()
+        assert_that(alarm.remedy, contains_string("flip apply"))
+        self.assert_undo_is_refused(self.file)
+
+    def test_replaced_file_is_refused_after_later_saves_and_edits(self):
+        self.behind()
+        self.save("n1")
+        self.apply(self.added | {"max_packet": 1100})
+        self.save("n1")
+        self.save("n1")
+        self.reload("n1", self.added | {"max_packet": 1000})
+        self.assert_undo_is_refused(self.file)
+        self.assert_undo_is_refused(self.added)
+
+    def test_replaced_file_is_refused_with_and_without_its_dropped_edits(self):
+        self.behind()
+        edited = self.world["n1"].file = self.file | {"max_packet": 1100}
+        self.save("n1")
+        self.assert_undo_is_refused(edited)
+        self.assert_undo_is_refused(self.file)
+
+    def test_replaced_file_is_refused_after_an_interrupted_save_is_repeated(self):
+        self.behind()
+        self.world["n1"].file = self.prepare_save("n1")["file"]
+        self.world.run(10)
+        self.save("n1")
+        self.assert_undo_is_refused(self.file)
+
+    def test_replaced_file_is_refused_with_the_key_of_a_newer_key_file(self):
+        self.behind()
+        self.apply(self.added | NEW_KEY)
+        self.save("n1")
+        self.assert_undo_is_refused(self.file | NEW_KEY)
+
+    def test_replaced_file_is_refused_if_only_the_key_was_saved(self):
+        self.running()
+        self.apply(self.file | NEW_KEY)
+        self.save("n1")
+        self.assert_undo_is_refused(self.file)
+
+    def test_dropped_edit_can_be_restored_if_no_change_was_saved(self):
+        self.running()
+        edited = self.world["n1"].file = self.file | {"max_packet": 1100}
+        self.save("n1")
+        self.reload("n1", edited)
+        assert_that(self.committed(), equal_to(edited))
 
     def test_value_that_was_given_up_before_the_save_can_be_edited_in_again(self):
         self.behind()

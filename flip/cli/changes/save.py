@@ -38,8 +38,8 @@ REQUEST_TIMEOUT = 120.0  # seconds
 LISTED = 20  # changes, edits or line numbers
 ANSIBLE_MARKS = ("managed by ansible", "ansible managed")  # of flip's role, and Ansible's default
 REDEPLOYMENT = (
-    "Deploying the former file again would count as an edit, and a reload would undo these changes"
-    " on all nodes. If you have a template or a copy of it, update that too."
+    "If you have a template or a copy of the former file, update that too. Otherwise its next edit"
+    " would undo these changes on all nodes."
 )
 
 Plan = dict[str, Any]
@@ -127,7 +127,7 @@ def _refuse_managed(path: Path, content: bytes) -> None:
     header = text[: plain(text).index("{")].lower()
     if any(mark in header for mark in ANSIBLE_MARKS):
         raise NotWritten(
-            f"Ansible manages {path}, and its next run would undo the saved changes on all nodes."
+            f"Ansible manages {path}, and its next run would overwrite the saved changes."
             " Update your template (flip_config) from the output of 'flip config' instead. If you"
             " no longer use Ansible here, delete the comment at the top of the file."
         )
