@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip.control.client
 from flip.cli import main
-from flip.errors import ControlUnavailable
+from flip.errors import ControlUnavailable, NoSuchRevision
 from tests.cli.case import CommandCase
 from tests.reconfiguration.case import with_system
 
@@ -35,15 +35,24 @@ class EditTests(SynchronousTestCase):
         self.concurrent = 0  # changes committed between the dry run and the request
         self.requests: list[Any] = []
         self.dies = False
+        self.revision = 3
+        self.history: dict[int, Any] = {2: EARLIER}
         self.outcome: dict[str, Any] = {"outcome": "decided", "missing": []}
         self.patch(flip.control.client, "request", self.answer)
 
     def answer(self, path: object, command: str, *, timeout: float = 0, **request: Any) -> Any:
-        known: dict[str, Any] = {"revision": 3, "changes": [], "moves": [], "seen": self.seen}
+        known: dict[str, Any] = {
+            "revision": self.revision,
+            "changes": [],
+            "moves": [],
+            "seen": self.seen,
+        }
         if command == "config":
             return known | {"file": copy.deepcopy(self.file), "former": self.former}
         if command == "revisions" and "number" in request:
-            return {"file": copy.deepcopy(EARLIER)}
+            if request["number"] not in self.history:
+                raise NoSuchRevision()
+            return {"file": copy.deepcopy(self.history[request["number"]])}
         if command == "revisions":
             return [{"number": 2, "time": 1.8e9, "changes": ["b came in", "c left"]}]
         if request["seen"] != self.seen:
@@ -84,6 +93,28 @@ class EditTests(SynchronousTestCase):
             self.former = with_system(former, delay=70)
             assert_that(self.run_flip("revert")[1], contains_string("ip stays"))
             assert_that(self.requests.pop(), equal_to(with_system(self.file, delay=70)))
+
+    def test_revert_of_a_flag_names_the_revision_before_the_last_other_change(self) -> None:
+        self.former = with_system(FILE, disabled=True)
+        self.revision = 6
+        self.history = {
+            1: with_system(FILE, delay=70),
+            2: with_system(self.former, delay=70),
+            3: self.former | {"key": "old"},
+            4: FILE,
+            5: self.former,
+        }
+        status, printed = self.run_flip("revert")
+        assert_that((status, self.requests), equal_to((2, [])))
+        assert_that(printed, contains_string("'flip revert 2'"))
+
+    def test_revert_names_no_revision_beyond_a_gap_in_the_history(self) -> None:
+        """That one could undo several changes."""
+        self.former = with_system(FILE, disabled=True)
+        self.history = {1: with_system(FILE, delay=70)}
+        status, printed = self.run_flip("revert")
+        assert_that(status, equal_to(2))
+        assert_that(printed, contains_string("'flip config --history'"))
 
     def test_add_skips_existing_data_and_remove_finds_a_group_by_id(self) -> None:
         assert_that(self.data("add", "ip", "v", "x", "v"), equal_to(["x", ["y", "z"], "v"]))

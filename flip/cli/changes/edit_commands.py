@@ -9,7 +9,7 @@ from __future__ import annotations
 import argparse
 import copy
 import sys
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
 from flip.cli.arguments import add_node, control_socket, invalid
@@ -20,7 +20,7 @@ from flip.config.sections.points import id_of
 from flip.config.settings import PORT
 from flip.config.validation.partial import listed
 from flip.control import client
-from flip.errors import BAD_CONFIGURATION
+from flip.errors import BAD_CONFIGURATION, FlipError
 from flip.escaping import escape_line
 
 TRIES = 10  # attempts when concurrent changes conflict
@@ -153,8 +153,7 @@ def _run_once(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> i
     """Fetch, edit and propose the configuration once; `last` is as in `propose`."""
     answer = client.request(control_socket(args), "config")
     file: File = copy.deepcopy(answer["file"])
-    # "former" is the configuration of the previous revision, if the node has it.
-    problem = _revert(args, file, answer["former"]) if amend is None else amend(args, file)
+    problem = _revert(args, file, answer) if amend is None else amend(args, file)
     if problem:
         return invalid(args.command, problem)
     status = propose(args, file, answer.get("seen"), last=last)
@@ -164,37 +163,61 @@ def _run_once(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> i
     return status
 
 
-def _revert(args: argparse.Namespace, file: File, former: File | None) -> str | None:
+def _revert(args: argparse.Namespace, file: File, committed: dict[str, Any]) -> str | None:
     """Replace `file` with an earlier revision, except the key and the `disabled` flags.
 
     The old key may have leaked, and a rollback of settings must not start or stop a service.
-    """
-    from flip.config.changes.disabled import flags_of, with_flags
 
+    :param committed: the node's response to "config".
+    """
+    from flip.config.changes.disabled import flags_of
+
+    former = committed["former"]  # the previous revision's configuration, if the node has it
     if args.revision is not None:
         former = earlier(args, args.revision)
     if former is None:
         return "this node does not have the previous revision; see 'flip config --history'"
-    key = file["key"]
-    if former["key"] != key:
+    if former["key"] != file["key"]:
         print("The cluster key is not reverted.", file=sys.stderr)
-    flags = flags_of(file)
     former_flags = flags_of(former)
-    # A system that returns keeps only `true`, so that it inherits the flag if it was renamed.
-    kept = {name: flags.get(name, flag or None) for name, flag in former_flags.items()}
-    reverted = with_flags(former | {"key": key}, kept)
+    reverted = _reverted(file, former)
     notes = [
         _not_reverted(name, flag)
-        for name, flag in kept.items()
+        for name, flag in flags_of(reverted).items()
         if bool(flag) != bool(former_flags[name])
     ]
     if notes and reverted == file:
-        return f"nothing to revert: {'; '.join(notes)}"
+        problem = f"nothing to revert: {'; '.join(notes)}"
+        if args.revision is None:
+            problem += f". {_advice_on_earlier_change(args, file, committed['revision'])}"
+        return problem
     for note in notes:
         print(escape_line(f"{note}."), file=sys.stderr)
     file.clear()
     file.update(reverted)
     return None
+
+
+def _reverted(file: File, former: File) -> Mapping[str, Any]:
+    """Return an earlier configuration with the key and the `disabled` flags of `file`."""
+    from flip.config.changes.disabled import flags_of, with_flags
+
+    flags = flags_of(file)
+    # A system that returns keeps only `true`, so that it inherits the flag if it was renamed.
+    kept = {name: flags.get(name, flag or None) for name, flag in flags_of(former).items()}
+    return with_flags(former | {"key": file["key"]}, kept)
+
+
+def _advice_on_earlier_change(args: argparse.Namespace, file: File, latest: int) -> str:
+    """Name the command that undoes the last revertible change up to revision `latest`."""
+    for number in reversed(range(1, latest)):
+        try:
+            former = earlier(args, number)
+        except FlipError:  # a revision beyond a gap in the history could undo several changes
+            return "For earlier changes, see 'flip config --history' on this node or another"
+        if _reverted(file, former) != file:
+            return f"To undo the change before that, run 'flip revert {number}'"
+    return "There is no earlier change to undo"
 
 
 def _not_reverted(name: str, disabled: bool | None) -> str:
