@@ -181,6 +181,7 @@ class Daemon(MultiService):
             config.control,
             commands(node, node.file_watch.reload, extra_commands),
             registry,
+            self._in_thread,
         )
         self.web = WebService(reactor, config.http, node)
         self.notifier = Notifier(

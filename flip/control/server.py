@@ -13,7 +13,6 @@ reports its waits in the same way, but continues without its client.
 from __future__ import annotations
 
 import json
-import stat
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
@@ -22,26 +21,26 @@ from typing import Any
 
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
-from twisted.internet.error import CannotListenError
 from twisted.internet.interfaces import IAddress, IReactorTime
 from twisted.internet.protocol import Factory, Protocol, connectionDone
-from twisted.internet.unix import Port
 from twisted.protocols.basic import LineOnlyReceiver
 from twisted.protocols.policies import TimeoutMixin
 from twisted.python.failure import Failure
 
-from flip.container import Remedy
+from flip.control.listener import BoundSocket, ControlPort, bind
 from flip.control.postponement import Postponement
+from flip.control.repair import SocketRepair
 from flip.control.socket_discovery import create_link, remove_link
 from flip.errors import BadRequest, CannotListen, FlipError
 from flip.log import Logger
-from flip.process.preflight import is_listening
-from flip.service_files import hand_over_socket, make_directory
+from flip.timers import Timers
 
 Command = Callable[[Mapping[str, Any]], Any]
+InThread = Callable[..., Deferred[Any]]
 
 CLIENT_TIMEOUT = 10.0  # seconds for a client to send its request, and again to read the response
 MAX_CONNECTIONS = 64
+CHECK_INTERVAL = 5.0  # seconds between checks that the socket and its link still exist
 
 _log = Logger()
 
@@ -169,26 +168,34 @@ class ControlService(Service):
         path: Path,
         commands: Mapping[str, Command],
         directory: Path | None = None,
+        in_thread: InThread | None = None,
     ) -> None:
         """Create the service.
 
-        :param reactor: an `IReactorUNIX` and `IReactorTime`.
+        :param reactor: an `IReactorFDSet` and `IReactorTime`.
         :param path: the socket's path; its directory is created if missing.
         :param directory: the runtime directory in which to make the socket discoverable.
+        :param in_thread: runs a function in a thread. With it, deleted files are recreated.
         """
         self._reactor = reactor
         self._path = path
         self._directory = directory
         self._factory = ControlFactory(commands, reactor)
-        self._port: Port | None = None
+        self._port: ControlPort | None = None
+        self._in_thread = in_thread
+        self._timers = Timers(reactor)
+        self._repair: SocketRepair | None = None
+        self._logged_error: str | None = None  # why the socket could not be recreated
 
     def startService(self) -> None:
         """Start listening.
 
         :raises CannotListen: the socket is in use or cannot be created.
         """
-        self._port = self._listen(self._path)
+        self._port = self._listen(bind(self._path))
         self._create_link(self._path)
+        self._repair = SocketRepair(self._path, self._directory)
+        self._schedule_check()
         super().startService()
 
     def _create_link(self, path: Path) -> None:
@@ -200,16 +207,53 @@ class ControlService(Service):
         except OSError as error:
             _log.info("flip status needs -c or --socket to find this node: {error}", error=error)
 
-    def _listen(self, path: Path) -> Port:
-        try:
-            make_directory(path.parent)
-            _remove_stale(path)
-            port: Port = self._reactor.listenUNIX(str(path), self._factory, mode=0o600)
-        except (OSError, CannotListenError) as error:
-            reason = getattr(error, "socketError", error)  # Twisted wraps the OSError
-            raise CannotListen(f"{path}: {reason}. {Remedy.CONTROL}.") from error
-        hand_over_socket(path)  # so that the service can replace it if this process is killed
+    def _listen(self, bound: BoundSocket) -> ControlPort:
+        port = ControlPort(bound, self._factory, self._reactor)
+        port.startListening()
         return port
+
+    def _start_check(self, in_thread: InThread) -> None:
+        """Check the files; the next check waits for this one, because a frozen disk blocks it."""
+        checking = Deferred.fromCoroutine(self._check(in_thread)).addErrback(self._check_failed)
+        checking.addCallback(lambda _: self._schedule_check())
+
+    def _schedule_check(self) -> None:
+        if self._in_thread is not None and self._port is not None:
+            self._timers.start(CHECK_INTERVAL, self._start_check, self._in_thread)
+
+    async def _check(self, in_thread: InThread) -> None:
+        """Recreate the socket and its link if they were deleted."""
+        port = self._port
+        repair = self._repair
+        if port is None or repair is None or not await in_thread(repair.is_needed, port.bound):
+            return
+        bound = await in_thread(repair.rebind, port.bound) if port is self._port else None
+        if port is not self._port:  # the service has stopped or moved meanwhile
+            if bound is not None:
+                with bound.listening:
+                    await in_thread(bound.unlink)
+            return
+        if bound is not None:
+            self._port = self._listen(bound)
+            port.abandon()
+            self._logged_error = None
+            _log.warn("control socket {path} was removed; recreated it", path=self._path)
+        await in_thread(repair.register)
+
+    def _check_failed(self, failure: Failure) -> None:
+        error = failure.getErrorMessage()
+        if error == self._logged_error:
+            return
+        self._logged_error = error
+        if failure.check(CannotListen, OSError):
+            _log.warn(
+                "control socket {path} was removed, and commands cannot reach this node until it"
+                " can be recreated: {error}",
+                path=self._path,
+                error=error,
+            )
+        else:
+            _log.failure("unexpected error while checking the control socket", failure)
 
     def written_by_moving(self, path: Path) -> list[Path]:
         """Return the directories that `moving` to a path would change.
@@ -232,7 +276,7 @@ class ControlService(Service):
         if path == self._path:
             yield
             return
-        port = self._listen(path)
+        port = self._listen(bind(path))
         try:
             yield
         except BaseException:
@@ -243,11 +287,13 @@ class ControlService(Service):
         self._port = port
         self._path = path
         self._create_link(path)
+        self._repair = SocketRepair(path, self._directory)
         if former is not None:
-            maybeDeferred(former.stopListening).addErrback(self._socket_was_removed)
+            former.stopListening()
 
     def stopService(self) -> Deferred[None]:
         super().stopService()
+        self._timers.clear()
         for connection in list(self._factory.connections):
             connection.transport.loseConnection()
         self._remove_link()
@@ -255,35 +301,8 @@ class ControlService(Service):
             return succeed(None)
         port = self._port
         self._port = None
-        return maybeDeferred(port.stopListening).addErrback(self._socket_was_removed)
+        return maybeDeferred(port.stopListening)
 
     def _remove_link(self) -> None:
         if self._directory is not None:
             remove_link(self._directory, self._path)
-
-    def _socket_was_removed(self, failure: Failure) -> None:
-        failure.trap(FileNotFoundError)
-        _log.warn("control socket {path} was removed by a different process", path=self._path)
-
-
-def _remove_stale(path: Path) -> None:
-    """Remove the stale socket of a node that was killed.
-
-    :raises CannotListen: the path is not a socket, or a process may be listening on it.
-    """
-    try:
-        mode = path.lstat().st_mode
-    except FileNotFoundError:
-        return
-    if not stat.S_ISSOCK(mode):
-        raise CannotListen(f'{path} exists and is not a socket. Move it, or set "control".')
-    try:
-        in_use = is_listening(path)
-    except PermissionError as error:
-        raise CannotListen(
-            f"{path} belongs to a different user. Stop that user's node or, if none is running,"
-            " remove the socket."
-        ) from error
-    if in_use:
-        raise CannotListen(f"{path} is in use: this node is already running.")
-    path.unlink()

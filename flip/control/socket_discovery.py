@@ -53,7 +53,7 @@ def create_link(directory: Path, control: Path) -> None:
 
     :raises OSError: the directory or the symlink cannot be created.
     """
-    if control.parent == directory and control.suffix == SOCKET:
+    if _needs_no_link(directory, control):
         return
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     for link in directory.glob(f"*{LINK}"):
@@ -65,6 +65,18 @@ def create_link(directory: Path, control: Path) -> None:
     new.unlink(missing_ok=True)
     new.symlink_to(control)
     new.replace(_link(directory, control))
+
+
+def is_registered(directory: Path, control: Path) -> bool:
+    """Return whether a directory has the symlink to a control socket, or needs none."""
+    try:
+        return _needs_no_link(directory, control) or _link(directory, control).readlink() == control
+    except OSError:
+        return False
+
+
+def _needs_no_link(directory: Path, control: Path) -> bool:
+    return control.parent == directory and control.suffix == SOCKET
 
 
 def remove_link(directory: Path, control: Path) -> None:
