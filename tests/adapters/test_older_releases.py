@@ -37,6 +37,8 @@ class CommandTests(SynchronousTestCase):
             self.patch(released(module), "control_socket", lambda args: "unused")
 
     def request(self, socket, command, timeout=None, **arguments):
+        if command == "drain-progress":
+            return {"state": "moving"}
         self.sent.append((command, arguments["system"]))
         return self.stored
 

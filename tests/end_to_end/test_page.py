@@ -144,6 +144,12 @@ class BrowserTests(DaemonTestCase):
         self.nodes.flip("undrain", *node)
         self.nodes.wait(lambda: not self.browser.value(marked), 30, "no longer marked")
 
+    def test_failing_check_of_a_peer_is_named(self):
+        second, first = DATA
+        self.await_page("healthy", "", flip=[first], flip1=[second, MARKUP], flip2=[])
+        shown = "status.members.flip1.systems.ip.check_failing = true, show([]), verdict"
+        self.assertEqual(self.browser.value(shown), "healthy, but a check fails on flip1")
+
     def test_disabled_system_is_named_and_healthy(self):
         second, first = DATA
         self.await_page("healthy", "", flip=[first], flip1=[second, MARKUP], flip2=[])

@@ -158,11 +158,11 @@ def show(status: Status, page: Page, *, verbose: bool = False) -> None:
 def _show_verdict(status: Status, page: Page, *, verbose: bool) -> None:
     """Print that the cluster is healthy, or each problem with its remedy, worst first."""
     from flip.alarms import Severity
-    from flip.monitoring.assessment.problems import find_problems, headline
+    from flip.monitoring.assessment.problems import check_reminder, find_problems, headline
 
     problems = find_problems(status)
     if not problems:
-        page.line(Cell(headline(status, problems), "green"))
+        page.line(Cell(headline(status, problems), "yellow" if check_reminder(status) else "green"))
     counts: Counter[str] = Counter()
     omitted: Counter[str] = Counter()
     for problem in problems:
@@ -631,7 +631,6 @@ def show_owners(answer: Mapping[str, Any], page: Page) -> None:
 def _show_point(point: Ownership, page: Page, *, in_touch: bool) -> None:
     name = Cell(f"{point['datum']} ({point['system']})", "bold")
     arrival = point["since"]  # the event in which the owner acquired it
-    next_owner = point["next"]
     since = ""
     if arrival is not None:
         age = max(time.time() - arrival["time"], 0)
@@ -648,8 +647,16 @@ def _show_point(point: Ownership, page: Page, *, in_touch: bool) -> None:
         page.line(
             name, " is ", Cell("DISABLED", "yellow"), f" until 'flip enable {point['system']}'"
         )
-    elif not in_touch:
+    else:
+        _show_next_owner(point, page, in_touch=in_touch)
+
+
+def _show_next_owner(point: Ownership, page: Page, *, in_touch: bool) -> None:
+    next_owner = point["next"]
+    if not in_touch:
         page.paragraph(Cell("next owner:"), "none, because there is no quorum; see 'flip status'")
+    elif obstacle := point.get("next_obstacle"):
+        page.paragraph(Cell("next owner:"), f"none; {obstacle}")
     elif next_owner is not None:
         page.line("next owner: ", next_owner)
     elif point["servers"]:

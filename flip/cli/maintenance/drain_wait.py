@@ -14,6 +14,16 @@ from flip.escaping import escape_line, escape_text
 GRACE = 5.0  # seconds for an obstacle to clear by a retry, or by news of a peer's undrain
 
 
+def warn_of_obstacle(path: Path, system: str | None) -> None:
+    """Print a warning if a node that was just drained cannot hand over, or cannot tell."""
+    try:
+        progress = client.request(path, "drain-progress", system=system)
+    except (ControlUnavailable, RequestRefused):  # an older version reports no progress
+        return
+    if progress["state"] in ("blocked", "unknown"):
+        print(escape_line(f"Warning: {progress['text']}."))
+
+
 def advise_waiting(path: Path, system: str | None) -> None:
     """Print how to wait, if connections may depend on a node that was just drained."""
     try:

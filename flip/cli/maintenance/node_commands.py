@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from flip.cli.arguments import add_node, control_socket, duration
 from flip.cli.help_text import add_command
-from flip.cli.maintenance.drain_wait import advise_waiting, wait_for_drain
+from flip.cli.maintenance.drain_wait import advise_waiting, wait_for_drain, warn_of_obstacle
 from flip.cli.page import lasted
 from flip.cli.progress import print_interruption, print_wait
 from flip.control import client
@@ -243,5 +243,6 @@ def run(name: str, args: argparse.Namespace) -> int:
     if given.get("wait"):
         return wait_for_drain(path, args.system)
     if name == "drain":
+        warn_of_obstacle(path, args.system)
         advise_waiting(path, args.system)
     return 0

@@ -224,7 +224,15 @@ class ClusterOutlook:
             return Alarm(AlarmCode.NO_STANDBY, _because(text, causes), name, name)
         if self._needs_no_failover(system, chosen):
             return None
-        owners = self._next_owners(system, chosen)
+        return self._vote_obstacle(system, self._next_owners(system, chosen))
+
+    def takeover_obstacle(self, system: System, owner: str) -> Alarm | None:
+        """Return the lack of quorum or lease voters that keeps a server from taking over."""
+        # The links of a server that is starting or restarting are unknown, so its peers stand in.
+        owners = {owner} if owner in self.running else self._quorate
+        return self._vote_obstacle(system, owners) if owners else self._quorum_risk
+
+    def _vote_obstacle(self, system: System, owners: set[str]) -> Alarm | None:
         if not (owners <= self._quorate and self._detects_loss()):
             return self._quorum_risk
         return self._voter_risk(system, owners) if system.exclusive else None

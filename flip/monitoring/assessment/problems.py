@@ -185,7 +185,23 @@ def headline(status: NodeStatus, found: Sequence[NodeProblem]) -> str:
         if any(system["standing"] == "drained" for system in member["systems"].values())
     ]
     reminder = f"; {describe_drained(drained)}" if drained else ""
-    return f"healthy: {nodes} online{served}{reminder}{_disabled_reminder(systems)}"
+    reminder += _disabled_reminder(systems) + check_reminder(status)
+    return f"healthy: {nodes} online{served}{reminder}"
+
+
+def check_reminder(status: NodeStatus) -> str:
+    """Return a suffix that names the failing checks, which are a problem only on their own node."""
+    failing = [
+        (id, name)
+        for id, member in status["members"].items()
+        for name, system in member["systems"].items()
+        if system.get("check_failing")
+    ]
+    if not failing:
+        return ""
+    nodes = few(sorted({id for id, _ in failing}), NAMED)
+    systems = few(sorted({name for _, name in failing}), NAMED)
+    return f"; a check of {systems} fails on {nodes}"
 
 
 def _disabled_reminder(systems: Mapping[str, DataStatus]) -> str:

@@ -38,6 +38,7 @@ class Claimed(TypedDict):
     eligible: bool
     standing: str  # fit, returned, drained, failing, unfit, unknown, standby, second or barred
     penalty: NotRequired[int]  # the sum of the penalties of its failing health checks
+    check_failing: NotRequired[bool]  # false for a standby, an absent member or a disabled system
     role: NotRequired[str | None]  # unknown, standby, primary, stale or barred; None without one
     held: list[str]  # data points whose `alive` has succeeded and whose `down` has not yet
     claims: dict[str, str]  # phase by data point: taking, held, releasing or unsure
@@ -319,6 +320,7 @@ class OwnershipFields(TypedDict):
     # The remaining fields are present only if the query matches a single data point.
     since: NotRequired[ArrivalFields | None]  # None without an owner or a recent event
     next: NotRequired[str | None]  # the next owner, should the current one fail
+    next_obstacle: NotRequired[str | None]  # the lack of quorum or voters that makes `next` None
     why: NotRequired[str | None]  # why this node has not yet applied the placement
 
 

@@ -12,7 +12,7 @@ from flip.monitoring.assessment.problems import failing_data
 from flip.monitoring.assessment.status_types import ArrivalFields, OwnershipFields, WhereAnswer
 from flip.monitoring.movement.move_messages import is_takeover
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import data_status, why_waiting
+from flip.monitoring.reports.status import data_status, outlook_without, why_waiting
 from flip.wire.claims import Phase
 
 MOST = 10_000  # data points per response
@@ -103,7 +103,13 @@ def _add_details(node: NodeParts, system: System, point: OwnershipFields) -> Non
     if reconciler is not None:
         reason = reconciler.failures().get(datum) or why_waiting(node, reconciler, datum)
     point["since"] = _arrival(node, system, datum, holder) if holder else None
-    point["next"] = _next_owner(node, system, datum, holder)
+    next_owner = _next_owner(node, system, datum, holder)
+    obstacle = None
+    if next_owner is not None:
+        obstacle = outlook_without(node, holder).takeover_obstacle(system, next_owner)
+    point["next"] = next_owner if obstacle is None else None
+    # The message is about the failure of the holder.
+    point["next_obstacle"] = obstacle.message if obstacle and holder else None
     point["why"] = reason
 
 

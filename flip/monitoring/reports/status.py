@@ -21,6 +21,7 @@ from flip.config.build import Layout, layout
 from flip.config.validation.insecure_keys import published_key_note
 from flip.membership.roster import Claims, Member, State
 from flip.membership.service import Membership
+from flip.monitoring.assessment.outlook import ClusterOutlook
 from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.assessment.status_types import (
     Check,
@@ -46,7 +47,10 @@ from flip.wire.eligibility import (
     ExclusionCause,
     check_penalty,
     displayed_standing,
+    has_failing_check,
     is_eligible,
+    is_silent,
+    penalties,
     refined,
 )
 from flip.wire.impairments import reported
@@ -140,6 +144,12 @@ def data_status(node: NodeParts) -> dict[str, DataStatus]:
     data = service(node.config, configured, hosts, _transitions(node))
     _omit_removed(node, data)
     return data
+
+
+def outlook_without(node: NodeParts, lost: str | None) -> ClusterOutlook:
+    """Return the cluster as it would be after the loss of a host, or as it is."""
+    configured, hosts = _servers(node)
+    return ClusterOutlook(node.config, configured, hosts, lost, ignore_outdated=True)
 
 
 def _is_removed(node: NodeParts) -> bool:
@@ -335,8 +345,23 @@ def _member(node: NodeParts, member: Member, now: float) -> MemberStatus:
             listed=server.systems,
             record=record,
             roles=node.reconciler.roles.states.keys() & server.systems,
+            failing=_failing_checks(node, member),
         ),
     }
+
+
+def _failing_checks(node: NodeParts, member: Member) -> set[str]:
+    """Return the enabled systems in which a member that is present reports a failing check."""
+    record = member.record
+    if record is None or not node.membership.roster.present(member.id):
+        return set()
+    failing = {name for name in penalties(record) if check_penalty(record, name)}
+    failing.update(
+        name
+        for name in record.ineligible
+        if has_failing_check(record, name) or is_silent(record, name)
+    )
+    return {name for name in failing if not node.config.is_disabled(name)}
 
 
 def _sync_error(node: NodeParts, id: str) -> str | None:
@@ -368,11 +393,13 @@ def _claimed_by_system(
     listed: tuple[str, ...],
     record: Record | None,
     roles: Container[str] = (),
+    failing: Container[str] = (),
 ) -> dict[str, Claimed]:
     """Return a member's eligibility and claims for each system.
 
     :param listed: the systems that the configuration gives to the member.
     :param roles: those of them that have a role check.
+    :param failing: those in which a check fails.
     """
     claims = claims or {}
     return {
@@ -380,6 +407,7 @@ def _claimed_by_system(
             "eligible": is_eligible(record, name),
             "standing": displayed_standing(record, name),
             "penalty": check_penalty(record, name),
+            "check_failing": name in failing,
             "role": role_report(record, name).role.name.lower() if name in roles else None,
             "held": _held(claims.get(name, {})),
             "claims": {datum: phase.name.lower() for datum, phase in claims.get(name, {}).items()},

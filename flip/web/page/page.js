@@ -107,6 +107,9 @@ function show(troubles) {
   const disabled = systems.filter(([, data]) => data.disabled).map(([name]) => name);
   let healthy = moving ? `healthy, ${quantity(moving, "data point")} moving` : "healthy";
   if (disabled.length) healthy += `, ${few(disabled)} disabled`;
+  const fails = (id) => Object.values(status.members[id].systems).some((system) => system.check_failing);
+  const failing = Object.keys(status.members).filter(fails);
+  if (failing.length) healthy += `, but a check fails on ${few(failing)}`;
   verdict = count ? `${troubles[0].severity.toUpperCase()}: ${quantity(count, "problem")}` : healthy;
   setText($("worst"), count ? troubles[0].text : "");
   $("troubles").replaceChildren(...troubles.map(trouble));
