@@ -172,6 +172,18 @@ class RepetitionTests(IncidentsCase):
         self.wait(2 * CRITICAL_PATIENCE)
         self.expect()
 
+    def test_outage_is_held_back_for_five_minutes_at_most(self):
+        self.note("alarm", **SERVICE_DOWN)
+        self.wait(600)
+        self.note("alarm-ended", **SERVICE_DOWN)
+        self.flap(3, "alarm", "alarm-ended", **SERVICE_DOWN)
+        self.mailed()
+        self.note("alarm", **SERVICE_DOWN)
+        self.wait(295)
+        self.expect()
+        self.wait(5)
+        self.expect("persists")
+
     def test_end_of_the_repetition_does_not_claim_a_recovery(self):
         self.note("unfit")
         self.wait(QUIET)

@@ -12,7 +12,8 @@ These rules keep the last told event true:
   failures get their second occurrence and their own notice all the same.
 - An *echo* is `repeated` without that notice: a known failure of a resource while `quarantined` is
   raised, or just after a similar one, as when many data points fail together.
-- An untold condition that lasts much longer than its predecessors is told, as `persists`.
+- An untold condition that lasts much longer than its predecessors is told, as `persists`. A
+  critical one waits for `PATIENCE` at most.
 """
 
 from __future__ import annotations
@@ -315,6 +316,8 @@ class Incidents:
             is_critical = event_roles.is_critical(condition.kind, condition.about)
             shortest = CRITICAL_PATIENCE if is_critical else PATIENCE
             patience = max(shortest, PATIENCE_LENGTHS * incident.lengths.get(name, 0.0))
+            if is_critical:
+                patience = min(patience, PATIENCE)
             if length >= patience or incident.has_calmed(now):
                 condition.told = True
                 text = f"a recurring failure has now lasted for {length:.0f} s: {condition.text}"
