@@ -84,7 +84,14 @@ class AbsenceTests(UnfinishedCase):
         assert_that(self.alarms("n0")["node-down"], contains_string("no quorum"))
         self.world.start("n1")
         self.world.run(10)
-        self.expect_mails("n0", "alarm node-down", "alarm node-down", "alarm-ended node-down")
+        self.expect_mails(
+            "n0",
+            "alarm node-down",
+            "alarm node-down",
+            "alarm unserved",
+            "alarm-ended unserved",
+            "alarm-ended node-down",
+        )
 
     def test_added_server_that_never_joins(self):
         self.running(WITHOUT_WITNESS)

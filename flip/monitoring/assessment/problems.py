@@ -293,6 +293,8 @@ def _has_lost_address(status: NodeStatus) -> bool:
 
 def _repeats(status: NodeStatus, alarm: AlarmFields, observed: Sequence[Alarm]) -> bool:
     """Return whether one of the `observed` problems already reports an absent peer or an outage."""
+    if alarm["code"] == AlarmCode.UNSERVED:
+        return True  # `_data_problems` reports each system
     if alarm["code"] in ABSENCES:
         return any(_names_peer(problem, alarm["subject"]) for problem in observed)
     system = status.get("data", {}).get(alarm["subject"])

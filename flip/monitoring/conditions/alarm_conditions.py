@@ -12,7 +12,7 @@ from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
 from flip.consensus.older_nodes import outdated
 from flip.consensus.stopping import obstructing
-from flip.monitoring.conditions import disabled_systems, service_alarms
+from flip.monitoring.conditions import disabled_systems, quorum_outages, service_alarms
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status, lease_status
 from flip.reconciler.exits.shutdown import RetryPolicy
@@ -26,6 +26,7 @@ STILL_ACTIVE = "it may still be active here"
 def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield an alarm for each condition that holds now."""
     yield from service_alarms.alarms(node)
+    yield from quorum_outages.alarms(node)
     yield from disabled_systems.alarms(node)
     yield from _configuration(node)
     yield from _eligibility(node)
