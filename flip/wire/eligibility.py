@@ -176,11 +176,6 @@ def _place(record: Record, system: str) -> int | None:
     return _places(record.ineligible).get(system) if record.ineligible else None
 
 
-def is_eligible(record: Record | None, system: str) -> bool:
-    """Return whether a member's `eligibility_state` is FIT."""
-    return record is None or _place(record, system) is None
-
-
 def eligibility_state(record: Record | None, system: str) -> EligibilityState:
     """Return a member's eligibility state for a system; FIT if it has no record yet.
 

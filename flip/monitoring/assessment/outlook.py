@@ -28,7 +28,6 @@ from flip.wire.eligibility import (
     ExclusionCause,
     eligibility_state,
     exclusion_cause,
-    is_eligible,
     is_excluded_by_setting,
     penalties,
 )
@@ -345,7 +344,7 @@ class ClusterOutlook:
                 yield f"{id} {host.absence}"
             elif self._is_held_back(id, system):
                 yield f"{id} runs an outdated configuration"
-            elif host.record is not None and not is_eligible(host.record, system.name):
+            elif host.record is not None and not _is_fit(host.record, system.name):
                 cause = exclusion_cause(host.record, system.name)
                 description = cause.describe(system.started_parts)
                 yield f"{id} is not eligible" + (f" ({description})" if cause else "")
@@ -371,8 +370,12 @@ class ClusterOutlook:
             yield from (f"{id} cannot reach {peer} directly" for peer in sorted(peers) if id < peer)
 
 
+def _is_fit(record: Record, system: str) -> bool:
+    return eligibility_state(record, system) is EligibilityState.FIT
+
+
 def _may_serve_soon(record: Record, system: str) -> bool:
-    return is_eligible(record, system) or exclusion_cause(record, system) in HARMLESS
+    return _is_fit(record, system) or exclusion_cause(record, system) in HARMLESS
 
 
 def _is_sound_standby(record: Record | None, system: str) -> bool:

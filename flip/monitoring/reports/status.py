@@ -47,8 +47,8 @@ from flip.wire.eligibility import (
     ExclusionCause,
     check_penalty,
     displayed_standing,
+    eligibility_state,
     has_failing_check,
-    is_eligible,
     is_silent,
     penalties,
     refined,
@@ -404,7 +404,7 @@ def _claimed_by_system(
     claims = claims or {}
     return {
         name: {
-            "eligible": is_eligible(record, name),
+            "eligible": eligibility_state(record, name) is EligibilityState.FIT,
             "standing": displayed_standing(record, name),
             "penalty": check_penalty(record, name),
             "check_failing": name in failing,
