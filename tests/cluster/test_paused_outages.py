@@ -24,7 +24,9 @@ class PausedOutageTests(LogCase):
 
     def expect_alarm_on_time(self):
         self.world.run(100)
+        former = self.node("n0")
         self.inject("upgrade n0", then=100)
+        assert self.node("n0") is not former
         self.inject("pause n0", then=PLANNED_WORK - 200 - MARGIN)
         assert_that(self.critical("n0") + self.mails("n0"), empty())
         self.world.run(2 * MARGIN)
@@ -59,7 +61,8 @@ class PausedOutageTests(LogCase):
         self.inject("hang-check n0")
         self.patch(parts.health._prober, "probe", lambda system: Deferred())
         self.world.run(PLANNED_WORK + MARGIN)
-        self.inject("pause n0", 0.1, then=6)
+        self.inject("pause n0", 0.1)
+        self.world.run_until(lambda: parts.health.condition("ip").failures == 1, MARGIN)
         assert_that(self.critical("n0"), equal_to(["service-down"]))
         self.world.run(2 * MARGIN)
         assert_that(self.critical("n0"), empty())

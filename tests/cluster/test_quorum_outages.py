@@ -3,6 +3,7 @@
 from hamcrest import assert_that, contains_string, empty, equal_to
 
 from flip.durations import PLANNED_WORK
+from flip.wire.messages import Status
 from tests.cluster.log_case import FILES, LogCase
 
 (VIP,) = FILES["vip"]["cluster"]["system"]["ip"]["data"]
@@ -18,11 +19,21 @@ class QuorumOutageTests(LogCase):
         self.inject("reboot n0", then=20)
         assert_that(self.mails("n1")[-1]["text"], contains_string(VIP))
         assert_that(self.critical("n1"), equal_to(["no-quorum", "unserved"]))
+        former = self.node("n1")
         self.inject("upgrade n1", then=30)
+        assert self.node("n1") is not former
         assert_that(self.told("n1"), equal_to(["alarm"]))
         self.world.start("n2")
         self.world.run(20)
         assert_that(self.told("n1"), equal_to(["alarm", "alarm-ended"]))
+
+    def test_shutdown_does_not_report_the_end_of_the_outage(self):
+        self.settle("vip")
+        self.inject("reboot n0,n2", then=20)
+        parts = self.node("n1").parts
+        parts.membership.own.amend(status=Status.LEAVING)
+        parts.alarms.publish()
+        assert_that(self.told("n1"), equal_to(["alarm"]))
 
     def test_short_loss_of_quorum_is_no_outage(self):
         self.settle("vip")
