@@ -227,7 +227,9 @@ class Alarm(NamedTuple):
 class ReportAlarm(Protocol):
     """A callback that raises an alarm, or clears it if `message` is None."""
 
-    def __call__(self, code: AlarmCode, message: str | None, subject: str = "") -> None: ...
+    def __call__(
+        self, code: AlarmCode, message: str | None, subject: str = "", action: str | None = None
+    ) -> None: ...
 
 
 def with_remedy(message: str, remedy: str | None) -> str:

@@ -190,7 +190,7 @@ class Daemon(MultiService):
             config.id,
             loaded.notified,
             lambda: node.parts.events,
-            lambda code, message, subject="": node.parts.alarms.set(code, message, subject),
+            lambda *alarm, **details: node.parts.alarms.set(*alarm, **details),
         )
 
     def _extra_commands(

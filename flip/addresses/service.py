@@ -221,6 +221,7 @@ class AddressService:
             gate=gate,
             probes=self._probes,
             alarm=alarm,
+            roster=roster,
         )
         # So that VIPs are not taken for the host's own addresses; `_switch_interfaces` updates it.
         kernel.expect_vips(view.current.vips)

@@ -9,6 +9,7 @@ from hamcrest import (
     equal_to,
     has_length,
     less_than,
+    not_,
     string_contains_in_order,
 )
 
@@ -16,6 +17,7 @@ from flip.addresses.neighbours.conflicts import ConflictDetector
 from flip.addresses.peers.duplicates import DuplicateWatch
 from flip.addresses.vips.managed import Assignment, ManagedAddresses, ManagedPoint
 from flip.addresses.vips.view import ViewHolder
+from flip.alarms import Alarm
 from flip.kernel.arp_ndp.probe import RANGES, covering
 from tests.addresses.case import addresses
 from tests.addresses.conflict_case import RosterCase
@@ -64,12 +66,26 @@ class DuplicateTests(RosterCase):
             detector=self.conflicts,
             gate=SimpleNamespace(heard=lambda interface, ip, claimed: None),
             probes=SimpleNamespace(sweep=lambda: None, expects=lambda ip: ip == IPS[1]),
-            alarm=lambda code, message, subject: self.alarms.update({subject: message}),
+            alarm=self.set_alarm,
+            roster=self.roster,
         )
         self.kernel.overhear(view.current.vips, self.watch.heard)
         self.conflicts.on_duplicates(self.watch.report)
         self.conflicts.ready = True
         self.roster.subscribe(self.conflicts.learn)
+
+    def set_alarm(self, code, message, subject, action=None):
+        self.alarms[subject] = message and str(Alarm(code, message, subject, action=action))
+
+    def answer_from_peer(self):
+        self.hold(LAST)
+        self.kernel.neighbours[LAST] = MAC
+        self.kernel.cached[MAC] = [self.config.servers["flip1"].ip]
+
+    def kill_owner(self):
+        self.claim("flip1", LAST, IPS[0])
+        self.others.accuse("flip1", "me", "flip2")
+        self.answer_from_peer()
 
     def hold(self, *ips):
         for ip in ips:
@@ -98,6 +114,28 @@ class DuplicateTests(RosterCase):
         assert_that(alarm, string_contains_in_order("flip1", server, MAC, LAST))
         self.kernel.neighbours.clear()
         assert_that([self.alarm_after(4), self.reclaimed], equal_to(["", [LAST]]))
+
+    def test_leftover_of_a_killed_peer_draws_the_advice_to_start_it(self):
+        self.kill_owner()
+        assert_that(self.alarm_after(60), contains_string("Start flip on flip1"))
+        assert_that(self.alarms["ip"], not_(contains_string("keepalived")))
+
+    def test_duplicate_is_foreign_only_if_it_long_outlasts_the_claim(self):
+        self.kill_owner()
+        self.alarm_after(60)
+        self.claim("flip1")
+        assert_that(self.alarm_after(6), contains_string("Start flip on flip1"))
+        assert_that(self.alarm_after(20), contains_string("keepalived"))
+
+    def test_foreign_host_beside_a_leftover_draws_the_advice_to_stop_keepalived(self):
+        self.kill_owner()
+        self.hold(IPS[0])
+        self.kernel.neighbours[IPS[0]] = "02:00:00:00:00:77"
+        assert_that(self.alarm_after(20), contains_string("keepalived"))
+
+    def test_server_that_has_never_run_flip_draws_the_advice_to_stop_keepalived(self):
+        self.answer_from_peer()
+        assert_that(self.alarm_after(20), contains_string("keepalived"))
 
     def test_sweep_finds_a_silent_duplicate(self):
         self.hold(LAST)

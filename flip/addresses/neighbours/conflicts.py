@@ -324,6 +324,10 @@ class ConflictDetector:
         """The data points for which another host has answered while this node held them."""
         return self._duplicates.keys()
 
+    def responders(self) -> dict[Point, str]:
+        """Return the other host's MAC address for each of the `duplicates`."""
+        return {point: mac for point, (_, mac) in self._duplicates.items()}
+
     def concerns(self, system: str) -> bool:
         """Return whether a system's data points can be blocked by a conflict."""
         return system in self._waiting_systems

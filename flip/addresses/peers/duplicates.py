@@ -3,10 +3,14 @@
 Probing thousands of addresses every few seconds would flood the network. An address is therefore
 probed when a neighbour announces it or asks for it, which is when a duplicate starts to attract
 traffic. A sweep at a constant rate finds the duplicates that stay silent.
+
+A duplicate is a *leftover* if it is on the host of a peer that last claimed its data point, as
+after a kill of that daemon. flip removes it when it starts there, so the alarm gives that advice.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Iterator
 from itertools import islice
 
@@ -23,11 +27,13 @@ from flip.alarms import AlarmCode, ReportAlarm
 from flip.errors import AddressError
 from flip.kernel.interface import Kernel
 from flip.log import Logger
+from flip.membership.roster import Roster
 from flip.points import Point
 from flip.timers import Timers
 
 SWEEP = 5.0  # seconds between two steps of the sweep
 NAMED = 3  # the most hosts that one alarm names
+LEFTOVER_GRACE = 15.0  # seconds from the end of a claim until probes have noticed the removal
 
 _log = Logger()
 
@@ -38,6 +44,7 @@ class DuplicateWatch:
     :param detector: must report its findings to `report`.
     :param gate: also receives what the kernel overhears.
     :param probes: take a step with each step of the sweep, which saves a timer.
+    :param roster: has the peers' claims; without it, no duplicate counts as a leftover.
     """
 
     def __init__(
@@ -51,7 +58,10 @@ class DuplicateWatch:
         gate: AnnouncementGate,
         probes: PeerProbes,
         alarm: ReportAlarm,
+        roster: Roster | None = None,
     ) -> None:
+        self._clock = clock
+        self._roster = roster
         self._kernel = kernel
         self._managed = managed
         self._view = view
@@ -62,8 +72,10 @@ class DuplicateWatch:
         self._unswept: Iterator[Point] = iter(())  # the rest of the sweep's current pass
         self._timers = Timers(clock)
         self._found: Duplicates = {}
+        self._responders: dict[Point, str] = {}  # the MAC addresses in `_found`, by data point
         self._alarmed: set[str] = set()  # the systems that have an alarm
         self._host_ips: dict[str, list[str]] = {}  # of the other hosts, by MAC address
+        self._claimed_at: dict[tuple[Point, str], float] = {}  # of each leftover, with its MAC
 
     def sweep_soon(self) -> None:
         """Start the sweep; it ends by itself when this node holds nothing."""
@@ -76,7 +88,12 @@ class DuplicateWatch:
     def report(self, found: Duplicates) -> None:
         """Raise or clear the alarms, given the duplicated IPs by system and MAC address."""
         self._found = found
-        macs = dict.fromkeys(mac for by_mac in found.values() for mac in by_mac)
+        if self._roster is not None:
+            self._responders = self._detector.responders()
+        self._update_alarms()
+
+    def _update_alarms(self) -> None:
+        macs = dict.fromkeys(mac for by_mac in self._found.values() for mac in by_mac)
         self._host_ips = {mac: ips for mac, ips in self._host_ips.items() if mac in macs}
         Deferred.fromCoroutine(self._identify(list(macs))).addErrback(
             lambda failure: _log.failure("unexpected error while reporting a conflict", failure)
@@ -107,6 +124,8 @@ class DuplicateWatch:
             self._detector.verify(points)
             self.sweep_soon()
             self._probes.sweep()
+        if self._claimed_at:  # a duplicate that outlasts the peer's claim is no leftover
+            self._update_alarms()
 
     async def _identify(self, macs: list[str]) -> None:
         """Look up the own IPs of the hosts with these MAC addresses, and then update the alarms."""
@@ -118,9 +137,41 @@ class DuplicateWatch:
                     _log.warn("cannot look up {mac}: {error}", mac=mac, error=error)
                     ips = []
                 self._host_ips[mac] = [ip for ip in ips if ip not in self._view.current.vips]
+        leftovers = self._find_leftovers()
         for system in sorted(self._alarmed | self._found.keys()):
-            self._alarm(AlarmCode.ADDRESS_CONFLICT, self._message(system), system)
+            message = self._message(system)
+            if message is not None and system in leftovers:
+                message += "; flip added it there, and has not removed it"
+                action = (
+                    f"Start flip on {few(sorted(leftovers[system]), NAMED)} if it is not running"
+                )
+                self._alarm(AlarmCode.ADDRESS_CONFLICT, message, system, action)
+            else:
+                self._alarm(AlarmCode.ADDRESS_CONFLICT, message, system)
         self._alarmed = set(self._found)
+
+    def _find_leftovers(self) -> dict[str, set[str]]:
+        """Return the peers with leftovers, for each system that has no other duplicates."""
+        if self._roster is None:
+            return {}
+        now = self._clock.seconds()
+        previous = self._claimed_at
+        self._claimed_at = {}
+        servers = {mac: self._server(mac) for mac in self._host_ips}
+        peers: dict[str, set[str]] = {}
+        foreign = set()
+        for point, mac in self._responders.items():
+            system, _ = point
+            server = servers.get(mac)
+            claimed_at = previous.get((point, mac), -math.inf)
+            if server is not None and _may_claim(self._roster, server, point):
+                claimed_at = now
+            if server is not None and now - claimed_at < LEFTOVER_GRACE:
+                self._claimed_at[point, mac] = claimed_at
+                peers.setdefault(system, set()).add(server)
+            else:
+                foreign.add(system)
+        return {system: ids for system, ids in peers.items() if system not in foreign}
 
     def _message(self, system: str) -> str | None:
         # A count would change the message, and log it again, for each of a thousand addresses.
@@ -134,9 +185,21 @@ class DuplicateWatch:
 
     def _name(self, mac: str) -> str:
         """Describe the host with a MAC address: as a server if it is one, or else by its IP."""
+        if (id := self._server(mac)) is not None:
+            return f"{id} ({self._view.current.config.servers[id].ip}, {mac})"
         ips = self._host_ips.get(mac, [])
-        servers = {server.ip: id for id, server in self._view.current.config.servers.items()}
-        for ip in ips:
-            if ip in servers:
-                return f"{servers[ip]} ({ip}, {mac})"
         return f"{ips[0]} ({mac})" if ips else mac
+
+    def _server(self, mac: str) -> str | None:
+        """Return the ID of the server that is known to have a MAC address."""
+        servers = {server.ip: id for id, server in self._view.current.config.servers.items()}
+        return next((servers[ip] for ip in self._host_ips.get(mac, ()) if ip in servers), None)
+
+
+def _may_claim(roster: Roster, id: str, point: Point) -> bool:
+    """Return whether a peer has run, and its last claims include a data point or are unknown."""
+    if id not in roster or roster[id].record is None:
+        return False
+    system, datum = point
+    claims = roster[id].claims
+    return claims is None or datum in claims.get(system, ())
