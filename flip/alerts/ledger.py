@@ -152,7 +152,7 @@ class Entry:
         is_present_somewhere = self.is_present or Mark.TOLD in self.marks
         if not self.is_open or is_present_somewhere or self.is_left_to_peer:
             return math.inf
-        return self.seen + self.hold
+        return max(self.seen + self.hold, self.marks_changed)
 
     def mark(self, now: float) -> Mark | None:
         """Return what this node advertises of the problem, if anything."""
@@ -235,12 +235,16 @@ class Ledger:
             if summary is not None and not entry.is_present and marks.get(summary):
                 entry.owed = None
 
+    def owes(self, key: Key) -> bool:
+        """Return whether the first report of a problem is outstanding."""
+        return key in self.entries and self.entries[key].owed is not None
+
     def deadlines(self, turn: float) -> Iterator[float]:
         """Yield the times at which a report is due, given the seconds until this node's turn."""
         for entry in self.entries.values():
             yield entry.news_at(turn)
             if entry.is_open and not entry.is_left_to_peer:
-                yield entry.reminded + REMINDER + turn
+                yield max(entry.reminded + REMINDER, entry.marks_changed) + turn
         yield self._next_end() + turn
 
     def _next_end(self) -> float:

@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 
 from flip.alarms import Severity
+from flip.alerts.findings import absence
+from flip.alerts.ledger import Ledger
 from flip.monitoring.parts import NodeParts
 from flip.wire.alerts import Mark, Notice, decode_notice
 from flip.wire.eligibility import ExclusionCause, exclusion_cause
@@ -70,9 +72,12 @@ class Peers:
         """Return whether a peer is reachable, and is not shutting down."""
         return id in self.records and self.records[id].status in (Status.JOINING, Status.ACTIVE)
 
-    def turn(self, place: int) -> float:
+    def turn(self, place: int, ledger: Ledger) -> float:
         """Return the seconds for which this node lets others deliver to a destination first."""
-        ahead = sum(id < self._me for id in self.senders(place))
+        # A node that has just come back goes last, because it may not know that it has been away.
+        is_last = ledger.owes(absence(self._me))
+        informed = (id for id in self.senders(place) if not ledger.owes(absence(id)))
+        ahead = sum(is_last or id < self._me for id in informed)
         return min(ahead, LAST_RANK) * TURN
 
     def troubled(self) -> dict[str, Severity]:

@@ -31,7 +31,7 @@ from flip.monitoring.assessment.status_types import NodeStatus
 from flip.monitoring.history.events import PAGE
 from flip.monitoring.history.membership_log import is_unannounced_restart
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import is_removed, status
+from flip.monitoring.reports.status import is_removed_node, status
 from flip.timers import Timers
 from flip.wire.alerts import encode_notice
 
@@ -122,6 +122,8 @@ class AlertService:
             rank = sorted(self._node.config.servers).index(me)
             await deferLater(self._node.clock, min(rank, LAST_RANK) * EXIT_TURN)
             outages = self._abandoned(held)
+        for outage in outages:  # so that the next run reports it, if this one cannot
+            self._note_failure(outage)
         peers = self._peers()
         situation = self._situation(self._observe(peers, outages), peers)
         attempts = []
@@ -134,7 +136,7 @@ class AlertService:
             self._node.membership.push_to_all()
 
     def _abandoned(self, held: Sequence[str]) -> list[Finding]:
-        if self.awaits_quorum_until is not None or is_removed(self._node):
+        if self.awaits_quorum_until is not None or is_removed_node(self._node):
             return []  # no peer has counted on this node
         return list(abandoned(self._node, self._peers(), held))
 
@@ -183,7 +185,7 @@ class AlertService:
             self._timers.start(UNSETTLED_POLL, self._poll)
         situation = None
         for place, channel in enumerate(self._channels.values()):
-            due = channel.due(peers.turn(place))
+            due = channel.due(peers.turn(place, channel.ledger))
             if due <= self._now():
                 situation = situation or self._situation(document, peers)
                 self._send(channel, situation)

@@ -26,7 +26,7 @@ from flip.durations import PLANNED_WORK
 from flip.monitoring.assessment.problems import ABSENCES, NAMED, failing_data
 from flip.monitoring.assessment.status_types import NodeStatus, TroubleFields
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import is_removed
+from flip.monitoring.reports.status import is_removed_node
 from flip.wire.eligibility import ExclusionCause, exclusion_cause
 from flip.wire.impairments import reported
 from flip.wire.messages import Status
@@ -106,7 +106,9 @@ class Survey:
         for problem in self._status["troubles"]:
             for finding in self._classify(problem):
                 _add(found, finding)
-        for finding in (*self._unlisted_outages(), *self._silent_peers(), *self._of_peers(found)):
+        for finding in (*self._unlisted_outages(), *self._silent_peers()):
+            _add(found, finding)
+        for finding in self._of_peers(own=frozenset(found)):
             _add(found, finding)
         findings = list(found.values())
         if any(key.code in CAUSES for key in found) or self._has_impaired_member():
@@ -119,7 +121,7 @@ class Survey:
         """Return whether this node cannot tell if a problem that it does not find has ended."""
         key = finding.key
         is_ready = self._status["in_touch"] and self._status["settled"]
-        if self._status["uptime"] < REDISCOVERY and not (is_ready and key.code in OUTAGES):
+        if self._status["uptime"] < REDISCOVERY and not (is_ready and key.code in CAUSES):
             return True
         if key.is_local or key.is_critical or finding.node == self._me:
             return False
@@ -196,13 +198,13 @@ class Survey:
         is_overdue = any((code, id) in self._alarms for code in ABSENCES)
         is_planned = member is None or member["status"] in (None, "left")
         patience: float | None = PROMPT
-        if is_removed(self._node):  # so its peers ignore it
+        if is_removed_node(self._node):  # so its peers ignore it
             patience = None
         elif is_planned and not is_overdue:
             patience = PLANNED_WORK
         elif finding.code == AlarmCode.NODE_UNREACHABLE:
             patience = DOUBTFUL
-        return finding._replace(key=absence(id), patience=patience)
+        return finding._replace(key=absence(id), patience=patience, node=id)
 
     def _failed_check(self, finding: Finding) -> Finding:
         subject = finding.key.subject
@@ -256,15 +258,15 @@ class Survey:
 
     def _silent_peers(self) -> Iterator[Finding]:
         """Yield the peers that `no-quorum` stands for, so that their return is no further news."""
-        if self._status["in_touch"] or is_removed(self._node):
+        if self._status["in_touch"] or is_removed_node(self._node):
             return
         for id, member in self._status["members"].items():
             if member["reachable"] is False and member["status"] not in (None, "left"):
                 message = f"{id} does not respond to this node"
                 code = AlarmCode.NODE_UNREACHABLE
-                yield Finding(absence(id), code, message, patience=None, is_symptom=True)
+                yield Finding(absence(id), code, message, patience=None, is_symptom=True, node=id)
 
-    def _of_peers(self, own: dict[Key, Finding]) -> Iterator[Finding]:
+    def _of_peers(self, own: frozenset[Key]) -> Iterator[Finding]:
         """Yield the problems of peers that this node's health does not show."""
         for id, record in self._peers.records.items():
             for system in record.ineligible:

@@ -36,7 +36,12 @@ SEVERITY_NAMES: Mapping[Severity, ReportSeverity] = {
     Severity.CRITICAL: "critical",
 }
 # With these, a data point has an owner, but flip has reason to doubt that it works.
-DOUBTS = (AlarmCode.ADDRESS_UNANSWERED, AlarmCode.ADDRESS_UNREACHABLE, AlarmCode.PRIMARY_SILENT)
+DOUBTS = (
+    AlarmCode.UNSERVED,
+    AlarmCode.ADDRESS_UNANSWERED,
+    AlarmCode.ADDRESS_UNREACHABLE,
+    AlarmCode.PRIMARY_SILENT,
+)
 
 
 @dataclass(frozen=True)
@@ -69,6 +74,8 @@ def compose(draft: Draft, situation: Situation, earlier_error: str | None = None
     unserved = _unserved(problems, situation)
     owners = _owners(situation.status)
     served = _served(problems, situation.status)
+    if served == "yes" and Severity.CRITICAL in elsewhere.values():
+        served = "unknown"  # only a paused owner knows that its service is down
     events = _events(situation)
     cause = _cause(draft, problems, me) or f"alerts from {me} are delivered again"
     if elsewhere:

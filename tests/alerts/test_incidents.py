@@ -61,7 +61,7 @@ class CrashTests(AlertCase):
 
     def test_short_partition_is_reported_by_the_side_with_quorum(self):
         self.start()
-        self.inject("cut n0", 12, then=AFTERMATH)
+        self.inject("cut n0", 16, then=AFTERMATH)
         self.expect_severities("warning", "ok")
 
     def test_outage_without_quorum_names_the_vip(self):

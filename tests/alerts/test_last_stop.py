@@ -17,6 +17,14 @@ class LastStopTests(AlertCase):
         self.world.run(AFTERMATH + 10)
         self.expect_severities("critical", "ok")
 
+    def test_next_run_reports_the_outage_if_the_last_one_could_not(self):
+        self.start("role")
+        self.inbox.refusing.add(MAIL)
+        self.inject("leave n0", 3)
+        self.inbox.refusing.clear()
+        self.world.run(AFTERMATH)
+        assert_that(self.reports()[0].subject, contains_string("n0 was stopped"))
+
     def test_nodes_that_stop_together_send_one_report(self):
         for gap in (0.0, 0.002, 0.02, 0.2):
             self.start()

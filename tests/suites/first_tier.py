@@ -12,6 +12,8 @@ FIRST_TIER = (
     "tests.cluster.test_saved_schedules",
     "tests.simulation.test_schedules.RegressionTests",
     # The guarantees, simulated.
+    "tests.alerts.test_flapping",
+    "tests.alerts.test_incidents.PlannedWorkTests",
     "tests.cluster.test_change_pairs.ChangePairTests",
     "tests.cluster.test_cluster_shutdown",
     "tests.cluster.test_connection_draining",
@@ -31,6 +33,7 @@ FIRST_TIER = (
     "tests.cluster.test_two_nodes",
     "tests.cluster.test_vip_expiry",
     # The guarantees, on real nodes.
+    "tests.end_to_end.test_alerts",
     "tests.end_to_end.test_exclusive.DaemonTests",
     "tests.end_to_end.test_fence",
     "tests.network.test_cluster",

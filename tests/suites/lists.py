@@ -45,6 +45,8 @@ NODES = ("tests.end_to_end", "tests.hooks.test_examples", "tests.process.test_lo
 
 SLOW = (
     # Whole simulated clusters.
+    "tests.alerts.test_flapping",
+    "tests.alerts.test_incidents.PlannedWorkTests",
     "tests.cli.test_edit.DialogueTests",
     "tests.cluster",
     "tests.laws.test_changes",

@@ -127,7 +127,7 @@ def status(node: NodeParts) -> NodeStatus:
 
 def availability(node: NodeParts) -> Availability:
     """Judge the cluster as this node sees it."""
-    if _is_removed(node):
+    if is_removed_node(node):
         return Availability(Assessment(data={}, risks=[]), absent=[])
     configured, hosts = _servers(node)
     assessment = verdict(node.config, configured, hosts, _transitions(node))
@@ -138,7 +138,7 @@ def availability(node: NodeParts) -> Availability:
 
 def data_status(node: NodeParts) -> dict[str, DataStatus]:
     """Return what is served, without the cost of judging the loss of each host."""
-    if _is_removed(node):
+    if is_removed_node(node):
         return {}
     configured, hosts = _servers(node)
     data = service(node.config, configured, hosts, _transitions(node))
@@ -152,7 +152,7 @@ def outlook_without(node: NodeParts, lost: str | None) -> ClusterOutlook:
     return ClusterOutlook(node.config, configured, hosts, lost, ignore_outdated=True)
 
 
-def _is_removed(node: NodeParts) -> bool:
+def is_removed_node(node: NodeParts) -> bool:
     """Return whether this node was removed, so that its former peers tell it nothing."""
     alarm = None if node.consensus is None else node.consensus.alarm
     return alarm is not None and alarm.code is AlarmCode.NODE_REMOVED
