@@ -12,7 +12,7 @@ from twisted.internet.defer import CancelledError, Deferred, TimeoutError, maybe
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.alerts.ledger import Draft, Ledger
+from flip.alerts.ledger import AlertLedger, ReportDraft
 from flip.alerts.report import Destination, Report
 from flip.durations import backoff
 from flip.errors import DeliveryFailed
@@ -28,7 +28,7 @@ LATE_RETRY = 300.0  # seconds; a destination that reports errors may deliver nev
 _log = Logger()
 
 
-class Channel:
+class AlertChannel:
     """One destination, with what it has been told.
 
     :param changed: called when an attempt has ended.
@@ -40,7 +40,7 @@ class Channel:
         self,
         clock: IReactorTime,
         destination: Destination,
-        ledger: Ledger,
+        ledger: AlertLedger,
         changed: Callable[[], None],
         error: str | None = None,
     ) -> None:
@@ -75,7 +75,7 @@ class Channel:
         return min([self._retry_at, *(time for time in deadlines if time > self._began)])
 
     def send(
-        self, draft: Draft, report: Report, *, has_quorum: bool, timeout: float = TIMEOUT
+        self, draft: ReportDraft, report: Report, *, has_quorum: bool, timeout: float = TIMEOUT
     ) -> Deferred[None]:
         """Make one attempt. The result fires when it has ended, whatever its outcome."""
 

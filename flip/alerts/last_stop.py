@@ -7,8 +7,8 @@ from collections.abc import Container, Iterable, Iterator
 from flip.abbreviation import few
 from flip.alarms import AlarmCode
 from flip.alerts.findings import Finding, outage
-from flip.alerts.ledger import Ledger
-from flip.alerts.peers import Peers
+from flip.alerts.ledger import AlertLedger
+from flip.alerts.peers import AlertPeers
 from flip.config import System
 from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.parts import NodeParts
@@ -17,7 +17,7 @@ from flip.wire.messages import Status
 
 
 def owes_last_report(
-    ledger: Ledger, outages: Iterable[Finding], me: str, *, has_successor: bool
+    ledger: AlertLedger, outages: Iterable[Finding], me: str, *, has_successor: bool
 ) -> bool:
     """Return whether a problem may go unreported if this node exits without a report.
 
@@ -35,7 +35,7 @@ def owes_last_report(
     return False
 
 
-def abandoned(node: NodeParts, peers: Peers, held: Container[str]) -> Iterator[Finding]:
+def abandoned(node: NodeParts, peers: AlertPeers, held: Container[str]) -> Iterator[Finding]:
     """Yield an outage for each system that no peer has or can acquire.
 
     :param held: the systems that this node has released for its stop. It reports the others too,
@@ -54,7 +54,7 @@ def abandoned(node: NodeParts, peers: Peers, held: Container[str]) -> Iterator[F
 
 
 def _without_successor(
-    node: NodeParts, peers: Peers, system: System, *, was_held: bool
+    node: NodeParts, peers: AlertPeers, system: System, *, was_held: bool
 ) -> list[str]:
     """Return the data points that no peer has or can acquire."""
     staying_voters = sum(map(peers.stays, system.voters))

@@ -31,7 +31,7 @@ REMINDER = 86400.0  # seconds
 
 
 @dataclass(slots=True)
-class Entry:
+class ProblemHistory:
     """The history of one problem.
 
     :ivar seen: when it was last present.
@@ -165,7 +165,7 @@ class Entry:
 
 
 @dataclass(slots=True)
-class Draft:
+class ReportDraft:
     """The content of one report, as of `time`.
 
     :ivar recurring: open problems that are absent at the moment.
@@ -188,10 +188,10 @@ class Draft:
         return any(finding.key.is_critical for finding in (*self.present, *lasting))
 
 
-class Ledger:
+class AlertLedger:
     """The problems that one destination knows of, or has to learn of."""
 
-    def __init__(self, entries: Iterable[Entry] = ()) -> None:
+    def __init__(self, entries: Iterable[ProblemHistory] = ()) -> None:
         self.entries = {entry.finding.key: entry for entry in entries}
 
     def observe(
@@ -251,13 +251,13 @@ class Ledger:
         ending = [entry for entry in self.entries.values() if entry.ends_at() < math.inf]
         if not ending:
             return math.inf
-        first = min(ending, key=Entry.ends_at)
+        first = min(ending, key=ProblemHistory.ends_at)
         together = (entry for entry in ending if abs(entry.seen - first.seen) <= SAME_RECOVERY)
         return max(entry.ends_at() for entry in together)
 
-    def draft(self, now: float) -> Draft:
+    def draft(self, now: float) -> ReportDraft:
         """Return what a report would say now."""
-        draft = Draft(now)
+        draft = ReportDraft(now)
         for key, entry in self.entries.items():
             section = _section(draft, entry)
             if section is not None:
@@ -269,7 +269,7 @@ class Ledger:
                 draft.has_repetition = True
         return draft
 
-    def delivered(self, draft: Draft) -> None:
+    def delivered(self, draft: ReportDraft) -> None:
         """Note that the destination has accepted a report. The state may have changed since."""
         time = draft.time
         for finding in draft.present:
@@ -286,7 +286,7 @@ class Ledger:
             if entry.seen > time and not entry.is_present:  # it has come and gone again meanwhile
                 entry.owe(entry.seen + PROMPT)
 
-    def _keep_open(self, finding: Finding, time: float) -> Entry:
+    def _keep_open(self, finding: Finding, time: float) -> ProblemHistory:
         entry = self._entry(finding, time)
         entry.open(time)
         entry.reminded = time
@@ -294,13 +294,13 @@ class Ledger:
             entry.sent = time
         return entry
 
-    def _entry(self, finding: Finding, now: float) -> Entry:
+    def _entry(self, finding: Finding, now: float) -> ProblemHistory:
         if finding.key not in self.entries:
-            self.entries[finding.key] = Entry(finding, seen=now)
+            self.entries[finding.key] = ProblemHistory(finding, seen=now)
         return self.entries[finding.key]
 
 
-def _section(draft: Draft, entry: Entry) -> list[Finding] | None:
+def _section(draft: ReportDraft, entry: ProblemHistory) -> list[Finding] | None:
     """Return the part of a report that lists a problem, if any."""
     if entry.is_present:
         is_reported = entry.is_open or entry.owed is not None or entry.finding.is_failure

@@ -11,13 +11,13 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from flip.alerts.findings import Key
-from flip.alerts.ledger import Ledger
+from flip.alerts.ledger import AlertLedger
 from flip.wire.alerts import Mark, pack_marks, problem_tag
 
 MOST_MARKS = 16  # per destination
 
 
-def own_marks(ledger: Ledger, node: str, now: float) -> bytes:
+def own_marks(ledger: AlertLedger, node: str, now: float) -> bytes:
     """Return the encoded marks for what `node` has reported."""
     marked = defaultdict[Mark, list[Key]](list)
     for key, entry in ledger.entries.items():
@@ -40,7 +40,9 @@ def own_marks(ledger: Ledger, node: str, now: float) -> bytes:
     return pack_marks(sorted(marks[:MOST_MARKS]))
 
 
-def peer_marks(ledger: Ledger, marks: Iterable[tuple[int, Mark]]) -> dict[Key, frozenset[Mark]]:
+def peer_marks(
+    ledger: AlertLedger, marks: Iterable[tuple[int, Mark]]
+) -> dict[Key, frozenset[Mark]]:
     """Return those of the peers' marks that concern a ledger, by key."""
     by_tag = defaultdict[int, set[Mark]](set)
     for tag, mark in marks:
@@ -55,7 +57,7 @@ def peer_marks(ledger: Ledger, marks: Iterable[tuple[int, Mark]]) -> dict[Key, f
     return by_key
 
 
-def _candidates(ledger: Ledger) -> Iterator[list[Key]]:
+def _candidates(ledger: AlertLedger) -> Iterator[list[Key]]:
     """Yield each set of keys that one mark of a peer may stand for."""
     shared = {key: entry for key, entry in ledger.entries.items() if not key.is_local}
     summaries = {entry.finding.summed_up_by for entry in ledger.entries.values()}

@@ -7,7 +7,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 
 from flip.alarms import Severity
-from flip.alerts.channel import Channel
+from flip.alerts.channel import AlertChannel
 from flip.alerts.ledger import RECENT
 from flip.alerts.marks import own_marks
 from flip.wire.alerts import Notice
@@ -15,7 +15,7 @@ from flip.wire.alerts import Notice
 MOST_UNDELIVERED = 2  # codes
 
 
-def own_notice(channels: Sequence[Channel], setting: bytes, node: str, now: float) -> Notice:
+def own_notice(channels: Sequence[AlertChannel], setting: bytes, node: str, now: float) -> Notice:
     """Return the notice of `node`, whose destinations have the hash `setting`."""
     failing = 0
     severity = Severity.OK
@@ -41,7 +41,7 @@ def own_notice(channels: Sequence[Channel], setting: bytes, node: str, now: floa
     )
 
 
-def next_change(channels: Sequence[Channel], now: float) -> float:
+def next_change(channels: Sequence[AlertChannel], now: float) -> float:
     """Return when the passing of time alone calls for a new notice."""
     times = []
     for channel in channels:

@@ -21,7 +21,7 @@ DestinationFactory = Callable[[Config], Sequence["Destination"]]
 class AlertsMemory(Memory, frozen=True):
     """What a restart must keep besides the state database.
 
-    :ivar awaits_quorum_until: see `flip.alerts.survey.Survey`.
+    :ivar awaits_quorum_until: see `flip.alerts.survey.ProblemSurvey`.
     """
 
     lasting: ClassVar[bool] = True

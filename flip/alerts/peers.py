@@ -10,7 +10,7 @@ from collections.abc import Container, Iterator
 
 from flip.alarms import Severity
 from flip.alerts.findings import absence
-from flip.alerts.ledger import Ledger
+from flip.alerts.ledger import AlertLedger
 from flip.monitoring.parts import NodeParts
 from flip.wire.alerts import Mark, Notice, decode_notice
 from flip.wire.eligibility import ExclusionCause, exclusion_cause
@@ -20,7 +20,7 @@ TURN = 4.0  # seconds for a node to deliver a report, and for its peers to learn
 LAST_RANK = 3  # later nodes share a turn, so that the size of a cluster delays no report
 
 
-class Peers:
+class AlertPeers:
     """This node's view of its peers at one moment.
 
     :param setting: the hash of this node's destinations.
@@ -72,7 +72,7 @@ class Peers:
         """Return whether a peer is reachable, and is not shutting down."""
         return id in self.records and self.records[id].status in (Status.JOINING, Status.ACTIVE)
 
-    def turn(self, place: int, ledger: Ledger) -> float:
+    def turn(self, place: int, ledger: AlertLedger) -> float:
         """Return the seconds for which this node lets others deliver to a destination first."""
         # A node that has just come back goes last, because it may not know that it has been away.
         is_last = ledger.owes(absence(self._me))

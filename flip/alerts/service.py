@@ -15,16 +15,16 @@ from twisted.internet.task import deferLater
 
 from flip.alarms import AlarmCode
 from flip.alerts import storage
-from flip.alerts.channel import TIMEOUT, Channel
+from flip.alerts.channel import TIMEOUT, AlertChannel
 from flip.alerts.failure_events import crash_of, failure_of
 from flip.alerts.findings import Finding, absence
 from flip.alerts.last_stop import abandoned, owes_last_report
 from flip.alerts.marks import peer_marks
 from flip.alerts.notice import next_change, own_notice
-from flip.alerts.peers import LAST_RANK, Peers
+from flip.alerts.peers import LAST_RANK, AlertPeers
 from flip.alerts.report import Destination
-from flip.alerts.survey import REDISCOVERY, Survey
-from flip.alerts.wording import Situation, compose, compose_test
+from flip.alerts.survey import REDISCOVERY, ProblemSurvey
+from flip.alerts.wording import ClusterSituation, compose, compose_test
 from flip.journal.journal import Event
 from flip.membership.roster import Change, State
 from flip.monitoring.assessment.status_types import NodeStatus
@@ -49,7 +49,7 @@ class AlertService:
     """The alerts of one node. It is idle while it has no destinations.
 
     :param wall: returns Unix time.
-    :ivar awaits_quorum_until: see `Survey`.
+    :ivar awaits_quorum_until: see `ProblemSurvey`.
     """
 
     def __init__(self, node: NodeParts, wall: Callable[[], float]) -> None:
@@ -57,7 +57,7 @@ class AlertService:
         self._node = node
         self._wall = wall
         self._timers = Timers(node.clock)
-        self._channels: dict[str, Channel] = {}  # by the hash of the destination
+        self._channels: dict[str, AlertChannel] = {}  # by the hash of the destination
         self._setting = b""
         self._changed_at: float | None = None  # the first change that has not been reviewed
         self._left_at: dict[str, float] = {}
@@ -79,7 +79,9 @@ class AlertService:
         for id in wanted.keys() - self._channels.keys():
             state = stored.get(id, storage.StoredChannel())
             ledger = state.ledger(self._now(), self._wall() - self._now())
-            self._channels[id] = Channel(node.clock, wanted[id], ledger, self._sent, state.error)
+            self._channels[id] = AlertChannel(
+                node.clock, wanted[id], ledger, self._sent, state.error
+            )
         self._channels = dict(sorted(self._channels.items()))
         self._setting = bytes.fromhex(_digest("".join(self._channels)))
         self._timers.clear()
@@ -193,13 +195,13 @@ class AlertService:
                 self._timers.by(due + _LATENESS, self._review)
         self._publish()
 
-    def _observe(self, peers: Peers, extra: Sequence[Finding] = ()) -> NodeStatus:
+    def _observe(self, peers: AlertPeers, extra: Sequence[Finding] = ()) -> NodeStatus:
         """Update the ledgers, and return the status that they now reflect."""
         now = self._now()
         began = now if self._changed_at is None else max(self._changed_at, now - LONGEST_DELAY)
         self._changed_at = None
         document = status(self._node)
-        survey = Survey(self._node, document, peers, self.awaits_quorum_until)
+        survey = ProblemSurvey(self._node, document, peers, self.awaits_quorum_until)
         findings = [*survey.findings(), *extra]
         # A destination that is down for all nodes learns that from the report that reaches it.
         if_failing = [finding for finding in findings if finding.code != AlarmCode.ALERT_FAILED]
@@ -211,7 +213,7 @@ class AlertService:
         return document
 
     def _send(
-        self, channel: Channel, situation: Situation, timeout: float = TIMEOUT
+        self, channel: AlertChannel, situation: ClusterSituation, timeout: float = TIMEOUT
     ) -> Deferred[None]:
         draft = channel.ledger.draft(self._now())
         report = compose(draft, situation, channel.error)
@@ -249,18 +251,20 @@ class AlertService:
         }
         self._node.journal.remember_alerts(storage.encode(stored))
 
-    def _peers(self) -> Peers:
+    def _peers(self) -> AlertPeers:
         earliest = self._now() - JUST_LEFT
         left = self._node.membership.roster.left
         self._left_at = {
             id: time for id, time in self._left_at.items() if id in left and time >= earliest
         }
-        return Peers(self._node, self._setting, self._left_at)
+        return AlertPeers(self._node, self._setting, self._left_at)
 
-    def _situation(self, document: NodeStatus, peers: Peers) -> Situation:
+    def _situation(self, document: NodeStatus, peers: AlertPeers) -> ClusterSituation:
         node = self._node
         data = {name: system.data for name, system in node.config.systems.items()}
-        return Situation(document, self._wall(), data, node.events.last(PAGE), peers.troubled())
+        return ClusterSituation(
+            document, self._wall(), data, node.events.last(PAGE), peers.troubled()
+        )
 
     def _now(self) -> float:
         return self._node.clock.seconds()

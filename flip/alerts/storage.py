@@ -11,7 +11,7 @@ from collections.abc import Mapping
 import msgspec
 
 from flip.alerts.findings import PROMPT, Finding, Key
-from flip.alerts.ledger import Entry, Ledger
+from flip.alerts.ledger import AlertLedger, ProblemHistory
 from flip.escaping import escape_line
 from flip.log import Logger
 
@@ -19,7 +19,7 @@ _log = Logger()
 
 
 class StoredProblem(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A problem that this node has reported, or owes a report of; see `Entry`."""
+    """A problem that this node has reported, or owes a report of; see `ProblemHistory`."""
 
     key: Key
     code: str
@@ -41,18 +41,18 @@ class StoredChannel(msgspec.Struct, frozen=True, omit_defaults=True):
     error: str | None = None
 
     @classmethod
-    def of(cls, ledger: Ledger, error: str | None, wall_offset: float) -> StoredChannel:
+    def of(cls, ledger: AlertLedger, error: str | None, wall_offset: float) -> StoredChannel:
         """Describe a ledger, given the Unix time at which the monotonic clock read zero."""
         entries = filter(_is_kept, ledger.entries.values())
         problems = tuple(_stored(entry, wall_offset) for entry in entries)
         return cls(problems, error and escape_line(error))
 
-    def ledger(self, now: float, wall_offset: float) -> Ledger:
+    def ledger(self, now: float, wall_offset: float) -> AlertLedger:
         """Return the ledger. What it has told counts as present until a survey shows otherwise."""
-        return Ledger(_restored(problem, now, wall_offset) for problem in self.problems)
+        return AlertLedger(_restored(problem, now, wall_offset) for problem in self.problems)
 
 
-def milestones(ledger: Ledger) -> list[object]:
+def milestones(ledger: AlertLedger) -> list[object]:
     """Return what differs whenever a ledger has to be stored again."""
     return [
         (key, entry.owed, entry.sent, entry.is_told, entry.openings)
@@ -75,11 +75,11 @@ def decode(text: str) -> dict[str, StoredChannel]:
         return {}
 
 
-def _is_kept(entry: Entry) -> bool:
+def _is_kept(entry: ProblemHistory) -> bool:
     return entry.owed is not None or entry.openings > 0
 
 
-def _stored(entry: Entry, wall_offset: float) -> StoredProblem:
+def _stored(entry: ProblemHistory, wall_offset: float) -> StoredProblem:
     finding = entry.finding
     return StoredProblem(
         key=finding.key,
@@ -96,7 +96,7 @@ def _stored(entry: Entry, wall_offset: float) -> StoredProblem:
     )
 
 
-def _restored(stored: StoredProblem, now: float, wall_offset: float) -> Entry:
+def _restored(stored: StoredProblem, now: float, wall_offset: float) -> ProblemHistory:
     finding = Finding(
         stored.key,
         stored.code,
@@ -106,7 +106,9 @@ def _restored(stored: StoredProblem, now: float, wall_offset: float) -> Entry:
         summed_up_by=stored.summed_up_by,
     )
     # No time may lie ahead, even if the wall clock was set back.
-    entry = Entry(finding, seen=min(now, stored.seen - wall_offset), openings=stored.openings)
+    entry = ProblemHistory(
+        finding, seen=min(now, stored.seen - wall_offset), openings=stored.openings
+    )
     if stored.sent is not None:
         entry.is_open = True
         entry.is_told = stored.is_told

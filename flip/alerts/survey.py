@@ -21,7 +21,7 @@ from flip.alerts.findings import (
     outage,
     service_failure,
 )
-from flip.alerts.peers import Peers
+from flip.alerts.peers import AlertPeers
 from flip.durations import PLANNED_WORK
 from flip.monitoring.assessment.problems import ABSENCES, NAMED, failing_data
 from flip.monitoring.assessment.status_types import NodeStatus, TroubleFields
@@ -80,7 +80,7 @@ FAILED_CAUSES = (
 ABSENCE_CAUSES = (ExclusionCause.FLAPPING, ExclusionCause.NOT_READY, ExclusionCause.NO_VOTERS)
 
 
-class Survey:
+class ProblemSurvey:
     """The findings of one node at one moment.
 
     :param awaits_quorum_until: for a cleanly started node that has never had quorum, the time from
@@ -88,7 +88,11 @@ class Survey:
     """
 
     def __init__(
-        self, node: NodeParts, status: NodeStatus, peers: Peers, awaits_quorum_until: float | None
+        self,
+        node: NodeParts,
+        status: NodeStatus,
+        peers: AlertPeers,
+        awaits_quorum_until: float | None,
     ) -> None:
         self._node = node
         self._me = node.config.id

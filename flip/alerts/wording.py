@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from flip.abbreviation import LISTED, few
 from flip.alarms import AlarmCode, Severity, with_remedy
 from flip.alerts.findings import Finding
-from flip.alerts.ledger import HOLDS, Draft
+from flip.alerts.ledger import HOLDS, ReportDraft
 from flip.alerts.report import Report, ReportedEvent, ReportedProblem, ReportSeverity, Served
 from flip.escaping import escape_line
 from flip.journal.journal import Event
@@ -45,7 +45,7 @@ DOUBTS = (
 
 
 @dataclass(frozen=True)
-class Situation:
+class ClusterSituation:
     """What a report says besides the problems.
 
     :ivar time: Unix time.
@@ -60,7 +60,9 @@ class Situation:
     troubled: Mapping[str, Severity]
 
 
-def compose(draft: Draft, situation: Situation, earlier_error: str | None = None) -> Report:
+def compose(
+    draft: ReportDraft, situation: ClusterSituation, earlier_error: str | None = None
+) -> Report:
     """Return the report for a draft.
 
     :param earlier_error: why the last attempt to deliver to its destination failed, if it did.
@@ -108,7 +110,7 @@ def compose(draft: Draft, situation: Situation, earlier_error: str | None = None
     )
 
 
-def compose_test(draft: Draft, situation: Situation) -> Report:
+def compose_test(draft: ReportDraft, situation: ClusterSituation) -> Report:
     """Return the report of ``flip test-notify``, which pages nobody and hides no problem."""
     report = compose(draft, situation)
     clients = _clients(report.served, report.unserved, report.owners, report.node)
@@ -116,27 +118,27 @@ def compose_test(draft: Draft, situation: Situation) -> Report:
     return replace(report, severity="ok", subject=subject, is_test=True)
 
 
-def _severity(draft: Draft) -> Severity:
+def _severity(draft: ReportDraft) -> Severity:
     if draft.is_critical:
         return Severity.CRITICAL
     return Severity.WARNING if draft.present or draft.recurring else Severity.OK
 
 
-def _next_owners(draft: Draft) -> list[str]:
+def _next_owners(draft: ReportDraft) -> list[str]:
     """Return the nodes that are taking over, if nothing but their failover is critical."""
     if draft.is_critical:
         return []
     return sorted({id for finding in draft.context for id in finding.next_owners})
 
 
-def _urgency(finding: Finding, draft: Draft) -> tuple[bool, ...]:
+def _urgency(finding: Finding, draft: ReportDraft) -> tuple[bool, ...]:
     """Return a sort key that puts critical problems first, then news, and then causes."""
     key = finding.key
     is_cause = key.code in (AlarmCode.NO_QUORUM, AlarmCode.NODE_DOWN)
     return not key.is_critical, key not in draft.news, not is_cause, finding.patience is None
 
 
-def _cause(draft: Draft, problems: Sequence[Finding], me: str) -> str | None:
+def _cause(draft: ReportDraft, problems: Sequence[Finding], me: str) -> str | None:
     """Return the part of the subject that names what has happened, if anything has."""
 
     def first(findings: Sequence[Finding]) -> str:
@@ -159,7 +161,7 @@ def _cause(draft: Draft, problems: Sequence[Finding], me: str) -> str | None:
     return None
 
 
-def _unserved(problems: Iterable[Finding], situation: Situation) -> tuple[str, ...]:
+def _unserved(problems: Iterable[Finding], situation: ClusterSituation) -> tuple[str, ...]:
     data: list[str] = []
     for finding in problems:
         name = finding.key.subject
@@ -207,7 +209,7 @@ def _owners(status: NodeStatus) -> dict[str, tuple[str, ...]]:
     return owners
 
 
-def _events(situation: Situation) -> tuple[ReportedEvent, ...]:
+def _events(situation: ClusterSituation) -> tuple[ReportedEvent, ...]:
     me = situation.status["id"]
     events = [
         ReportedEvent(event.time, event.kind, _named(event.text, me))
@@ -217,7 +219,9 @@ def _events(situation: Situation) -> tuple[ReportedEvent, ...]:
     return tuple(events[-EVENTS:])
 
 
-def _footer(draft: Draft, situation: Situation, earlier_error: str | None) -> list[str]:
+def _footer(
+    draft: ReportDraft, situation: ClusterSituation, earlier_error: str | None
+) -> list[str]:
     status = situation.status
     lines = []
     if _next_owners(draft):

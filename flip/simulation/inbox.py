@@ -16,7 +16,7 @@ from flip.errors import DeliveryFailed
 LATENCY = 0.05  # seconds for one delivery
 
 
-class Message(NamedTuple):
+class DeliveredReport(NamedTuple):
     """A delivered report, at a time of the simulation."""
 
     time: float
@@ -32,7 +32,7 @@ class Inbox:
     :ivar hanging: those whose deliveries never end.
     """
 
-    messages: list[Message] = field(default_factory=list)
+    messages: list[DeliveredReport] = field(default_factory=list)
     refusing: set[str] = field(default_factory=set)
     hanging: set[str] = field(default_factory=set)
 
@@ -62,7 +62,7 @@ class SimulatedDestination:
     def _receive(self, report: Report) -> None:
         if self.inbox.refusing & {self.name, report.node}:
             raise DeliveryFailed("connection refused")
-        self.inbox.messages.append(Message(self.now(), self.name, report))
+        self.inbox.messages.append(DeliveredReport(self.now(), self.name, report))
 
 
 def destination_names(config: Config) -> list[str]:

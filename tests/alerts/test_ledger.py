@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.alerts import storage
 from flip.alerts.findings import Finding, absence, outage
-from flip.alerts.ledger import Ledger
+from flip.alerts.ledger import AlertLedger
 from flip.wire.alerts import Mark
 
 OUTAGE = Finding(outage("ip"), "unserved", "ip: no node serves 192.0.2.10")
@@ -24,7 +24,7 @@ class Reporter:
     """Delivers each report of a ledger as soon as it is due."""
 
     def __init__(self):
-        self.ledger = Ledger()
+        self.ledger = AlertLedger()
         self.now = 0.0
         self.drafts = []
 
@@ -47,7 +47,7 @@ class Reporter:
 
 
 class RhythmTests(SynchronousTestCase):
-    @settings(max_examples=60, derandomize=True, deadline=None)
+    @settings(max_examples=60)
     @given(RHYTHMS)
     @example([(11, 16), (11, 301), *[(290, 1)] * 14])
     @example([(31, 16)])

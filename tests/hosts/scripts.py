@@ -36,8 +36,8 @@ def build_mail_tree(package):
 class ScriptCase(ClusterCase):
     """A cluster with one VIP, which prefers the first host."""
 
-    def follow(self, heading):
-        """Start the cluster, and then follow a section of the guide on one host at a time."""
+    def start_cluster(self, **top_level):
+        """Start the cluster, and return its settings."""
         system = {
             "provider": "address",
             "type": "failover",
@@ -49,6 +49,7 @@ class ScriptCase(ClusterCase):
             "key": self.hosts[0].run("flip keygen"),
             "servers": {host.name: {"ip": host.address, "systems": ["ip"]} for host in self.hosts},
             "cluster": {"system": {"ip": system}},
+            **top_level,
         }
         if len(self.hosts) == 2:
             settings["witness"] = {"ping": [GATEWAY]}
@@ -56,7 +57,12 @@ class ScriptCase(ClusterCase):
             host.write(FILE, json.dumps(settings))
         self.everywhere(ENABLE)
         self.wait_until_healthy()
+        return settings
 
+    def follow(self, heading):
+        """Start the cluster, and then follow a section of the guide on one host at a time."""
+        settings = self.start_cluster()
+        system = settings["cluster"]["system"]["ip"]
         *commands, fragment, restart = blocks("guides/scripts.md", heading)
         added = json.loads(f"{{{fragment}}}")
         (settings if "notify" in added else system).update(added)
@@ -108,6 +114,34 @@ class MailTests(ScriptCase):
         self.deliver_through("exim4-daemon-light", "exim4")
 
     def test_mail_arrives_through_postfix(self):
+        self.deliver_through("postfix", "postfix@-")
+
+
+class AlertTests(ScriptCase):
+    """The setting `alert` needs nothing but a mail server."""
+
+    def deliver_through(self, package, unit):
+        self.boot(1, trees=[build_mail_tree(package)])
+        (host,) = self.hosts
+        subjects = "grep -rh '^Subject: flip ' /var/mail"
+        self.start_cluster(alert={"mail": "root"})
+        host.run("flip test-notify")
+        self.wait_for_output(host, subjects, "TEST")
+
+        host.run(f"systemctl stop {unit}; ip link set eth0 down")
+        self.wait_for_output(host, "flip status", "[alert-failed]")
+        host.run(f"systemctl start {unit}")
+        self.wait_for_output(host, subjects, f"CRITICAL: {VIP} NOT SERVED")
+        host.run("ip link set eth0 up")
+        self.wait_for_output(host, subjects, f"OK: {VIP} served")
+
+        host.run("systemctl stop flip")
+        self.wait_for_output(host, subjects, "was stopped")
+
+    def test_reports_arrive_through_exim(self):
+        self.deliver_through("exim4-daemon-light", "exim4")
+
+    def test_reports_arrive_through_postfix(self):
         self.deliver_through("postfix", "postfix@-")
 
 

@@ -27,6 +27,7 @@ FIRST_TIER = (
     "tests.cluster.test_network.OneWayTests",
     "tests.cluster.test_network.PartitionTests",
     "tests.cluster.test_one_change_at_a_time.WaitingTests",
+    "tests.cluster.test_quiet_log",
     "tests.cluster.test_relayed_node",
     "tests.cluster.test_roles",
     "tests.cluster.test_silent_roles",
