@@ -41,7 +41,9 @@ class TroubleshootingTests(SynchronousTestCase):
         assert_that(listed, equal_to(catalog))
 
     def test_alarm_table_says_which_codes_have_an_event(self) -> None:
-        modules = {*(ROOT / "flip").rglob("*.py")} - VERDICT
+        # These only sort the problems of the verdict.
+        readers = {*(ROOT / "flip/alerts").glob("*.py")} - {ROOT / "flip/alerts/service.py"}
+        modules = {*(ROOT / "flip").rglob("*.py")} - VERDICT - readers
         source = "".join(module.read_text() for module in modules)
         raised = {*re.findall(r"AlarmCode\.(\w+)", source)}
         expected = {f"`{code}`": "yes" if code.name in raised else "no" for code in AlarmCode}

@@ -1,0 +1,49 @@
+"""Alerts take no time from a failover, and cost nothing without their setting."""
+
+import subprocess
+import sys
+
+from hamcrest import assert_that, empty, equal_to, has_length
+
+from flip.alerts import service
+from tests.alerts.case import AlertCase
+from tests.cluster.service_case import VIP
+
+LOADED = "import sys, flip.daemon; print(*(name for name in sys.modules if 'flip.alerts.' in name))"
+
+
+class CostTests(AlertCase):
+    def count_reviews(self):
+        reviews = []
+        status = service.status
+
+        def counted(node):
+            reviews.append(node.config.id)
+            return status(node)
+
+        self.patch(service, "status", counted)
+        return reviews
+
+    def test_idle_node_reviews_twice_a_minute(self):
+        self.start()
+        reviews = self.count_reviews()
+        self.world.run(60)
+        assert_that(reviews, has_length(3 * 2))
+
+    def test_review_waits_for_a_failover(self):
+        self.start()
+        reviews = self.count_reviews()
+        self.world["n0"].reboot()
+        self.world.await_served("n1", {VIP}, 5)
+        self.world.run(1)
+        assert_that(reviews, empty())
+
+    def test_node_without_the_setting_does_not_review(self):
+        reviews = self.count_reviews()
+        self.settle("checked")
+        self.inject("reboot n0", then=15)
+        assert_that(reviews, empty())
+
+    def test_daemon_does_not_import_the_alerts(self):
+        loaded = subprocess.check_output([sys.executable, "-c", LOADED], text=True, timeout=120)
+        assert_that(loaded.split(), equal_to(["flip.alerts.on_demand"]))
