@@ -38,6 +38,14 @@ class CostTests(AlertCase):
         self.world.run(1)
         assert_that(reviews, empty())
 
+    def test_constant_changes_do_not_prevent_reviews(self):
+        self.start()
+        reviews = self.count_reviews()
+        for _ in range(9):
+            self.node("n0").journal.note_event("clock", "the wall clock jumped")
+            self.world.run(1)
+        assert_that(reviews, equal_to(["n0", "n0"]))
+
     def test_node_without_the_setting_does_not_review(self):
         reviews = self.count_reviews()
         self.settle("checked")

@@ -76,6 +76,17 @@ class DeliveryTests(AlertCase):
         self.inject("link n0", then=30)
         assert_that([report.node for report in self.reports()], equal_to(["n0", "n1"]))
 
+    def test_peer_with_different_destinations_is_not_relied_on(self):
+        self.world = self.cluster(larger(3, 3) | {"alert": {"mail": MAIL}})
+        self.inbox = self.world.inbox
+        self.began = 0.0
+        self.world.start()
+        self.world.run(10)
+        self.world.reload("n0", self.world.configure(larger(3, 3) | {"alert": {"run": "page"}}))
+        self.inject("reboot n2", then=20)
+        self.expect_severities("warning")
+        self.expect_severities("warning", destination="run")
+
     def test_node_that_was_cut_off_adds_nothing_on_its_return(self):
         self.start()
         self.inbox.hanging.add("n0")

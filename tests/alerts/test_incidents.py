@@ -140,6 +140,12 @@ class FailureTests(AlertCase):
         assert_that(first.subject, contains_string("on n2: the certificate has expired"))
         assert_that(last.subject, contains_string("problems remain on n2"))
 
+    def test_size_of_the_cluster_delays_no_report(self):
+        self.start(larger(7, 7))
+        self.node("n6").parts.alarms.set(AlarmCode.LEASE_TOO_SHORT, "the lease is too short")
+        self.world.run(25)
+        self.expect_severities("critical")
+
     def test_output_of_a_program_stays_one_line_of_text(self):
         self.start()
         self.node("n0").parts.alarms.set(AlarmCode.TLS_UNUSABLE, "a\r\nBcc: b\x1b[0m" + "c" * 9000)

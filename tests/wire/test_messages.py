@@ -92,6 +92,7 @@ class CodecTests(SynchronousTestCase):
             b"",
             b"",
             b"",
+            b"",
         ]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
@@ -164,6 +165,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             0,
             b"",
             0,
+            b"",
             b"",
             b"",
             b"",
