@@ -2,18 +2,36 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from flip.alarms import AlarmCode
 from flip.alerts.findings import Finding, Key, absence, outage, service_failure
 from flip.config import Config
 from flip.journal.journal import Event
+from flip.membership.roster import Roster
+from flip.wire.eligibility import has_failing_check
 
 # The reasons for a move whose cause has an event of its own, which may be much earlier.
 _REPORTED_REASONS = ("down", "confirmed-down", "restarted", "check", "penalty", "double")
 _CUT_OFF_REASONS = ("isolated", "lapsed", "not-ready")
 
 
-def failure_of(event: Event, config: Config) -> Finding | None:
-    """Return the failure that an event shows, under the key that a survey would give it."""
+def failures_of(event: Event, config: Config, roster: Roster) -> Iterator[Finding]:
+    """Yield the failures that an event shows, under the keys that a survey would give them."""
+    failure = _named_failure(event, config)
+    if failure is None:
+        return
+    yield failure
+    system = failure.key.subject
+    if failure.key != outage(system):
+        return
+    for id in roster.others:  # so that they need not report their part of the outage
+        if roster.present(id) and has_failing_check(roster[id].record, system):
+            message = f"{system}: a check or link failed on {id}"
+            yield _failure(service_failure(id, system), message, node=id)
+
+
+def _named_failure(event: Event, config: Config) -> Finding | None:
     about = event.about
     if about.routine:
         return None

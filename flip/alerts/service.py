@@ -16,7 +16,7 @@ from twisted.internet.task import deferLater
 from flip.alarms import AlarmCode
 from flip.alerts import storage
 from flip.alerts.channel import TIMEOUT, AlertChannel
-from flip.alerts.failure_events import crash_of, failure_of
+from flip.alerts.failure_events import crash_of, failures_of
 from flip.alerts.findings import Finding, absence
 from flip.alerts.last_stop import abandoned, owes_last_report
 from flip.alerts.marks import peer_marks
@@ -147,7 +147,7 @@ class AlertService:
             self.awaits_quorum_until = None
             for channel in self._channels.values():
                 channel.rejoined()
-        if self._channels and (failure := failure_of(event, self._node.config)):
+        for failure in failures_of(event, self._node.config, self._node.membership.roster):
             self._note_failure(failure)
         self._changed()
 

@@ -35,6 +35,8 @@ SEVERITY_NAMES: Mapping[Severity, ReportSeverity] = {
     Severity.WARNING: "warning",
     Severity.CRITICAL: "critical",
 }
+# What a subject names first. A node that has yielded its VIPs knows that its peer is not down.
+ROOT_CAUSES = (AlarmCode.NO_QUORUM, AlarmCode.ADDRESS_YIELDED, AlarmCode.NODE_DOWN)
 # With these, a data point has an owner, but flip has reason to doubt that it works.
 DOUBTS = (
     AlarmCode.UNSERVED,
@@ -131,11 +133,11 @@ def _next_owners(draft: ReportDraft) -> list[str]:
     return sorted({id for finding in draft.context for id in finding.next_owners})
 
 
-def _urgency(finding: Finding, draft: ReportDraft) -> tuple[bool, ...]:
+def _urgency(finding: Finding, draft: ReportDraft) -> tuple[int, ...]:
     """Return a sort key that puts critical problems first, then news, and then causes."""
     key = finding.key
-    is_cause = key.code in (AlarmCode.NO_QUORUM, AlarmCode.NODE_DOWN)
-    return not key.is_critical, key not in draft.news, not is_cause, finding.patience is None
+    rank = ROOT_CAUSES.index(key.code) if key.code in ROOT_CAUSES else len(ROOT_CAUSES)
+    return not key.is_critical, key not in draft.news, rank, finding.patience is None
 
 
 def _cause(draft: ReportDraft, problems: Sequence[Finding], me: str) -> str | None:

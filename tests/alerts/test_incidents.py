@@ -112,6 +112,12 @@ class FailureTests(AlertCase):
         first, _ = self.expect_severities("critical", "ok")
         assert_that(first, has_properties(served="no", unserved=(VIP,)))
 
+    def test_outage_that_has_healed_is_reported_once(self):
+        self.start()
+        self.inject("fail-check n0,n1,n2", 6, then=AFTERMATH)
+        (report,) = self.expect_severities("ok")
+        assert_that(codes(report.ended), has_item("service-down"))
+
     def test_many_systems_that_fail_together_are_one_incident(self):
         file = larger(3, 0)
         system = {**PROVIDER, "type": "failover", "check": CHECK | {"interval": 2000, "fall": 1}}
