@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from flip.simulation.faults import Fault, Span
 from flip.simulation.faults.changes import Apply, DisableSystem, MoveTo
 from flip.simulation.faults.clocks import ClockStep, Drift, HangDisk, Slow, SlowDisk
+from flip.simulation.faults.deliveries import FailAlert, HangAlert
 from flip.simulation.faults.detector import BlindDetector
 from flip.simulation.faults.hooks import (
     FailCheck,
@@ -103,6 +104,8 @@ def faults() -> st.SearchStrategy[Fault]:
         st.builds(Apply, TIMES.map(Span), DATA.filter(bool)),
         st.builds(MoveTo, TIMES.map(Span), DATA.filter(bool), NODES.map(min)),
         st.builds(DisableSystem, spans(), DATA.filter(bool)),
+        st.builds(FailAlert, spans(), NODES),
+        st.builds(HangAlert, spans(), NODES),
         st.builds(PowerOff, spans(), NODES),
         st.builds(Cut, spans(), groups()),
         st.builds(CutOneWay, spans(), groups(2)),

@@ -10,6 +10,7 @@ from flip.errors import BadFault
 from flip.simulation.faults import (
     changes,
     clocks,
+    deliveries,
     detector,
     hooks,
     links,
@@ -90,6 +91,8 @@ KINDS: dict[str, type[Fault]] = {
         clocks.HangDisk,
         clocks.Drift,
         clocks.ClockStep,
+        deliveries.FailAlert,
+        deliveries.HangAlert,
     )
 }
 
