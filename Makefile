@@ -32,7 +32,7 @@ TEST_ENGINES ?= docker podman
 IMAGE ?= flip
 IMAGE_VERSION ?= $(shell $(PYTHON) -c 'from flip.version import version; print(version())')
 COUNT ?= 10000
-SEED_RANGES := seeds-from-0 $(foreach million,1 2 3 4 5 6 7 8 9 10 11,seeds-from-$(million)000000)
+SEED_RANGES := seeds-from-0 $(foreach million,1 2 3 4 5 6 7 8 9 10 11 12,seeds-from-$(million)000000)
 RUNS ?= 4
 FUZZ_SECONDS ?= 600
 PARALLEL ?= 4
@@ -179,14 +179,14 @@ test-watchdog: $(STAMP)  ## real watchdog drivers, which reset the virtual machi
 	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.softdog $(KERNEL_WRAPPER)
 	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.drivers $(KERNEL_WRAPPER)
 
-schedules: $(SEED_RANGES)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus, restarts, penalties, changes of fenced systems, changes during a partition and planned work; half as many each with services, silent primaries and hung disks; a third with outdated nodes
+schedules: $(SEED_RANGES)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus, restarts, penalties, changes of fenced systems, changes during a partition, planned work and alerts; half as many each with services, silent primaries and hung disks; a third with outdated nodes
 
 # One target per range of seeds, so that `make --jobs` can use the CPUs that a short range leaves.
 $(SEED_RANGES): seeds-from-%: $(STAMP)
 	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / $(DIVISOR))) --first $*
 
 seeds-from-0: DIVISOR = 1
-seeds-from-1000000 seeds-from-2000000 seeds-from-3000000 seeds-from-4000000 seeds-from-9000000 seeds-from-10000000 seeds-from-11000000: DIVISOR = 10
+seeds-from-1000000 seeds-from-2000000 seeds-from-3000000 seeds-from-4000000 seeds-from-9000000 seeds-from-10000000 seeds-from-11000000 seeds-from-12000000: DIVISOR = 10
 seeds-from-5000000 seeds-from-6000000 seeds-from-7000000: DIVISOR = 2
 seeds-from-8000000: DIVISOR = 3
 

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 
 from flip.journal.journal import EventDetails
 from flip.membership.roster import State
+from flip.monitoring.reports.status import status
 from flip.node import Node
 from flip.points import Point
 from flip.reconciler.local.resource_table import Holding
@@ -296,6 +297,11 @@ class Beliefs:
         return bool(self._parts.adopted)
 
     @property
+    def has_stopped_for_restart(self) -> bool:
+        """True if this run has ended in ``flip restart``."""
+        return self._node.next_ticket is not None
+
+    @property
     def journal_was_complete(self) -> bool:
         """True if the state database listed everything that the previous run held."""
         return self._node.journal.clean
@@ -319,6 +325,11 @@ class Beliefs:
         return not (self._parts.hold_down.alarm or self._parts.lease_server.voter.barred())
 
     # Summaries.
+
+    def critical_problems(self) -> list[tuple[str, str]]:
+        """Return the code and the subject of each critical problem of ``flip health``."""
+        problems = status(self._parts)["troubles"]
+        return [(one["code"], one["subject"]) for one in problems if one["severity"] == "critical"]
 
     def pending_actions(self) -> Iterator[str]:
         """Describe everything that the node will still do without an operator."""

@@ -96,6 +96,7 @@ FIRST_TIER = (
     "tests.reconfiguration.test_edits",
     # The invariants notice planted faults.
     "tests.simulation.test_address_invariants",
+    "tests.simulation.test_alert_invariant",
     "tests.simulation.test_fault_facts",
     "tests.simulation.test_invariants",
     "tests.simulation.test_service_invariants",

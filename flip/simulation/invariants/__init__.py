@@ -18,6 +18,7 @@ from flip.simulation.invariants.addresses import (
     RegainAfterStall,
     WaitForLease,
 )
+from flip.simulation.invariants.alerts import CriticalReported
 from flip.simulation.invariants.claims import BreakBeforeMake, ClaimsPersisted, Minority
 from flip.simulation.invariants.convergence import UnpairedCalls
 from flip.simulation.invariants.detection import FalseDown, MissedDown
@@ -54,7 +55,7 @@ from flip.simulation.world import World
 class Invariants:
     """The full set of invariants, observing one world from its start.
 
-    :param reports: whether to check the figures of events too, which is no matter of safety.
+    :param reports: whether to check alerts and the figures of events, which is no matter of safety.
     """
 
     def __init__(self, world: World, *, reports: bool = True) -> None:
@@ -63,6 +64,7 @@ class Invariants:
         self.exclusive = Exclusive(world, truth)
         self.neighbours = Neighbours()
         self.reports = OutagesReported(world, truth)
+        self.alerts = CriticalReported(world, truth)
         for observer in (
             truth,  # first, because the invariants query it
             truth.leases,
@@ -107,3 +109,4 @@ class Invariants:
             world.observe(observer)
         if reports:
             world.observe(self.reports)
+            world.observe(self.alerts)

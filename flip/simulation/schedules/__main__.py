@@ -19,8 +19,15 @@ from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeRemaini
 from flip.config.declarations import MAX_VOTERS
 from flip.errors import FlipError
 from flip.plurals import quantity
+from flip.simulation.invariants.alerts import AlertCoverage
 from flip.simulation.schedules.campaign import Generator, Progress, campaign, keep
-from flip.simulation.schedules.generator import FENCED_CHANGES, HOLD_CHANGES, PLANNED_WORK, generate
+from flip.simulation.schedules.generator import (
+    ALERTS,
+    FENCED_CHANGES,
+    HOLD_CHANGES,
+    PLANNED_WORK,
+    generate,
+)
 from flip.simulation.schedules.maintenance_reach import Reached
 from flip.simulation.schedules.play import play
 
@@ -127,7 +134,7 @@ def _report(progress: Progress) -> None:
             print(f"    {event}: {count}")
     if progress.next > PLANNED_WORK:
         print("passed schedules that reached each feature:")
-        for feature in Reached:
+        for feature in AlertCoverage if progress.next > ALERTS else Reached:
             print(f"{tally.reached.get(feature, 0):8}  {feature}")
     if tally.unguarded:
         print(f"two owners while flip and its watchdog were down: {tally.unguarded:.1f} s in total")

@@ -43,7 +43,7 @@ class Tally:
     :ivar simulated: the total simulated seconds.
     :ivar in_window: the number of passed schedules that reached the stop window (`StopWindow`).
     :ivar window_events: the number of those schedules, by the kind of event in the window.
-    :ivar reached: the number of passed schedules, by the feature of planned work that they reached.
+    :ivar reached: the number of passed schedules, by the feature that they reached.
     """
 
     count: int = 0

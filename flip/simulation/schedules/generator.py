@@ -19,6 +19,7 @@ from typing import Any
 from flip.config.sections.points import id_of
 from flip.simulation.faults import Fault, Span
 from flip.simulation.scaling import configured
+from flip.simulation.schedules.alerts import with_alerts
 from flip.simulation.schedules.changing import changing, tolerable
 from flip.simulation.schedules.claim_races import claim_race
 from flip.simulation.schedules.clusters import (
@@ -79,6 +80,7 @@ OUTDATED = 8_000_000  # nodes that stay on an older configuration
 FENCED_CHANGES = 9_000_000  # changes and faults while a change stops a fenced resource
 HOLD_CHANGES = 10_000_000  # changes and removals while an owner with `hold` is cut off
 PLANNED_WORK = 11_000_000  # `flip disable`, shutdowns and `vip_first`, with changes and removals
+ALERTS = 12_000_000  # `alert`, with lasting faults, relapses and faults of deliveries
 
 
 def generate(seed: int, servers: int | None = None) -> Schedule:
@@ -92,10 +94,12 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     on, nodes stay on an older configuration for minutes. From seed `FENCED_CHANGES` on, a change
     slowly stops a fenced resource, and from seed `HOLD_CHANGES` on, changes meet an owner that is
     cut off and keeps its lease. From seed `PLANNED_WORK` on, a service is disabled and its cluster
-    is shut down.
+    is shut down. From seed `ALERTS` on, the cluster sends alerts about faults that last.
 
     :param servers: the cluster size; by default, two to five at random.
     """
+    if seed >= ALERTS:
+        return with_alerts(seed, servers)
     if seed >= PLANNED_WORK:
         return _with_planned_work(seed, servers)
     if seed >= HOLD_CHANGES:

@@ -46,7 +46,7 @@ class ScheduleResult:
         neither flip nor a guard.
     :ivar simulated: the total simulated seconds.
     :ivar window_events: the kinds of event that happened while a change stopped a fenced resource.
-    :ivar reached: the features of planned work that the run has reached; see `Reached`.
+    :ivar reached: the features that the run has reached; see `Reached` and `AlertCoverage`.
     """
 
     recovery: float
@@ -109,7 +109,7 @@ def play(
             outcome = _recover(world, invariants, stops)
             if failures:
                 raise world.violation(f"a node failed: {failures[0].getTraceback()}", "Error")
-            reached = tuple(sorted(map(str, reach.features)))
+            reached = tuple(sorted(map(str, (*reach.features, *invariants.alerts.coverage))))
             return replace(outcome, window_events=tuple(sorted(window.events)), reached=reached)
         except (Violation, BadFault):
             raise
