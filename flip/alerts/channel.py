@@ -18,10 +18,10 @@ from flip.durations import backoff
 from flip.errors import DeliveryFailed
 from flip.log import Logger
 
-TIMEOUT = 30.0  # seconds for one attempt
+TIMEOUT = 25.0  # seconds for one attempt; the next one must still find a problem that lasts 30 s
 STALLED = 5.0  # seconds after which peers no longer count on an attempt
 FIRST_RETRY = 5.0  # seconds
-RETRY = 30.0  # the most seconds between the first `EAGER_ATTEMPTS`
+RETRY = 25.0  # the most seconds between the first `EAGER_ATTEMPTS`
 EAGER_ATTEMPTS = 20
 LATE_RETRY = 300.0  # seconds; a destination that reports errors may deliver nevertheless
 

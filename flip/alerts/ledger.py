@@ -16,7 +16,7 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from flip.alerts.findings import LASTING, PROMPT, Finding, Key
+from flip.alerts.findings import LASTING, PROMPT, TRANSITION, Finding, Key
 from flip.wire.alerts import Mark
 
 # By the number of times that a problem has opened. Relapses can cost 12 reports an hour, so only
@@ -91,6 +91,9 @@ class ProblemHistory:
             self.owe(self.ripe)
 
     def disappear(self, now: float) -> None:
+        has_lasted = self.since is not None and now >= self.since + TRANSITION
+        if has_lasted and self.finding.key.is_critical:  # a peer's warning does not stand for it
+            self.finding = self.finding._replace(summed_up_by=None)
         self.since = None
         self.ripe = None
         self.is_told = False

@@ -87,13 +87,21 @@ class DeliveryTests(AlertCase):
         self.expect_severities("warning")
         self.expect_severities("warning", destination="run")
 
-    def test_node_that_was_cut_off_adds_nothing_on_its_return(self):
+    def test_node_that_was_briefly_cut_off_adds_nothing_on_its_return(self):
+        self.start()
+        self.inbox.hanging.add("n0")
+        self.inject("cut n0", 25)
+        self.inbox.hanging.clear()
+        self.world.run(AFTERMATH)
+        self.expect_severities("warning", "ok")
+
+    def test_node_that_was_cut_off_reports_that_on_its_return(self):
         self.start()
         self.inbox.hanging.add("n0")
         self.inject("cut n0", 60)
         self.inbox.hanging.clear()
         self.world.run(AFTERMATH)
-        self.expect_severities("warning", "ok")
+        self.expect_severities("warning", "ok", "ok")
         assert_that(self.health("n0"), empty())
 
     def test_undelivered_report_and_the_alarm_survive_a_restart(self):
@@ -121,7 +129,7 @@ class DeliveryTests(AlertCase):
         self.inbox.hanging.add("webhook")
         test = Deferred.fromCoroutine(self.node("n0").alerts.send_test())
         self.world.run(31)
-        outcomes = {MAIL: None, "webhook": "no answer within 30 s"}
+        outcomes = {MAIL: None, "webhook": "no answer within 25 s"}
         assert_that(self.successResultOf(test), equal_to(outcomes))
         assert_that(self.reports()[0].is_test)
         assert_that(self.health("n0"), empty())

@@ -60,11 +60,11 @@ class _Obligation:
         Peers name a local problem by its node. Any problem with its code stands for `OTHERS`.
         """
         code, subject = self.occurrence.problem
-        critical = (one for one in problems if one.severity == "critical")
+        critical = (problem for problem in problems if problem.severity == "critical")
         return any(
             named.code == code
             and (named.subject in (subject, self.machine.id) or subject in (sender, OTHERS))
-            for named in (CriticalProblem.of(one.code, one.subject) for one in critical)
+            for named in (CriticalProblem.of(problem.code, problem.subject) for problem in critical)
         )
 
     def last_report(self, messages: Sequence[DeliveredReport]) -> tuple[float, float]:
@@ -130,16 +130,24 @@ class CriticalReported(Invariant):
         if machine in self._histories:
             self._histories[machine].process_changed()
         if machine.node is None:
-            self._obligations = [one for one in self._obligations if one.machine is not machine]
+            self._obligations = [
+                obligation for obligation in self._obligations if obligation.machine is not machine
+            ]
 
     def _sample(self) -> bool:
         self.world.agenda.after(SAMPLE, self._sample)
-        ongoing = [one for history in self._histories.values() for one in history.present.values()]
+        ongoing = [
+            occurrence
+            for history in self._histories.values()
+            for occurrence in history.present.values()
+        ]
         for machine, history in self._histories.items():
             begun = history.sample(ongoing)
             for destination in destination_names(machine.config):
                 self._note_delivery_fault(machine.id, destination)
-                self._obligations += (_Obligation(machine, one, destination) for one in begun)
+                self._obligations += (
+                    _Obligation(machine, occurrence, destination) for occurrence in begun
+                )
         self._obligations = list(filter(self._check, self._obligations))
         return False
 
@@ -199,7 +207,9 @@ class CriticalReported(Invariant):
         occurrence = obligation.occurrence
         yield AlertCoverage.OBLIGATION
         earlier = [
-            one for one in self.world.inbox.messages if one.time < occurrence.origin - SAMPLE
+            message
+            for message in self.world.inbox.messages
+            if message.time < occurrence.origin - SAMPLE
         ]
         previous, withdrawn = obligation.last_report(earlier)
         if previous > -math.inf:
