@@ -329,7 +329,11 @@ class Beliefs:
     def critical_problems(self) -> list[tuple[str, str]]:
         """Return the code and the subject of each critical problem of ``flip health``."""
         problems = status(self._parts)["troubles"]
-        return [(one["code"], one["subject"]) for one in problems if one["severity"] == "critical"]
+        return [
+            (problem["code"], problem["subject"])
+            for problem in problems
+            if problem["severity"] == "critical"
+        ]
 
     def pending_actions(self) -> Iterator[str]:
         """Describe everything that the node will still do without an operator."""

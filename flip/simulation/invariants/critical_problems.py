@@ -88,7 +88,9 @@ class HealthHistory:
         before = self.present
         self.present = {}
         for problem in self._problems():
-            origin = min((one.origin for one in earlier if one.problem == problem), default=now)
+            origin = min(
+                (known.origin for known in earlier if known.problem == problem), default=now
+            )
             self.present[problem] = before.get(problem) or Occurrence(problem, origin, now, now)
             self.present[problem].seen = now
         return [one for problem, one in self.present.items() if problem not in before]
