@@ -8,7 +8,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable
 
-from twisted.internet.defer import CancelledError, Deferred, TimeoutError, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
@@ -125,15 +125,18 @@ class AlertChannel:
             attempt.cancel()
 
     def _outcome(self, attempt: Deferred[None], timeout: float) -> Deferred[str | None]:
+        def timed_out(result: Failure | None, timeout: float) -> None:
+            raise DeliveryFailed(f"no answer within {timeout:.0f} s")
+
         def describe(failure: Failure) -> str:
             if isinstance(failure.value, DeliveryFailed):
                 return failure.value.details
-            if failure.check(TimeoutError, CancelledError):
-                return f"no answer within {timeout:.0f} s"
+            if failure.check(CancelledError):
+                return "cancelled"
             _log.failure("unexpected error while sending an alert", failure)
             return "an unexpected error; see the log"
 
-        return attempt.addTimeout(timeout, self._clock).addErrback(describe)
+        return attempt.addTimeout(timeout, self._clock, timed_out).addErrback(describe)
 
     def _failed(self, error: str) -> None:
         is_eager = self._failures < EAGER_ATTEMPTS

@@ -19,14 +19,15 @@ from dataclasses import dataclass, field
 from flip.alerts.findings import LASTING, PROMPT, TRANSITION, Finding, Key
 from flip.wire.alerts import Mark
 
-# By the number of times that a problem has opened. Relapses can cost 12 reports an hour, so only
-# the first hold may be shorter than `RECENT`.
-HOLDS = (15.0, 300.0, 900.0)
+HOLD = 15.0  # seconds
+# Relapses can cost 12 reports an hour, which leaves little for ends. So two ends are at least
+# `RECENT` apart, and the third needs a hold that saves two reports.
+FLAPPING_HOLD = 600.0  # seconds
 RECENT = 300.0  # seconds for which a report stands for a relapse
 SAME_RECOVERY = 15.0  # problems that disappear within this many seconds end in one report
 REJOINING = 5.0  # seconds for a node that was cut off to learn what its peers have reported
 END_ADVERTISED = 60.0  # seconds
-FORGOTTEN = 3600.0  # seconds of absence after which a problem has the first hold again
+FORGOTTEN = 900.0  # seconds after its end, from which a problem starts afresh
 REMINDER = 86400.0  # seconds
 
 
@@ -42,6 +43,7 @@ class ProblemHistory:
     :ivar sent: when this node last reported it as open; None if only peers have.
     :ivar reminded: when any node is known to have done so.
     :ivar ended: when this node reported its end.
+    :ivar closed: when any node last did so.
     :ivar marks: those of the peers, which last changed at `marks_changed`.
     """
 
@@ -56,6 +58,7 @@ class ProblemHistory:
     sent: float | None = None
     reminded: float = 0.0
     ended: float | None = None
+    closed: float | None = None
     marks: frozenset[Mark] = frozenset()
     marks_changed: float = -math.inf
 
@@ -64,8 +67,14 @@ class ProblemHistory:
         return self.since is not None
 
     @property
-    def hold(self) -> float:
-        return HOLDS[min(max(self.openings, 1), len(HOLDS)) - 1]
+    def damped_until(self) -> float:
+        """The time before which no report may say that the problem is over."""
+        earlier_ends = self.openings - self.is_open
+        if self.closed is None or not earlier_ends:
+            return -math.inf
+        if earlier_ends == 1:
+            return self.closed + RECENT
+        return self.seen + FLAPPING_HOLD
 
     @property
     def is_left_to_peer(self) -> bool:
@@ -111,13 +120,14 @@ class ProblemHistory:
         self.owed = None
         self.ended = None
 
-    def close(self) -> None:
+    def close(self, now: float) -> None:
         if self.owed is not None:  # one report has had both its beginning and its end
             self.openings += 1
         self.is_open = False
         self.is_told = False
         self.owed = None
         self.sent = None
+        self.closed = now
 
     def hear(self, marks: frozenset[Mark], now: float) -> None:
         """Take over what the peers have reported."""
@@ -126,7 +136,7 @@ class ProblemHistory:
             self.marks = marks
             self.marks_changed = now
         if has_just_ended and (self.is_open or not self.is_present):
-            self.close()
+            self.close(now)
         if marks - {Mark.ENDED} and (self.is_present or self.owed is not None):
             self.open(now)
         if Mark.TOLD in marks and self.is_present:
@@ -155,7 +165,7 @@ class ProblemHistory:
         is_present_somewhere = self.is_present or Mark.TOLD in self.marks
         if not self.is_open or is_present_somewhere or self.is_left_to_peer:
             return math.inf
-        return max(self.seen + self.hold, self.marks_changed)
+        return max(self.seen + HOLD, self.damped_until, self.marks_changed)
 
     def mark(self, now: float) -> Mark | None:
         """Return what this node advertises of the problem, if anything."""
@@ -174,7 +184,7 @@ class ReportDraft:
     :ivar recurring: open problems that are absent at the moment.
     :ivar context: present problems that are listed, but do not count as reported.
     :ivar news: the keys that the destination has not been told of.
-    :ivar has_repetition: whether a present problem has had an end reported before.
+    :ivar has_repetition: whether the end of a present problem may be reported late.
     """
 
     time: float
@@ -219,7 +229,7 @@ class AlertLedger:
             if entry.is_present:
                 entry.disappear(now)
             is_settled = not entry.is_open and entry.owed is None
-            if is_settled and (not entry.openings or now >= entry.seen + FORGOTTEN):
+            if is_settled and (entry.closed is None or now >= entry.closed + FORGOTTEN):
                 del self.entries[key]
 
     def note_failure(self, finding: Finding, now: float) -> None:
@@ -267,8 +277,7 @@ class AlertLedger:
                 section.append(entry.finding)
                 if not entry.is_open or entry.news_at(turn=0.0) <= now:
                     draft.news.add(key)
-            earlier_openings = entry.openings - entry.is_open
-            if section is draft.present and earlier_openings:
+            if section is draft.present and entry.damped_until > now:
                 draft.has_repetition = True
         return draft
 
@@ -284,7 +293,7 @@ class AlertLedger:
                 entry.sent = time - RECENT  # a mere warning does not stand for a critical relapse
         for finding in draft.ended:
             entry = self._entry(finding, time)
-            entry.close()
+            entry.close(time)
             entry.ended = time
             if entry.seen > time and not entry.is_present:  # it has come and gone again meanwhile
                 entry.owe(entry.seen + PROMPT)
@@ -308,10 +317,7 @@ def _section(draft: ReportDraft, entry: ProblemHistory) -> list[Finding] | None:
     if entry.is_present:
         is_reported = entry.is_open or entry.owed is not None or entry.finding.is_failure
         return draft.present if is_reported else draft.context
-    if entry.owed is not None:
-        return draft.recurring if entry.openings else draft.ended
-    if entry.ends_at() == math.inf:
+    if entry.owed is None and entry.ends_at() == math.inf:
         return None
-    # The first hold only groups ends, so a report that is sent anyway need not wait for it.
-    is_over = entry.openings <= 1 or entry.ends_at() <= draft.time
-    return draft.ended if is_over else draft.recurring
+    # `HOLD` only groups ends, so a report that is sent anyway need not wait for it.
+    return draft.ended if entry.damped_until <= draft.time else draft.recurring

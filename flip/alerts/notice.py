@@ -6,7 +6,7 @@ import math
 from collections import defaultdict
 from collections.abc import Sequence
 
-from flip.alarms import Severity
+from flip.alarms import AlarmCode, Severity
 from flip.alerts.channel import AlertChannel
 from flip.alerts.ledger import RECENT
 from flip.alerts.marks import own_marks
@@ -22,7 +22,11 @@ def own_notice(channels: Sequence[AlertChannel], setting: bytes, node: str, now:
     undelivered: set[tuple[str, bool]] = set()
     places_by_marks = defaultdict[bytes, int](int)
     for place, channel in enumerate(channels):
-        present = {key: entry for key, entry in channel.ledger.entries.items() if entry.is_present}
+        present = {
+            key: entry
+            for key, entry in channel.ledger.entries.items()
+            if entry.is_present and key.code != AlarmCode.ALERT_FAILED  # `failing` says that
+        }
         reported = (key.severity for key, entry in present.items() if entry.sent is not None)
         severity = max([severity, *reported])
         if channel.is_failing:

@@ -32,6 +32,7 @@ class StoredProblem(msgspec.Struct, frozen=True, omit_defaults=True):
     is_told: bool = False
     sent: float | None = None
     seen: float = 0.0
+    closed: float | None = None
 
 
 class StoredChannel(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -55,7 +56,7 @@ class StoredChannel(msgspec.Struct, frozen=True, omit_defaults=True):
 def milestones(ledger: AlertLedger) -> list[object]:
     """Return what differs whenever a ledger has to be stored again."""
     return [
-        (key, entry.owed, entry.sent, entry.is_told, entry.openings)
+        (key, entry.owed, entry.sent, entry.is_told, entry.openings, entry.closed)
         for key, entry in ledger.entries.items()
         if _is_kept(entry)
     ]
@@ -93,6 +94,7 @@ def _stored(entry: ProblemHistory, wall_offset: float) -> StoredProblem:
         is_told=entry.is_told,
         sent=None if entry.sent is None else entry.sent + wall_offset,
         seen=entry.seen + wall_offset,
+        closed=None if entry.closed is None else entry.closed + wall_offset,
     )
 
 
@@ -109,6 +111,8 @@ def _restored(stored: StoredProblem, now: float, wall_offset: float) -> ProblemH
     entry = ProblemHistory(
         finding, seen=min(now, stored.seen - wall_offset), openings=stored.openings
     )
+    if stored.closed is not None:
+        entry.closed = min(now, stored.closed - wall_offset)
     if stored.sent is not None:
         entry.is_open = True
         entry.is_told = stored.is_told

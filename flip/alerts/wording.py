@@ -10,7 +10,7 @@ from dataclasses import dataclass, replace
 from flip.abbreviation import LISTED, few
 from flip.alarms import AlarmCode, Severity, with_remedy
 from flip.alerts.findings import Finding
-from flip.alerts.ledger import HOLDS, ReportDraft
+from flip.alerts.ledger import FLAPPING_HOLD, ReportDraft
 from flip.alerts.report import Report, ReportedEvent, ReportedProblem, ReportSeverity, Served
 from flip.escaping import escape_line
 from flip.journal.journal import Event
@@ -81,10 +81,12 @@ def compose(
     if served == "yes" and Severity.CRITICAL in elsewhere.values():
         served = "unknown"  # only a paused owner knows that its service is down
     events = _events(situation)
-    cause = _cause(draft, problems, me) or f"alerts from {me} are delivered again"
+    cause = _cause(draft, me) or f"alerts from {me} are delivered again"
     if elsewhere:
         cause += f"; problems remain on {few(sorted(elsewhere), NAMED)}"
     clients = _clients(served, unserved, owners, me)
+    if served == "yes" and any(situation.status["members"][id]["paused"] for id in owners):
+        clients += " (not verified, because of a pause)"
     if next_owners := _next_owners(draft):
         clients += f" YET, but starting on {few(next_owners, NAMED)}"
     subject = f"{severity.name}: {clients}; {cause}"
@@ -140,7 +142,7 @@ def _urgency(finding: Finding, draft: ReportDraft) -> tuple[int, ...]:
     return not key.is_critical, key not in draft.news, rank, finding.patience is None
 
 
-def _cause(draft: ReportDraft, problems: Sequence[Finding], me: str) -> str | None:
+def _cause(draft: ReportDraft, me: str) -> str | None:
     """Return the part of the subject that names what has happened, if anything has."""
 
     def first(findings: Sequence[Finding]) -> str:
@@ -149,15 +151,20 @@ def _cause(draft: ReportDraft, problems: Sequence[Finding], me: str) -> str | No
         down = [finding for finding in findings if finding.code == AlarmCode.NODE_DOWN]
         return f"{_summary(down[0], me)}; {text}" if down and worst.key.is_critical else text
 
-    if draft.is_critical:
-        return first(problems)
-    if any(finding.key in draft.news for finding in draft.present):
-        return first(draft.present)
-    if any(finding.key in draft.news for finding in draft.recurring):
-        return f"recurring: {first(draft.recurring)}"
-    if draft.ended:
-        is_unreported = all(finding.key in draft.news for finding in draft.ended)
-        return f"{'recovered from' if is_unreported else 'resolved'}: {first(draft.ended)}"
+    sections = {"": draft.present, "recurring: ": draft.recurring, "recovered from: ": draft.ended}
+    news = {
+        label: [finding for finding in findings if finding.key in draft.news]
+        for label, findings in sections.items()
+    }
+    for label, findings in news.items():
+        if any(finding.key.is_critical for finding in findings):
+            return label + first(findings)
+    resolved = [finding for finding in draft.ended if finding.key not in draft.news]
+    if resolved and not news[""]:
+        return f"{'partly ' if draft.is_critical else ''}resolved: {first(resolved)}"
+    for label, findings in news.items():
+        if findings:
+            return label + first(findings)
     if draft.present or draft.recurring:
         return f"still open: {first(draft.present or draft.recurring)}"
     return None
@@ -230,8 +237,8 @@ def _footer(
         lines.append("A critical report follows within 45 s unless that start succeeds.")
     if draft.recurring or draft.has_repetition:
         lines.append(
-            "A problem has recurred. Short relapses are not reported, and its end only after"
-            f" {HOLDS[1] / 60:.0f} to {HOLDS[-1] / 60:.0f} quiet minutes."
+            "A problem has recurred. Short relapses are not reported, and its end up to"
+            f" {FLAPPING_HOLD / 60:.0f} minutes late."
         )
     if earlier_error is not None:
         lines.append(f"This report may be late or a duplicate. Earlier attempt: {earlier_error}")

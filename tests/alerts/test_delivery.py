@@ -24,6 +24,22 @@ class DeliveryTests(AlertCase):
         assert_that(codes(report.ended), equal_to(["tls-unusable"]))
         assert_that(self.health("n0"), empty())
 
+    def test_late_report_leads_with_the_outage(self):
+        self.start()
+        self.inject("fail-check n0", 3, then=20)
+        self.inbox.refusing.add(MAIL)
+        self.inject("fail-check n0,n1,n2", 30, then=5)
+        self.inbox.refusing.clear()
+        self.world.run(30)
+        assert_that(self.reports()[1].subject, contains_string("recovered from: ip: the service"))
+
+    def test_subject_names_what_is_new_during_an_outage(self):
+        self.start()
+        self.inbox.refusing.add("n0")
+        self.inject("fail-check n0,n1,n2", then=70)
+        _, second = self.expect_severities("critical", "critical")
+        assert_that(second.subject, contains_string("NOT SERVED; n0 cannot deliver alerts"))
+
     def test_each_destination_counts_for_itself(self):
         self.start(webhook=WEBHOOK)
         self.inbox.refusing.add(MAIL)

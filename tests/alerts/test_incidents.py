@@ -177,6 +177,13 @@ class PlannedWorkTests(AlertCase):
         self.inject("pause b", then=360)
         self.expect_severities()
 
+    def test_report_does_not_vouch_for_a_paused_owner(self):
+        self.start()
+        self.inject("pause n0")
+        self.inject("reboot n2", then=15)
+        (report,) = self.expect_severities("warning")
+        assert_that(report.subject, contains_string("served by n0 (not verified"))
+
     def test_stop_that_does_not_end_is_reported_after_five_minutes(self):
         self.start("pair")
         self.inject("leave a", 330, then=AFTERMATH)

@@ -16,7 +16,7 @@ from flip.wire.alerts import Mark
 OUTAGE = Finding(outage("ip"), "unserved", "ip: no node serves 192.0.2.10")
 DOWN = Finding(absence("n0"), "node-down", "n0 is down")
 DAY = 86400
-PERIODS = st.sampled_from([1, 9, 11, 16, 21, 31, 60, 290, 301, 901])
+PERIODS = st.sampled_from([1, 9, 11, 16, 21, 31, 60, 290, 301, 601, 1300])
 RHYTHMS = st.lists(st.tuples(PERIODS, PERIODS), min_size=1, max_size=5)
 
 
@@ -50,6 +50,8 @@ class RhythmTests(SynchronousTestCase):
     @settings(max_examples=60)
     @given(RHYTHMS)
     @example([(11, 16), (11, 301), *[(290, 1)] * 14])
+    @example([(11, 16), (11, 301), (11, 301), *[(290, 1)] * 14])
+    @example([(11, 16), (11, 301), (11, 601), *[(290, 1)] * 14])
     @example([(31, 16)])
     @example([(11, 16), (11, 121), *[(290, 1)] * 14])
     def test_every_lasting_outage_is_told_with_at_most_15_reports_an_hour(self, rhythm):
@@ -104,9 +106,15 @@ class LedgerTests(SynchronousTestCase):
         self.reporter.run(30, DOWN, OUTAGE)
         assert_that([draft.is_critical for draft in self.reporter.drafts[-2:]], equal_to([0, 1]))
 
-    def test_recurrence_is_forgotten_after_an_hour(self):
+    def test_second_incident_ends_promptly_after_five_minutes(self):
+        for _ in range(2):
+            self.reporter.run(60, OUTAGE)
+            self.reporter.run(240)
+        assert_that(self.reporter.times(), equal_to([10, 75, 310, 375]))
+
+    def test_recurrence_is_forgotten_after_15_minutes(self):
         self.reporter.run(20, OUTAGE)
-        self.reporter.run(4500)
+        self.reporter.run(1300)
         assert_that(self.reporter.ledger.entries, empty())
 
     def test_shorter_patience_does_not_end_in_the_past(self):
