@@ -23,7 +23,8 @@ HOLD = 15.0  # seconds
 # Relapses can cost 12 reports an hour, which leaves little for ends. So two ends are at least
 # `RECENT` apart, and the third needs a hold that saves two reports.
 FLAPPING_HOLD = 600.0  # seconds
-RECENT = 300.0  # seconds for which a report stands for a relapse
+RECENT = 300.0  # seconds for which a report stands for a critical relapse
+RECENT_WARNING = 600.0  # the same for a warning
 SAME_RECOVERY = 15.0  # problems that disappear within this many seconds end in one report
 REJOINING = 5.0  # seconds for a node that was cut off to learn what its peers have reported
 END_ADVERTISED = 60.0  # seconds
@@ -40,6 +41,7 @@ class ProblemHistory:
     :ivar ripe: when that occurrence is news; None if it never is.
     :ivar owed: when its first report was or will be due, even if it is absent by then.
     :ivar is_told: whether any node has reported its present occurrence.
+    :ivar openings: how often it has opened; from the second time on, relapses count too.
     :ivar sent: when this node last reported it as open; None if only peers have.
     :ivar reminded: when any node is known to have done so.
     :ivar ended: when this node reported its end.
@@ -77,6 +79,13 @@ class ProblemHistory:
         return self.seen + FLAPPING_HOLD
 
     @property
+    def recent_until(self) -> float:
+        """The time until which this node's last report stands for a relapse."""
+        if self.sent is None:
+            return -math.inf
+        return self.sent + (RECENT if self.finding.key.is_critical else RECENT_WARNING)
+
+    @property
     def is_left_to_peer(self) -> bool:
         """Whether a peer will send the reminders and the end."""
         return self.sent is None and bool(self.marks - {Mark.ENDED})
@@ -86,6 +95,8 @@ class ProblemHistory:
         before = self.finding.patience
         if self.since is None:
             self.since = began
+            if self.is_open and self.openings > 1:  # it is back for at least the third time
+                self.openings += 1
         if finding.patience is None:
             self.ripe = None
         elif self.ripe is None or before is None:
@@ -158,7 +169,7 @@ class ProblemHistory:
         if self.since is None or self.ripe is None or self.is_told or Mark.RECENT in self.marks:
             return math.inf
         time = max(self.ripe, self.since + LASTING, self.marks_changed) + turn
-        return time if self.sent is None else max(time, self.sent + RECENT)
+        return max(time, self.recent_until)
 
     def ends_at(self) -> float:
         """Return when the problem ends, if this node is to report that."""
@@ -174,7 +185,7 @@ class ProblemHistory:
             return Mark.ENDED if has_just_ended else None
         if self.is_told:
             return Mark.TOLD
-        return Mark.RECENT if now < self.sent + RECENT else Mark.OPEN
+        return Mark.RECENT if now < self.recent_until else Mark.OPEN
 
 
 @dataclass(slots=True)

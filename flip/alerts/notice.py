@@ -8,7 +8,6 @@ from collections.abc import Sequence
 
 from flip.alarms import AlarmCode, Severity
 from flip.alerts.channel import AlertChannel
-from flip.alerts.ledger import RECENT
 from flip.alerts.marks import own_marks
 from flip.wire.alerts import Notice
 
@@ -51,8 +50,7 @@ def next_change(channels: Sequence[AlertChannel], now: float) -> float:
     for channel in channels:
         times.append(channel.stalls_at)
         for entry in channel.ledger.entries.values():
-            if entry.sent is not None:
-                times.append(entry.sent + RECENT)
+            times.append(entry.recent_until)
             if channel.is_failing:
                 times.append(entry.news_at(turn=0.0))
     return min((time for time in times if time > now), default=math.inf)

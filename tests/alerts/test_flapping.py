@@ -21,5 +21,8 @@ class FlappingTests(AlertCase):
     def test_outage(self):
         self.flap("fail-check n0,n1,n2", 35, 25)
 
+    def test_link(self):
+        self.flap("link n0", 30, 30)
+
     def test_host(self):
         self.flap("reboot n0", 40, 40)

@@ -52,6 +52,7 @@ class RhythmTests(SynchronousTestCase):
     @example([(11, 16), (11, 301), *[(290, 1)] * 14])
     @example([(11, 16), (11, 301), (11, 301), *[(290, 1)] * 14])
     @example([(11, 16), (11, 301), (11, 601), *[(290, 1)] * 14])
+    @example([(11, 16), (290, 1), (31, 16), *[(290, 1)] * 14])
     @example([(31, 16)])
     @example([(11, 16), (11, 121), *[(290, 1)] * 14])
     def test_every_lasting_outage_is_told_with_at_most_15_reports_an_hour(self, rhythm):
