@@ -39,6 +39,7 @@ class Notice(msgspec.Struct, array_like=True, frozen=True):
     :ivar severity: that of the worst present problem that it has reported.
     :ivar undelivered: present problems that it cannot report: their code, and if they are critical.
     :ivar marks: the results of `pack_marks`, each after the destinations that it applies to.
+    :ivar healed: the codes of critical problems that ended before the member could report them.
     """
 
     setting: bytes
@@ -46,6 +47,7 @@ class Notice(msgspec.Struct, array_like=True, frozen=True):
     severity: Severity = Severity.OK
     undelivered: tuple[tuple[str, bool], ...] = ()
     marks: tuple[tuple[Places, bytes], ...] = ()
+    healed: tuple[str, ...] = ()
 
     def delivers(self, place: int) -> bool:
         """Return whether the member can deliver to a destination, as far as it knows."""
