@@ -8,8 +8,11 @@ from flip.alarms import AlarmCode
 from flip.alerts.findings import Finding, Key, absence, outage, service_failure
 from flip.config import Config
 from flip.journal.journal import Event
-from flip.membership.roster import Roster
+from flip.membership.roster import Change, Roster
+from flip.monitoring.history.membership_log import is_unannounced_restart
+from flip.wire.alerts import decode_notice
 from flip.wire.eligibility import has_failing_check
+from flip.wire.messages import Record
 
 # The reasons for a move whose cause has an event of its own, which may be much earlier.
 _REPORTED_REASONS = ("down", "confirmed-down", "restarted", "check", "penalty", "double")
@@ -50,6 +53,23 @@ def _named_failure(event: Event, config: Config) -> Finding | None:
             message = f"{about.system}: the service worked on no node"
             return _failure(outage(about.system), message, about.code)
     return None
+
+
+def peer_failures(change: Change) -> Iterator[Finding]:
+    """Yield the past failures that a change of a peer's record shows."""
+    id = change.member
+    if is_unannounced_restart(change):  # the event `restarted` also follows `flip restart`
+        yield crash_of(id)
+    if change.record_before is None or change.record is None:
+        return
+    for code in sorted(_healed(change.record) - _healed(change.record_before)):
+        message = f"{id} had the problem '{code}', and could not report it itself"
+        yield _failure(Key(code, id, is_critical=True), message)
+
+
+def _healed(record: Record) -> set[str]:
+    notice = decode_notice(record.alerts)
+    return set() if notice is None else set(notice.healed)
 
 
 def crash_of(node: str) -> Finding:

@@ -259,6 +259,13 @@ class AlertLedger:
             if summary is not None and not entry.is_present and marks.get(summary):
                 entry.owed = None
 
+    def doubt_critical_reports(self) -> None:
+        """Let no report so far stand for a critical problem; its end may have been sent since."""
+        for key, entry in self.entries.items():
+            if key.is_critical and entry.sent is not None:
+                entry.is_told = False
+                entry.sent -= RECENT
+
     def owes(self, key: Key) -> bool:
         """Return whether the first report of a problem is outstanding."""
         return key in self.entries and self.entries[key].owed is not None

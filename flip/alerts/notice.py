@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 
 from flip.alarms import AlarmCode, Severity
 from flip.alerts.channel import AlertChannel
+from flip.alerts.ledger import AlertLedger
 from flip.alerts.marks import own_marks
 from flip.wire.alerts import Notice
 
@@ -19,6 +20,7 @@ def own_notice(channels: Sequence[AlertChannel], setting: bytes, node: str, now:
     failing = 0
     severity = Severity.OK
     undelivered: set[tuple[str, bool]] = set()
+    healed: set[str] = set()
     places_by_marks = defaultdict[bytes, int](int)
     for place, channel in enumerate(channels):
         present = {
@@ -32,6 +34,7 @@ def own_notice(channels: Sequence[AlertChannel], setting: bytes, node: str, now:
             failing |= 1 << place
             due = (key for key, entry in present.items() if entry.news_at(turn=0.0) <= now)
             undelivered.update((key.code, key.is_critical) for key in due)
+            healed.update(_healed_codes(channel.ledger))
         elif marks := own_marks(channel.ledger, node, now):
             places_by_marks[marks] |= 1 << place
     critical_first = sorted(undelivered, key=lambda problem: (not problem[1], problem[0]))
@@ -41,7 +44,15 @@ def own_notice(channels: Sequence[AlertChannel], setting: bytes, node: str, now:
         severity,
         undelivered=tuple(critical_first[:MOST_UNDELIVERED]),
         marks=tuple((places, marks) for marks, places in places_by_marks.items()),
+        healed=tuple(sorted(healed)[:MOST_UNDELIVERED]),
     )
+
+
+def _healed_codes(ledger: AlertLedger) -> Iterator[str]:
+    for key, entry in ledger.entries.items():
+        is_owed = entry.owed is not None and entry.finding.summed_up_by is None
+        if key.is_critical and is_owed and not entry.is_present:
+            yield key.code
 
 
 def next_change(channels: Sequence[AlertChannel], now: float) -> float:

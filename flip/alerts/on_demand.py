@@ -59,7 +59,9 @@ class OnDemandAlerts:
         service = self._load()
         if self._is_restart:
             service.awaits_quorum_until = self._inherited.awaits_quorum_until
-        elif previous_run_crashed(node.journal, node.config.id):
+            return
+        service.note_downtime()
+        if previous_run_crashed(node.journal, node.config.id):
             service.note_crash()
         else:
             service.awaits_quorum_until = node.started + PLANNED_WORK

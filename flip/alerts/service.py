@@ -16,7 +16,7 @@ from twisted.internet.task import deferLater
 from flip.alarms import AlarmCode
 from flip.alerts import storage
 from flip.alerts.channel import TIMEOUT, AlertChannel
-from flip.alerts.failure_events import crash_of, failures_of
+from flip.alerts.failure_events import crash_of, failures_of, peer_failures
 from flip.alerts.findings import Finding, absence
 from flip.alerts.last_stop import abandoned, owes_last_report
 from flip.alerts.marks import peer_marks
@@ -29,7 +29,6 @@ from flip.journal.journal import Event
 from flip.membership.roster import Change, State
 from flip.monitoring.assessment.status_types import NodeStatus
 from flip.monitoring.history.events import PAGE
-from flip.monitoring.history.membership_log import is_unannounced_restart
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import is_removed_node, status
 from flip.timers import Timers
@@ -41,7 +40,7 @@ POLL = 30.0  # seconds between reviews while nothing changes
 UNSETTLED_POLL = 4.0  # the same while the mere passing of time can make the node critical
 EXIT_LIMIT = 5.0  # seconds by which alerts delay a stop at most
 EXIT_TURN = 0.5  # seconds for each node that stops at the same time, and may report first
-JUST_LEFT = 60.0  # seconds for which the marks of a peer count after it has left
+JUST_LEFT = 15.0  # seconds for which the marks of a peer count after it has left
 _LATENESS = 0.01  # seconds; a timer may fire just before its time
 
 
@@ -88,6 +87,12 @@ class AlertService:
         self._changed_at = None
         self._publish()
         self._changed()
+
+    def note_downtime(self) -> None:
+        """Report critical problems anew, because this node has not been running for a while."""
+        for channel in self._channels.values():
+            channel.ledger.doubt_critical_reports()
+        self._publish()
 
     def note_crash(self) -> None:
         """Report that the previous run has crashed, unless a peer does."""
@@ -158,12 +163,16 @@ class AlertService:
             channel.ledger.note_failure(failure, self._now())
 
     def _member_changed(self, change: Change) -> None:
-        # The event `restarted` does not tell a crash from `flip restart`.
-        if change.member != self._node.config.id and is_unannounced_restart(change):
-            self._note_failure(crash_of(change.member))
+        if change.member != self._node.config.id:
+            for failure in peer_failures(change):
+                for channel in self._channels.values():
+                    # If the destination is down for both nodes, the peer will report it itself.
+                    if not (failure.key.is_critical and channel.is_failing):
+                        channel.ledger.note_failure(failure, self._now())
         has_just_left = change.state is State.LEFT and change.state_before is not State.LEFT
         if has_just_left and change.record_before is not None:
             self._left_at[change.member] = self._now()
+            self._timers.start(JUST_LEFT, self._changed)
         self._changed()
 
     def _changed(self) -> None:

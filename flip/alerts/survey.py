@@ -127,6 +127,8 @@ class ProblemSurvey:
         is_ready = self._status["in_touch"] and self._status["settled"]
         if self._status["uptime"] < REDISCOVERY and not (is_ready and key.code in CAUSES):
             return True
+        if key.code == AlarmCode.NO_QUORUM and not key.subject:
+            return not self._status["in_touch"]  # the health of a stopping node omits it
         if key.is_local or key.is_critical or finding.node == self._me:
             return False
         is_about_peer = finding.node in self._status["members"]

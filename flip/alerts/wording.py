@@ -83,14 +83,14 @@ def compose(
     events = _events(situation)
     cause = _cause(draft, me) or f"alerts from {me} are delivered again"
     if elsewhere:
-        cause += f"; problems remain on {few(sorted(elsewhere), NAMED)}"
+        cause += f"; see also the reports of {few(sorted(elsewhere), NAMED)}"
     clients = _clients(served, unserved, owners, me)
     if served == "yes" and any(situation.status["members"][id]["paused"] for id in owners):
         clients += " (not verified, because of a pause)"
     if next_owners := _next_owners(draft):
         clients += f" YET, but starting on {few(next_owners, NAMED)}"
     subject = f"{severity.name}: {clients}; {cause}"
-    remaining = (f"{id} still has a problem that it has reported" for id in elsewhere)
+    remaining = (f"a problem that {id} has reported is still open" for id in elsewhere)
     lines = [
         *_section("Problems", [*(_line(finding, me) for finding in problems), *remaining]),
         *_section("Recurring, but absent now", (_line(past, me) for past in draft.recurring)),

@@ -81,6 +81,12 @@ class CrashTests(AlertCase):
         reports = self.expect_severities("warning", "ok")
         assert_that([report.node for report in reports], equal_to(["n0", "n1"]))
 
+    def test_stop_of_the_sender_hardly_delays_the_end(self):
+        self.start()
+        self.inject("fail-check n0,n1,n2", 20, then=6)
+        self.inject("leave n0", then=25)
+        assert_that(codes(self.reports()[-1].ended), has_item("service-down"))
+
     def test_node_without_quorum_declares_no_peer_recovered(self):
         self.start()
         self.inject("fail-check n1", then=20)
@@ -144,7 +150,7 @@ class FailureTests(AlertCase):
         self.inject("fail-check n0", 20, then=AFTERMATH)
         first, _, last = self.expect_severities("warning", "warning", "warning")
         assert_that(first.subject, contains_string("on n2: the certificate has expired"))
-        assert_that(last.subject, contains_string("problems remain on n2"))
+        assert_that(last.subject, contains_string("see also the reports of n2"))
 
     def test_size_of_the_cluster_delays_no_report(self):
         self.start(larger(7, 7))

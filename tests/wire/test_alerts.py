@@ -14,7 +14,9 @@ NOTICE = Notice(b"abcd", 0b10, Severity.WARNING, marks=((0b01, pack_marks([(TAG,
 
 class NoticeTests(SynchronousTestCase):
     def test_format(self):
-        assert_that(encode_notice(NOTICE).hex(), equal_to("96c40461626364020190919201c404ba4c7ef690"))
+        assert_that(
+            encode_notice(NOTICE).hex(), equal_to("96c40461626364020190919201c404ba4c7ef690")
+        )
 
     def test_marks_apply_to_their_destinations(self):
         notice = decode_notice(encode_notice(NOTICE))

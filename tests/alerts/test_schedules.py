@@ -1,0 +1,26 @@
+"""Random schedules that break the invariant `CriticalReported` without a certain rule."""
+
+from hamcrest import assert_that, has_item
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.simulation.invariants.alerts import AlertCoverage
+from flip.simulation.schedules.generator import generate
+from flip.simulation.schedules.play import play
+
+
+class AlertScheduleTests(SynchronousTestCase):
+    def check(self, seed):
+        assert_that(play(generate(seed)).reached, has_item(AlertCoverage.OBLIGATION))
+
+    def test_stopping_node_does_not_report_that_quorum_is_back(self):
+        self.check(12_001_040)
+
+    def test_power_failure_loses_the_record_of_a_reported_end(self):
+        self.check(12_001_419)
+
+    def test_peer_reports_a_loss_of_quorum_that_has_healed(self):
+        self.check(12_001_132)
+        self.check(12_001_434)
+
+    def test_attempt_that_hangs_does_not_hide_a_short_outage(self):
+        self.check(12_000_536)
