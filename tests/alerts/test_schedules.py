@@ -22,5 +22,8 @@ class AlertScheduleTests(SynchronousTestCase):
         self.check(12_001_132)
         self.check(12_001_434)
 
+    def test_other_side_of_a_partition_ends_only_its_own_lack_of_quorum(self):
+        self.check(12_002_207)
+
     def test_attempt_that_hangs_does_not_hide_a_short_outage(self):
         self.check(12_000_536)

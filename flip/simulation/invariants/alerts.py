@@ -6,6 +6,7 @@ Its times are those of docs/guarantees.md, so it imports none from `flip.alerts`
 from __future__ import annotations
 
 import math
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -100,6 +101,7 @@ class CriticalReported(Invariant):
       or a running peer with a direct and lossless link to it. A frozen node has no such peers.
     - If the node itself has been unable to deliver, and the problem is over, a report of any
       severity is enough, even one of its end.
+    - A report from a peer that has no link to the node withdraws none from the node's own side.
     - A node whose deliveries have failed for `LONG_FAILURE` is unable for 5 more minutes.
 
     Health is sampled every second, and only once a configuration has `alert`.
@@ -112,6 +114,9 @@ class CriticalReported(Invariant):
         self.coverage: set[AlertCoverage] = set()
         self._histories: dict[Machine, HealthHistory] = {}
         self._obligations: list[_Obligation] = []
+        # By node: the reports of the senders that were linked to it at that time.
+        self._own_side = defaultdict[str, list[DeliveredReport]](list)
+        self._sorted_reports = 0
         # Both by node and destination.
         self._failing_since: dict[tuple[str, str], float] = {}
         self._unable_until: dict[tuple[str, str], float] = {}
@@ -136,6 +141,7 @@ class CriticalReported(Invariant):
 
     def _sample(self) -> bool:
         self.world.agenda.after(SAMPLE, self._sample)
+        self._sort_reports()
         ongoing = [
             occurrence
             for history in self._histories.values()
@@ -150,6 +156,15 @@ class CriticalReported(Invariant):
                 )
         self._obligations = list(filter(self._check, self._obligations))
         return False
+
+    def _sort_reports(self) -> None:
+        messages = self.world.inbox.messages
+        for message in messages[self._sorted_reports :]:
+            sender = message.report.node
+            for id in self.world.machines:
+                if id == sender or self.truth.mutual(id, sender):
+                    self._own_side[id].append(message)
+        self._sorted_reports = len(messages)
 
     def _note_delivery_fault(self, id: str, destination: str) -> None:
         now = self.world.now
@@ -188,7 +203,10 @@ class CriticalReported(Invariant):
         is_lasting = occurrence.seen - occurrence.began > LASTING - SAMPLE / 2
         if not is_lasting:
             return is_present
-        covered_until = _covered_until(occurrence, reported, withdrawn)
+        covered_until = max(
+            _covered_until(occurrence, reported, withdrawn),
+            _covered_until(occurrence, *obligation.last_report(self._own_side[machine.id])),
+        )
         self.coverage.update(self._reached(obligation, reported))
         if occurrence.seen < covered_until:
             return is_present
