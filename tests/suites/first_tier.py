@@ -34,7 +34,7 @@ FIRST_TIER = (
     "tests.cluster.test_two_nodes",
     "tests.cluster.test_vip_expiry",
     # The guarantees, on real nodes.
-    "tests.end_to_end.test_alerts",
+    "tests.end_to_end.test_alert_setting",
     "tests.end_to_end.test_exclusive.DaemonTests",
     "tests.end_to_end.test_fence",
     "tests.network.test_cluster",
