@@ -1,5 +1,6 @@
 """docs/guides/containers.md, typed as it is printed, while a client pings the VIP."""
 
+import json
 import re
 import sys
 from contextlib import contextmanager
@@ -9,12 +10,14 @@ from unittest import SkipTest
 
 from hamcrest import assert_that, contains_string, equal_to, is_not, less_than
 
+from benchmarks.alerts import webhook
+from flip.config.parsing.document import parse
 from tests.container.base import BASE_IMAGE
 from tests.container.engines import GUIDE, ContainerHost
 from tests.hosts import connections
 from tests.hosts.cluster import ENABLE, INSTALL, ClusterCase, report
 from tests.hosts.draining import assert_connections_survive, with_draining
-from tests.hosts.machines import ROOT, Network, output
+from tests.hosts.machines import GATEWAY, ROOT, Network, output
 from tests.hosts.pip_install import copy_checkout
 from tests.hosts.traffic import Pings
 from tests.proxy_guide import step
@@ -144,6 +147,27 @@ class PairTests(ContainerCase):
             host.run(f"EDITOR='cp {edited}'\n{commands('flip reload')}")
         self.wait_until_settled()
         assert_connections_survive(self.lan, self.nodes, flip="docker exec flip flip")
+
+    def test_alerts_reach_a_mail_server_and_a_webhook(self):
+        require("aiosmtpd")
+        mail, posts = self.lan.directory / "mail", self.lan.directory / "posts"
+        self.lan.spawn("aiosmtpd", "-nl", f"{GATEWAY}:25", "-c", "aiosmtpd.handlers.Mailbox", mail)
+        self.lan.spawn(sys.executable, "-I", webhook.__file__, "80", "200", posts)
+        self.set_up_pair()
+        settings, _ = parse(self.web1.run("docker exec flip cat /etc/flip/flip.json").encode())
+        settings["alert"] = {"mail": "ops", "smtp": GATEWAY, "webhook": f"http://{GATEWAY}/"}
+        edited = self.lan.shared / "edited.json"
+        edited.write_text(json.dumps(settings))
+        self.web1.run(f"EDITOR='cp {edited}'\n{commands('flip reload')}")
+        self.wait_for_success(self.web2, "docker exec flip flip test-notify")
+
+        self.kill_owner()
+        for inbox in (mail, posts):
+            self.wait_for_success(self.web2, f"grep -r 'served by web2; web1 is down' {inbox}")
+        self.web2.run("docker stop flip")
+        assert_that(self.web2.inspect("State.ExitCode"), equal_to("0"))
+        for inbox in (mail, posts):
+            self.web2.run(f"grep -r 'CRITICAL: {VIP}' {inbox}")
 
     def test_killed_container_leaves_no_vip_behind(self):
         self.set_up_pair()
