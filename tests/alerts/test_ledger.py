@@ -132,6 +132,27 @@ class LedgerTests(SynchronousTestCase):
         ledger.delivered(draft)
         assert_that(self.reporter.due(), equal_to(46.0))
 
+    def test_relapse_during_a_delivery_does_not_count_as_reported(self):
+        self.reporter.run(9, OUTAGE)
+        draft = self.reporter.ledger.draft(self.reporter.now)
+        self.reporter.run(0.5)
+        self.reporter.run(0.5, OUTAGE)
+        self.reporter.ledger.delivered(draft)
+        self.reporter.run(400, OUTAGE)
+        assert_that(self.reporter.times(), equal_to([309]))
+
+    def test_end_is_not_reported_while_a_peer_still_has_the_problem(self):
+        self.reporter.run(20, OUTAGE)
+        self.reporter.run(100, mark=Mark.TOLD)
+        self.reporter.run(100)
+        assert_that(self.reporter.times(), equal_to([10, 120]))
+
+    def test_doubted_report_does_not_stand_for_a_relapse(self):
+        self.reporter.run(40, OUTAGE)
+        self.reporter.ledger.doubt_critical_reports()
+        self.reporter.run(100, OUTAGE)
+        assert_that(self.reporter.times(), equal_to([10, 40]))
+
 
 class StorageTests(SynchronousTestCase):
     STORED = (
