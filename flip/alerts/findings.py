@@ -36,6 +36,8 @@ class Finding(NamedTuple):
     :ivar next_owners: of an outage, the nodes that are about to end it by a failover.
     :ivar node: the node that has to be reachable to tell whether it has ended, if any.
     :ivar summed_up_by: once it is over, a peer's report of this problem is enough.
+    :ivar is_hearsay: whether this node knows it only from the notice of `node`, which cannot
+        deliver. It counts only for the destinations that fail there.
     """
 
     key: Key
@@ -47,6 +49,7 @@ class Finding(NamedTuple):
     next_owners: tuple[str, ...] = ()
     node: str | None = None
     summed_up_by: Key | None = None
+    is_hearsay: bool = False
 
     @property
     def is_failure(self) -> bool:

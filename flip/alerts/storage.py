@@ -33,6 +33,7 @@ class StoredProblem(msgspec.Struct, frozen=True, omit_defaults=True):
     sent: float | None = None
     seen: float = 0.0
     closed: float | None = None
+    is_hearsay: bool = False
 
 
 class StoredChannel(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -95,6 +96,7 @@ def _stored(entry: ProblemHistory, wall_offset: float) -> StoredProblem:
         sent=None if entry.sent is None else entry.sent + wall_offset,
         seen=entry.seen + wall_offset,
         closed=None if entry.closed is None else entry.closed + wall_offset,
+        is_hearsay=finding.is_hearsay,
     )
 
 
@@ -106,6 +108,7 @@ def _restored(stored: StoredProblem, now: float, wall_offset: float) -> ProblemH
         stored.remedy,
         node=stored.node,
         summed_up_by=stored.summed_up_by,
+        is_hearsay=stored.is_hearsay,
     )
     # No time may lie ahead, even if the wall clock was set back.
     entry = ProblemHistory(
