@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.alarms import AlarmCode
+from flip.alarms import AlarmCode, Severity
 from flip.alerts.findings import Finding, Key, absence, outage, service_failure
 from flip.config import Config
 from flip.journal.journal import Event
@@ -12,11 +12,12 @@ from flip.membership.roster import Change, Roster
 from flip.monitoring.history.membership_log import is_unannounced_restart
 from flip.wire.alerts import decode_notice
 from flip.wire.eligibility import has_failing_check
-from flip.wire.messages import Record
+from flip.wire.messages import Record, Status
 
 # The reasons for a move whose cause has an event of its own, which may be much earlier.
 _REPORTED_REASONS = ("down", "confirmed-down", "restarted", "check", "penalty", "double")
 _CUT_OFF_REASONS = ("isolated", "lapsed", "not-ready")
+_STOPPING = (Status.LEAVING, Status.LEFT)
 
 
 def failures_of(event: Event, config: Config, roster: Roster) -> Iterator[Finding]:
@@ -64,7 +65,19 @@ def peer_failures(change: Change) -> Iterator[Finding]:
         return
     for code in sorted(_healed(change.record) - _healed(change.record_before)):
         message = f"{id} had the problem '{code}', and could not report it itself"
-        yield _failure(Key(code, id, is_critical=True), message)
+        yield Finding(Key(code, id, is_critical=True), code, message, node=id, is_hearsay=True)
+
+
+def critical_departure(change: Change) -> Finding | None:
+    """Return the stop of a peer that has reported a critical problem, and cannot report its end."""
+    before, after = change.record_before, change.record
+    if before is None or after is None or before.status in _STOPPING:
+        return None
+    notice = decode_notice(before.alerts)
+    if after.status in _STOPPING and notice is not None and notice.severity is Severity.CRITICAL:
+        message = f"{change.member} was stopped while it had a critical problem"
+        return _failure(absence(change.member), message, AlarmCode.NODE_STOPPED)
+    return None
 
 
 def _healed(record: Record) -> set[str]:

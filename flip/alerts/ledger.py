@@ -13,9 +13,10 @@ This module has no timers and does no I/O. All times are seconds on one monotoni
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
+from flip.alarms import AlarmCode
 from flip.alerts.findings import LASTING, PROMPT, TRANSITION, Finding, Key
 from flip.wire.alerts import Mark
 
@@ -259,6 +260,12 @@ class AlertLedger:
             if summary is not None and not entry.is_present and marks.get(summary):
                 entry.owed = None
 
+    def drop_hearsay(self, delivering: Container[str]) -> None:
+        """Leave it to the peers that can deliver to report what they have had."""
+        for entry in self.entries.values():
+            if entry.finding.is_hearsay and entry.finding.node in delivering:
+                entry.owed = None
+
     def doubt_critical_reports(self) -> None:
         """Let no report so far stand for a critical problem; its end may have been sent since."""
         for key, entry in self.entries.items():
@@ -270,6 +277,10 @@ class AlertLedger:
         """Return whether the first report of a problem is outstanding."""
         return key in self.entries and self.entries[key].owed is not None
 
+    @property
+    def has_open_critical_problem(self) -> bool:
+        return any(key.is_critical and entry.is_open for key, entry in self.entries.items())
+
     def deadlines(self, turn: float) -> Iterator[float]:
         """Yield the times at which a report is due, given the seconds until this node's turn."""
         for entry in self.entries.values():
@@ -280,11 +291,9 @@ class AlertLedger:
 
     def _next_end(self) -> float:
         ending = [entry for entry in self.entries.values() if entry.ends_at() < math.inf]
-        if not ending:
-            return math.inf
-        first = min(ending, key=ProblemHistory.ends_at)
-        together = (entry for entry in ending if abs(entry.seen - first.seen) <= SAME_RECOVERY)
-        return max(entry.ends_at() for entry in together)
+        critical = [entry for entry in ending if entry.finding.key.is_critical]
+        # "Not served" must not stay the last word merely because a warning is damped.
+        return min(_joint_end(ending), _joint_end(critical) + SAME_RECOVERY)
 
     def draft(self, now: float) -> ReportDraft:
         """Return what a report would say now."""
@@ -297,6 +306,7 @@ class AlertLedger:
                     draft.news.add(key)
             if section is draft.present and entry.damped_until > now:
                 draft.has_repetition = True
+        _group_failed_deliveries(draft)
         return draft
 
     def delivered(self, draft: ReportDraft) -> None:
@@ -330,11 +340,31 @@ class AlertLedger:
         return self.entries[finding.key]
 
 
+def _joint_end(ending: Sequence[ProblemHistory]) -> float:
+    """Return when the first problem ends, along with those that have disappeared with it."""
+    if not ending:
+        return math.inf
+    first = min(ending, key=ProblemHistory.ends_at)
+    together = (entry for entry in ending if abs(entry.seen - first.seen) <= SAME_RECOVERY)
+    return max(entry.ends_at() for entry in together)
+
+
+def _group_failed_deliveries(draft: ReportDraft) -> None:
+    """Report all nodes that cannot deliver at once; they find a broken destination in turn."""
+    code = AlarmCode.ALERT_FAILED
+    if any(finding.code == code for finding in draft.present):
+        draft.present += (finding for finding in draft.context if finding.code == code)
+        draft.context = [finding for finding in draft.context if finding.code != code]
+
+
 def _section(draft: ReportDraft, entry: ProblemHistory) -> list[Finding] | None:
     """Return the part of a report that lists a problem, if any."""
     if entry.is_present:
-        is_reported = entry.is_open or entry.owed is not None or entry.finding.is_failure
-        return draft.present if is_reported else draft.context
+        if entry.is_open or entry.owed is not None:
+            return draft.present
+        if entry.finding.is_hearsay:  # the notice may only be a few seconds out of date
+            return None
+        return draft.present if entry.finding.is_failure else draft.context
     if entry.owed is None and entry.ends_at() == math.inf:
         return None
     # `HOLD` only groups ends, so a report that is sent anyway need not wait for it.

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from flip.alarms import AlarmCode, Severity
 from flip.alerts.channel import AlertChannel
+from flip.alerts.findings import Finding
 from flip.alerts.ledger import AlertLedger
 from flip.alerts.marks import own_marks
 from flip.wire.alerts import Notice
@@ -32,9 +33,10 @@ def own_notice(channels: Sequence[AlertChannel], setting: bytes, node: str, now:
         severity = max([severity, *reported])
         if channel.is_failing:
             failing |= 1 << place
-            due = (key for key, entry in present.items() if entry.news_at(turn=0.0) <= now)
+            own = (entry for entry in present.values() if _is_about(node, entry.finding))
+            due = (entry.finding.key for entry in own if entry.news_at(turn=0.0) <= now)
             undelivered.update((key.code, key.is_critical) for key in due)
-            healed.update(_healed_codes(channel.ledger))
+            healed.update(_healed_codes(channel.ledger, node))
         elif marks := own_marks(channel.ledger, node, now):
             places_by_marks[marks] |= 1 << place
     critical_first = sorted(undelivered, key=lambda problem: (not problem[1], problem[0]))
@@ -48,10 +50,15 @@ def own_notice(channels: Sequence[AlertChannel], setting: bytes, node: str, now:
     )
 
 
-def _healed_codes(ledger: AlertLedger) -> Iterator[str]:
+def _is_about(node: str, finding: Finding) -> bool:
+    """Return whether peers may ascribe a problem to a node, as they do with all in its notice."""
+    return finding.node in (None, node)
+
+
+def _healed_codes(ledger: AlertLedger, node: str) -> Iterator[str]:
     for key, entry in ledger.entries.items():
         is_owed = entry.owed is not None and entry.finding.summed_up_by is None
-        if key.is_critical and is_owed and not entry.is_present:
+        if key.is_critical and is_owed and not entry.is_present and _is_about(node, entry.finding):
             yield key.code
 
 

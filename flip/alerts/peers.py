@@ -57,16 +57,17 @@ class AlertPeers:
         return id in self._credible and not self._credible[id].failing
 
     def marks(self, place: int) -> Iterator[tuple[int, Mark]]:
-        """Yield the marks of the peers that can still deliver to a destination."""
+        """Yield the peers' marks for a destination. A peer has none while it cannot deliver."""
         for notice in self._credible.values():
-            if notice.delivers(place):
-                yield from notice.marks_of(place)
+            yield from notice.marks_of(place)
+
+    def delivering(self, place: int) -> list[str]:
+        """Return the peers that can deliver to a destination."""
+        return [id for id, notice in self._credible.items() if notice.delivers(place)]
 
     def senders(self, place: int) -> list[str]:
         """Return the peers that can deliver to a destination, and are not shutting down."""
-        return [
-            id for id, notice in self._credible.items() if notice.delivers(place) and self.stays(id)
-        ]
+        return [id for id in self.delivering(place) if self.stays(id)]
 
     def stays(self, id: str) -> bool:
         """Return whether a peer is reachable, and is not shutting down."""

@@ -16,7 +16,7 @@ from twisted.internet.task import deferLater
 from flip.alarms import AlarmCode
 from flip.alerts import storage
 from flip.alerts.channel import TIMEOUT, AlertChannel
-from flip.alerts.failure_events import crash_of, failures_of, peer_failures
+from flip.alerts.failure_events import crash_of, critical_departure, failures_of, peer_failures
 from flip.alerts.findings import Finding, absence
 from flip.alerts.last_stop import abandoned, owes_last_report
 from flip.alerts.marks import peer_marks
@@ -24,7 +24,7 @@ from flip.alerts.notice import next_change, own_notice
 from flip.alerts.peers import LAST_RANK, AlertPeers
 from flip.alerts.report import Destination
 from flip.alerts.survey import REDISCOVERY, ProblemSurvey
-from flip.alerts.wording import ClusterSituation, compose, compose_test
+from flip.alerts.wording import ClusterSituation, compose
 from flip.journal.journal import Event
 from flip.membership.roster import Change, State
 from flip.monitoring.assessment.status_types import NodeStatus
@@ -110,7 +110,7 @@ class AlertService:
         situation = self._situation(status(self._node), self._peers())
         tests = {}
         for channel in self._channels.values():
-            report = compose_test(channel.ledger.draft(self._now()), situation)
+            report = compose(channel.ledger.draft(self._now()), situation, is_test=True)
             tests[channel.destination.name] = Deferred.fromCoroutine(channel.test(report))
         return {name: await test for name, test in sorted(tests.items())}
 
@@ -164,16 +164,25 @@ class AlertService:
 
     def _member_changed(self, change: Change) -> None:
         if change.member != self._node.config.id:
-            for failure in peer_failures(change):
-                for channel in self._channels.values():
-                    # If the destination is down for both nodes, the peer will report it itself.
-                    if not (failure.key.is_critical and channel.is_failing):
-                        channel.ledger.note_failure(failure, self._now())
+            self._note_peer_failures(change)
         has_just_left = change.state is State.LEFT and change.state_before is not State.LEFT
         if has_just_left and change.record_before is not None:
             self._left_at[change.member] = self._now()
             self._timers.start(JUST_LEFT, self._changed)
         self._changed()
+
+    def _note_peer_failures(self, change: Change) -> None:
+        failures = list(peer_failures(change))
+        departure = critical_departure(change)
+        for channel in self._channels.values():
+            ledger = channel.ledger
+            for failure in failures:
+                # If the destination is down for both nodes, the peer will report it itself.
+                if not (failure.is_hearsay and channel.is_failing):
+                    ledger.note_failure(failure, self._now())
+            # If this node knows of the problem, the report of its end says who serves.
+            if departure is not None and not ledger.has_open_critical_problem:
+                ledger.note_failure(departure, self._now())
 
     def _changed(self) -> None:
         if not self._channels:
@@ -216,8 +225,14 @@ class AlertService:
         if_failing = [finding for finding in findings if finding.code != AlarmCode.ALERT_FAILED]
         for place, channel in enumerate(self._channels.values()):
             ledger = channel.ledger
-            found = if_failing if channel.is_failing else findings
+            delivering = peers.delivering(place)
+            found = [
+                finding
+                for finding in (if_failing if channel.is_failing else findings)
+                if not (finding.is_hearsay and finding.node in delivering)
+            ]
             ledger.observe(found, began=began, now=now, is_hidden=survey.is_hidden)
+            ledger.drop_hearsay(delivering)
             ledger.hear(peer_marks(ledger, peers.marks(place)), now)
         return document
 

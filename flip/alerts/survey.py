@@ -112,8 +112,11 @@ class ProblemSurvey:
                 _add(found, finding)
         for finding in (*self._unlisted_outages(), *self._silent_peers()):
             _add(found, finding)
-        for finding in self._of_peers(own=frozenset(found)):
+        own = frozenset(found)
+        for finding in (*self._of_peers(own), *self._mute_peers()):
             _add(found, finding)
+        for finding in self._hearsay(own):
+            found.setdefault(finding.key, finding)
         findings = list(found.values())
         if any(key.code in CAUSES for key in found) or self._has_impaired_member():
             findings = list(map(_unless_consequence, findings))
@@ -280,10 +283,6 @@ class ProblemSurvey:
                 if cause in FAILED_CAUSES and self._is_enabled(system):
                     is_symptom = outage(system) in own
                     yield self._peer_failure(id, system, cause)._replace(is_symptom=is_symptom)
-        shared_codes = {key.code for key in own if key.code in (*CLUSTER_WIDE, *CAUSES)}
-        for id in self._peers.notices:
-            undelivered = self._undelivered(id)
-            yield from (finding for finding in undelivered if finding.code not in shared_codes)
 
     def _is_enabled(self, system: str) -> bool:
         return system in self._node.config.systems and not self._node.config.is_disabled(system)
@@ -300,22 +299,29 @@ class ProblemSurvey:
         key = service_failure(id, system)
         return Finding(key, key.code, message, f"See 'flip status' on {id}", patience, node=id)
 
-    def _undelivered(self, id: str) -> Iterator[Finding]:
-        """Yield a peer's failure to deliver, and the problems that it cannot report."""
-        notice = self._peers.notices[id]
-        remedy = f"Run 'flip health' on {id}"
-        if notice.failing:
-            key = Key(AlarmCode.ALERT_FAILED, id)
-            yield Finding(key, key.code, f"{id} cannot deliver alerts", remedy, DOUBTFUL, node=id)
-        record = self._peers.records[id]
-        causes = {exclusion_cause(record, system) for system in record.ineligible}
-        for code, is_critical in notice.undelivered:
-            if code == AlarmCode.NOT_ELIGIBLE and not causes.isdisjoint(FAILED_CAUSES):
-                continue  # `_peer_failure` has the details
-            message = f"{id} has the problem '{code}', and cannot report it itself"
-            key = Key(code, id, is_critical)
-            if key != absence(id):
-                yield Finding(key, code, message, remedy, node=id)
+    def _mute_peers(self) -> Iterator[Finding]:
+        """Yield each peer's failure to deliver."""
+        for id, notice in self._peers.notices.items():
+            if notice.failing:
+                key = Key(AlarmCode.ALERT_FAILED, id)
+                message = f"{id} cannot deliver alerts"
+                yield Finding(key, key.code, message, _details_on(id), DOUBTFUL, node=id)
+
+    def _hearsay(self, own: frozenset[Key]) -> Iterator[Finding]:
+        """Yield the problems that peers cannot report, unless this node sees them too."""
+        shared_codes = {key.code for key in own if key.code in (*CLUSTER_WIDE, *CAUSES)}
+        for id, notice in self._peers.notices.items():
+            if not notice.undelivered:
+                continue
+            record = self._peers.records[id]
+            causes = {exclusion_cause(record, system) for system in record.ineligible}
+            for code, is_critical in notice.undelivered:
+                if code == AlarmCode.NOT_ELIGIBLE and not causes.isdisjoint(FAILED_CAUSES):
+                    continue  # `_peer_failure` has the details
+                message = f"{id} has the problem '{code}', and cannot report it itself"
+                key = Key(code, id, is_critical)
+                if code not in shared_codes and key != absence(id):
+                    yield Finding(key, code, message, _details_on(id), node=id, is_hearsay=True)
 
     def _without_quorum(self, finding: Finding) -> Finding:
         """Give a finding more time, because a lack of quorum is often short or planned."""
@@ -352,3 +358,7 @@ def _add(found: dict[Key, Finding], finding: Finding) -> None:
 
 def _unless_consequence(finding: Finding) -> Finding:
     return finding._replace(patience=None) if finding.code in CONSEQUENCES else finding
+
+
+def _details_on(id: str) -> str:
+    return f"Run 'flip health' on {id}"

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 import time
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 from flip.abbreviation import LISTED, few
 from flip.alarms import AlarmCode, Severity, with_remedy
@@ -63,11 +63,16 @@ class ClusterSituation:
 
 
 def compose(
-    draft: ReportDraft, situation: ClusterSituation, earlier_error: str | None = None
+    draft: ReportDraft,
+    situation: ClusterSituation,
+    earlier_error: str | None = None,
+    *,
+    is_test: bool = False,
 ) -> Report:
     """Return the report for a draft.
 
     :param earlier_error: why the last attempt to deliver to its destination failed, if it did.
+    :param is_test: for ``flip test-notify``, whose report pages nobody and hides no problem.
     """
     me = situation.status["id"]
     present = sorted(draft.present, key=lambda finding: _urgency(finding, draft))
@@ -87,12 +92,16 @@ def compose(
     clients = _clients(served, unserved, owners, me)
     if served == "yes" and any(situation.status["members"][id]["paused"] for id in owners):
         clients += " (not verified, because of a pause)"
+        served = "unknown"
     if next_owners := _next_owners(draft):
         clients += f" YET, but starting on {few(next_owners, NAMED)}"
     subject = f"{severity.name}: {clients}; {cause}"
+    if is_test:
+        subject = f"TEST: {clients}; test alert from {me}"
+    heading = "Problems" if severity > Severity.OK else "No cause for an alert so far"
     remaining = (f"a problem that {id} has reported is still open" for id in elsewhere)
     lines = [
-        *_section("Problems", [*(_line(finding, me) for finding in problems), *remaining]),
+        *_section(heading, [*(_line(finding, me) for finding in problems), *remaining]),
         *_section("Recurring, but absent now", (_line(past, me) for past in draft.recurring)),
         *_section("Over", (_summary(finding, me) for finding in draft.ended)),
         *_section("Owners", (f"{id}: {few(data)}" for id, data in owners.items())),
@@ -102,24 +111,17 @@ def compose(
     return Report(
         node=me,
         time=situation.time,
-        severity=SEVERITY_NAMES[severity],
+        severity="ok" if is_test else SEVERITY_NAMES[severity],
         served=served,
         subject=_one_line(subject, LONGEST_SUBJECT),
         body="".join(f"{_one_line(line, LONGEST_LINE)}\n" for line in lines),
+        is_test=is_test,
         unserved=unserved,
         problems=tuple(_fields(finding, me) for finding in (*problems, *draft.recurring)),
         ended=tuple(_fields(finding, me) for finding in draft.ended),
         owners=owners,
         events=events,
     )
-
-
-def compose_test(draft: ReportDraft, situation: ClusterSituation) -> Report:
-    """Return the report of ``flip test-notify``, which pages nobody and hides no problem."""
-    report = compose(draft, situation)
-    clients = _clients(report.served, report.unserved, report.owners, report.node)
-    subject = _one_line(f"TEST: {clients}; test alert from {report.node}", LONGEST_SUBJECT)
-    return replace(report, severity="ok", subject=subject, is_test=True)
 
 
 def _severity(draft: ReportDraft) -> Severity:

@@ -8,6 +8,7 @@ from hamcrest import (
     has_item,
     has_properties,
     less_than,
+    starts_with,
     string_contains_in_order,
 )
 
@@ -136,6 +137,24 @@ class FailureTests(AlertCase):
         first, _ = self.expect_severities("critical", "ok")
         assert_that(len(first.unserved), equal_to(25))
 
+    def test_end_of_an_outage_does_not_wait_for_a_flapping_check(self):
+        self.start()
+        for _ in range(2):
+            self.inject("fail-check n0", 14, then=22)
+        self.inject("fail-check n0,n1,n2", 22, then=40)
+        *_, outage, last = self.reports()
+        assert_that(outage, has_properties(severity="critical", served="no"))
+        assert_that(last, has_properties(severity="warning", served="yes"))
+        assert_that(codes(last.ended), has_item("service-down"))
+
+    def test_peer_tells_who_serves_after_the_stop_of_a_critical_node(self):
+        self.start()
+        self.node("n0").parts.alarms.set(AlarmCode.LEASE_TOO_SHORT, "the lease is too short")
+        self.world.run(15)
+        self.inject("leave n0", then=25)
+        _, second = self.expect_severities("critical", "warning")
+        assert_that(second.subject, contains_string("served by n1; n0 was stopped"))
+
     def test_outage_is_reported_although_a_warning_is_open(self):
         self.start()
         self.inject("fail-check n1,n2", then=30)
@@ -151,6 +170,14 @@ class FailureTests(AlertCase):
         first, _, last = self.expect_severities("warning", "warning", "warning")
         assert_that(first.subject, contains_string("on n2: the certificate has expired"))
         assert_that(last.subject, contains_string("see also the reports of n2"))
+
+    def test_all_clear_lists_no_problems(self):
+        self.start()
+        self.inject("drain n2")
+        self.inject("leave n2")
+        self.inject("fail-check n0", 3, then=20)
+        (report,) = self.expect_severities("ok")
+        assert_that(report.body, starts_with("No cause for an alert so far:\n  n2 was stopped"))
 
     def test_size_of_the_cluster_delays_no_report(self):
         self.start(larger(7, 7))
@@ -189,6 +216,7 @@ class PlannedWorkTests(AlertCase):
         self.inject("reboot n2", then=15)
         (report,) = self.expect_severities("warning")
         assert_that(report.subject, contains_string("served by n0 (not verified"))
+        assert_that(report.served, equal_to("unknown"))
 
     def test_stop_that_does_not_end_is_reported_after_five_minutes(self):
         self.start("pair")

@@ -27,3 +27,6 @@ class AlertScheduleTests(SynchronousTestCase):
 
     def test_attempt_that_hangs_does_not_hide_a_short_outage(self):
         self.check(12_000_536)
+
+    def test_peer_does_not_end_a_problem_for_a_node_that_delivers_again(self):
+        self.check(12_700_218)

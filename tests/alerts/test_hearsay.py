@@ -1,0 +1,65 @@
+"""A node passes on a peer's problem only if the peer has it, and cannot report it."""
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
+
+from flip.alarms import AlarmCode
+from tests.alerts.case import AFTERMATH, MAIL, WEBHOOK, AlertCase, codes
+
+
+class HearsayTests(AlertCase):
+    def passed_on(self):
+        """Return the lines of all mails in which a node speaks for a peer."""
+        lines = (line for report in self.reports() for line in report.text.splitlines())
+        return [line for line in lines if "report it itself" in line]
+
+    def test_failure_of_one_node_is_not_ascribed_to_those_that_see_it(self):
+        self.start()
+        self.inbox.refusing.add(MAIL)
+        self.inject("fail-check n1", then=50)
+        self.inbox.refusing.clear()
+        self.world.run(60)
+        assert_that(self.reports()[0].subject, contains_string("failing on n1"))
+        assert_that(self.passed_on(), empty())
+
+    def test_problem_that_is_over_does_not_circulate(self):
+        self.start()
+        self.inbox.refusing.add(MAIL)
+        alarms = self.node("n2").parts.alarms
+        alarms.set(AlarmCode.TLS_UNUSABLE, "the certificate has expired")
+        self.world.run(40)
+        alarms.set(AlarmCode.TLS_UNUSABLE, None)
+        self.world.run(20)
+        self.inbox.refusing.clear()
+        self.world.run(AFTERMATH)
+        assert_that({report.severity for report in self.reports()}, equal_to({"ok"}))
+        assert_that([line for line in self.passed_on() if "n2 has" not in line], empty())
+
+    def test_broken_webhook_costs_the_mailbox_one_further_report(self):
+        self.start(webhook=WEBHOOK)
+        self.inbox.refusing.add("webhook")
+        self.inject("fail-check n0,n1,n2", 25, then=90)
+        _, second, third = self.expect_severities("critical", "ok", "warning")
+        assert_that(codes(second.ended), has_item("service-down"))
+        assert_that(codes(third.problems), equal_to(["alert-failed"] * 3))
+        assert_that(self.passed_on(), empty())
+
+    def test_problem_of_one_node_is_not_repeated_to_a_destination_that_works(self):
+        self.start(webhook=WEBHOOK)
+        self.inbox.refusing.add("webhook")
+        self.node("n2").parts.alarms.set(AlarmCode.TLS_UNUSABLE, "the certificate has expired")
+        self.world.run(45)
+        assert_that(self.reports()[0].subject, contains_string("the certificate has expired"))
+        assert_that(self.passed_on(), empty())
+
+    def test_outdated_notice_makes_no_report_critical(self):
+        self.start()
+        self.inbox.refusing.add("n2")
+        alarms = self.node("n2").parts.alarms
+        alarms.set(AlarmCode.LEASE_TOO_SHORT, "the lease is too short")
+        self.world.run(6)
+        self.node("n0").parts.alarms.set(AlarmCode.TLS_UNUSABLE, "the certificate has expired")
+        self.world.run(9)
+        alarms.set(AlarmCode.LEASE_TOO_SHORT, None)
+        self.world.run(3)
+        (report,) = self.expect_severities("warning")
+        assert_that(codes(report.problems), is_not(has_item("lease-too-short")))
