@@ -38,7 +38,8 @@ _PLACEHOLDER = re.compile(
     r"(?<![^ \t\"])(?:"  # at the start of the text, or after a blank or quote
     r"(?=[0-9.]{0,12}[xX])[0-9xX]{1,4}(?:\.[0-9xX]{1,4}){3}"  # four dotted parts with an x
     r"|[xX]{3,}"
-    r"|<[A-Za-z][^<>]{0,40}>|%+[A-Z_]+%+|@[A-Za-z]\w*@|__[A-Z][A-Z_]*__"
+    r"|<[A-Za-z][^<>@]{0,40}>"  # but not a mail address
+    r"|%+[A-Z_]+%+|@[A-Za-z]\w*@|__[A-Z][A-Z_]*__"
     r")(?![^ \t\"/])"  # at the end of the text, or before a blank, quote or prefix length
 )
 # A line such as `notify "/bin/tell $1"`; the groups are the keyword and the program.

@@ -87,6 +87,10 @@ class MailTests(ConversionCase):
         assert_that(alert["from"], equal_to("lb@x"))
         assert_that(alert["mail"], equal_to(["a@x", "root", "b@x", "c@x"]))
 
+    def test_name_of_a_recipient_is_no_placeholder(self):
+        for recipient in (f'"Ops Team <{MAIL}>"', f"Ops <{MAIL}>"):
+            assert_that(self.alert(file(to=recipient)), equal_to(PLAIN))
+
     def test_surplus_recipients_are_reported(self):
         alert = self.alert(file(to=";".join(f"user{number}" for number in (*range(11), 0))))
         assert_that(alert["mail"], has_length(10))
