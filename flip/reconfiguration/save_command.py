@@ -27,7 +27,7 @@ from flip.config.sections.key_file import listed
 from flip.consensus.acceptor_store import AcceptorState
 from flip.consensus.base import base_of
 from flip.consensus.proposer import Outcome
-from flip.consensus.replaced_files import Marks, marks_for_save
+from flip.consensus.replaced_files import Marks, marks_for_save, was_replaced
 from flip.consensus.revision import (
     Revision,
     Values,
@@ -72,8 +72,9 @@ class SaveCommand:
         :returns: `file`, the settings to save, and their `fingerprint`; `revision`, `seen` and
             `key_file`, as for "config"; the `changes` to the file, and `warnings` about the result;
             the `errors` or `edits` that saving would drop; `has_base`, whether those are known to
-            be edits; `inactive`, the file's node-local settings that await a reload; `examined`,
-            the `keyless_digest` of the file; and `key_outdated`.
+            be edits; `is_replaced`, whether an earlier save has replaced this file; `inactive`, the
+            file's node-local settings that await a reload; `examined`, the `keyless_digest` of the
+            file; and `key_outdated`.
         :raises NotWritten: this node is not known to run the latest revision.
         :raises ConfigError: the file cannot be read, or would still be invalid.
         """
@@ -176,6 +177,7 @@ class SaveCommand:
             "errors": errors,
             "edits": edits,
             "has_base": bool(state.base),
+            "is_replaced": not errors and was_replaced(state.replaced, shared(file)),
             "inactive": [name for name in node_local if file.get(name) != loaded.file.get(name)],
             "examined": keyless_digest(file),
             "key_outdated": listed(file.get("key", [])) != listed(committed["key"]),

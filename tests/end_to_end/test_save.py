@@ -133,6 +133,13 @@ class SaveTests(CommandCase):
         assert_that(self.expect_untouched(1), contains_string("dalay"))
         assert_that(self.expect(0, "config --save --force"), contains_string("any other edit"))
 
+    def test_restored_file_draws_no_advice_to_reload(self):
+        self.expect(0)
+        self.file.write_text(self.former)
+        assert_that(self.expect_untouched(1), contains_string("--force to replace it again"))
+        self.expect(0, "config --save --force")
+        assert_that(self.file.read_text(), equal_to(self.saved))
+
     def test_rotated_key_goes_to_the_key_file_or_nothing_is_written(self):
         self.expect(0, "key --rotate --yes")
         key = self.expect(0, "key --show")
