@@ -157,8 +157,8 @@ without `voters` |
 - a cluster or system without redundancy;
 - a mount in the `units` of a `failover` or `shard` system that is not `exclusive`;
 - a data point that is empty, has surrounding whitespace or is an unexpanded placeholder, and
-  a VIP that occurs twice, is a server's address or the target of a check or witness, or is a
-  network, broadcast, multicast or loopback address;
+  a VIP that occurs twice, is a server's address or the target of a check, witness or alert, or is
+  a network, broadcast, multicast or loopback address;
 - names that look identical;
 - a health check that always fails, or that a hung service passes;
 - a check whose host is not a valid name or address;

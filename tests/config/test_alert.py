@@ -163,6 +163,15 @@ class WarningTests(AlertCase):
             self.description["alert"] = given
             assert_that([warning.place for warning in self.load().warnings], equal_to(places))
 
+    def test_receiver_behind_a_vip(self):
+        for given, places in (
+            ({"mail": MAIL, "smtp": "192.168.0.2:2525"}, ["alert.smtp"]),
+            ({"webhook": "http://user:secret@192.168.0.1:8080/hook"}, ["alert.webhook"]),
+            ({"mail": MAIL, "smtp": "192.168.0.3", "webhook": URL}, []),
+        ):
+            self.description["alert"] = given
+            assert_that([warning.place for warning in self.load().warnings], equal_to(places))
+
     def test_node_only_warns_until_it_can_run_the_program(self):
         self.alert(run="./page")
         host = LocalHost(str(self.path))
