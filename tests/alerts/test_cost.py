@@ -30,6 +30,13 @@ class CostTests(AlertCase):
         self.world.run(60)
         assert_that(reviews, has_length(3 * 2))
 
+    def test_node_that_time_alone_can_make_critical_reviews_every_four_seconds(self):
+        self.start()
+        self.inject("reboot n0,n1", then=60)
+        reviews = self.count_reviews()
+        self.world.run(40)
+        assert_that(reviews, has_length(10))
+
     def test_review_waits_for_a_failover(self):
         self.start()
         reviews = self.count_reviews()
