@@ -155,6 +155,12 @@ class FailureTests(AlertCase):
         _, second = self.expect_severities("critical", "warning")
         assert_that(second.subject, contains_string("served by n1; n0 was stopped"))
 
+    def test_stop_of_the_node_that_has_reported_an_outage_is_no_news(self):
+        self.start()
+        self.inject("fail-check n0,n1,n2", then=20)
+        self.inject("leave n0", then=40)
+        self.expect_severities("critical")
+
     def test_outage_is_reported_although_a_warning_is_open(self):
         self.start()
         self.inject("fail-check n1,n2", then=30)

@@ -15,6 +15,7 @@ from flip.wire.alerts import Mark
 
 OUTAGE = Finding(outage("ip"), "unserved", "ip: no node serves 192.0.2.10")
 DOWN = Finding(absence("n0"), "node-down", "n0 is down")
+HEARSAY = OUTAGE._replace(node="n1", is_hearsay=True)
 DAY = 86400
 PERIODS = st.sampled_from([1, 9, 11, 16, 21, 31, 60, 290, 301, 601, 1300])
 RHYTHMS = st.lists(st.tuples(PERIODS, PERIODS), min_size=1, max_size=5)
@@ -147,6 +148,12 @@ class LedgerTests(SynchronousTestCase):
         self.reporter.run(100)
         assert_that(self.reporter.times(), equal_to([10, 120]))
 
+    def test_outdated_notice_of_a_peer_makes_no_report_critical(self):
+        self.reporter.run(8, DOWN)
+        self.reporter.run(4, DOWN, HEARSAY)
+        (draft,) = self.reporter.drafts
+        assert_that(not draft.is_critical)
+
     def test_doubted_report_does_not_stand_for_a_relapse(self):
         self.reporter.run(40, OUTAGE)
         self.reporter.ledger.doubt_critical_reports()
@@ -170,6 +177,15 @@ class StorageTests(SynchronousTestCase):
         reporter.run(20, OUTAGE)
         stored = storage.StoredChannel.of(reporter.ledger, "refused", 1_700_000_000.0)
         assert_that(storage.encode({"0a1b2c3d": stored}), equal_to(self.STORED))
+
+    def test_hearsay_can_be_dropped_after_a_restart(self):
+        ledger = AlertLedger()
+        ledger.note_failure(HEARSAY, 0.0)
+        text = storage.encode({"id": storage.StoredChannel.of(ledger, None, 0.0)})
+        ledger = storage.decode(text)["id"].ledger(0.0, 0.0)
+        assert_that(ledger.owes(HEARSAY.key))
+        ledger.drop_hearsay(["n1"])
+        assert_that(not ledger.owes(HEARSAY.key))
 
     def test_reminder_counts_across_a_reboot(self):
         assert_that(self.reminder(1_700_000_110.0), equal_to(DAY - 100))
