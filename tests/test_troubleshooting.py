@@ -43,6 +43,7 @@ class TroubleshootingTests(SynchronousTestCase):
     def test_alarm_table_says_which_codes_have_an_event(self) -> None:
         # These only sort the problems of the verdict.
         readers = {*(ROOT / "flip/alerts").glob("*.py")} - {ROOT / "flip/alerts/service.py"}
+        readers.add(ROOT / "flip/simulation/invariants/critical_problems.py")
         modules = {*(ROOT / "flip").rglob("*.py")} - VERDICT - readers
         source = "".join(module.read_text() for module in modules)
         raised = {*re.findall(r"AlarmCode\.(\w+)", source)}
