@@ -226,9 +226,10 @@ class AlertService:
         for place, channel in enumerate(self._channels.values()):
             ledger = channel.ledger
             delivering = peers.delivering(place)
+            candidates = if_failing if channel.is_failing else findings
             found = [
                 finding
-                for finding in (if_failing if channel.is_failing else findings)
+                for finding in candidates
                 if not (finding.is_hearsay and finding.node in delivering)
             ]
             ledger.observe(found, began=began, now=now, is_hidden=survey.is_hidden)

@@ -93,7 +93,7 @@ class HealthHistory:
             )
             self.present[problem] = before.get(problem) or Occurrence(problem, origin, now, now)
             self.present[problem].seen = now
-        return [one for problem, one in self.present.items() if problem not in before]
+        return [self.present[problem] for problem in self.present if problem not in before]
 
     def _problems(self) -> list[CriticalProblem]:
         machine = self._machine

@@ -134,7 +134,8 @@ def _report(progress: Progress) -> None:
             print(f"    {event}: {count}")
     if progress.next > PLANNED_WORK:
         print("passed schedules that reached each feature:")
-        for feature in AlertCoverage if progress.next > ALERTS else Reached:
+        features = AlertCoverage if progress.next > ALERTS else Reached
+        for feature in features:
             print(f"{tally.reached.get(feature, 0):8}  {feature}")
     if tally.unguarded:
         print(f"two owners while flip and its watchdog were down: {tally.unguarded:.1f} s in total")
