@@ -88,6 +88,12 @@ class CrashTests(AlertCase):
         self.inject("leave n0", then=25)
         assert_that(codes(self.reports()[-1].ended), has_item("service-down"))
 
+    def test_owner_that_is_cut_off_does_not_vouch_for_its_clients(self):
+        self.start()
+        self.inject("cut n0", then=30)
+        (report,) = (report for report in self.reports() if report.node == "n0")
+        assert_that(report, has_properties(severity="critical", served="unknown"))
+
     def test_node_without_quorum_declares_no_peer_recovered(self):
         self.start()
         self.inject("fail-check n1", then=20)
@@ -176,6 +182,13 @@ class FailureTests(AlertCase):
         first, _, last = self.expect_severities("warning", "warning", "warning")
         assert_that(first.subject, contains_string("on n2: the certificate has expired"))
         assert_that(last.subject, contains_string("see also the reports of n2"))
+
+    def test_report_does_not_vouch_for_clients_while_a_peer_is_critical(self):
+        self.start()
+        self.node("n0").parts.alarms.set(AlarmCode.LEASE_TOO_SHORT, "the lease is too short")
+        self.world.run(15)
+        self.inject("fail-check n1", then=20)
+        assert_that(self.reports()[-1], has_properties(node="n1", served="unknown"))
 
     def test_all_clear_lists_no_problems(self):
         self.start()
