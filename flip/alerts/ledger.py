@@ -13,10 +13,10 @@ This module has no timers and does no I/O. All times are seconds on one monotoni
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from flip.alarms import AlarmCode
+from flip.alarms import AlarmCode, Severity
 from flip.alerts.findings import LASTING, PROMPT, TRANSITION, Finding, Key
 from flip.wire.alerts import Mark
 
@@ -260,11 +260,18 @@ class AlertLedger:
             if summary is not None and not entry.is_present and marks.get(summary):
                 entry.owed = None
 
-    def drop_hearsay(self, delivering: Container[str]) -> None:
-        """Leave it to the peers that can deliver to report what they have had."""
-        for entry in self.entries.values():
-            if entry.finding.is_hearsay and entry.finding.node in delivering:
-                entry.owed = None
+    def drop_hearsay(self, delivering: Mapping[str, Severity]) -> None:
+        """Leave it to the peers that can deliver to report what they have, or have had.
+
+        :param delivering: those peers, each with the worst present problem that it has reported.
+        """
+        for key, entry in list(self.entries.items()):
+            peer = entry.finding.node
+            if not entry.finding.is_hearsay or peer is None or peer not in delivering:
+                continue
+            entry.owed = None
+            if delivering[peer] >= key.severity:  # it may not be over, and the peer reports its end
+                del self.entries[key]
 
     def doubt_critical_reports(self) -> None:
         """Let no report so far stand for a critical problem; its end may have been sent since."""

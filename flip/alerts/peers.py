@@ -61,9 +61,10 @@ class AlertPeers:
         for notice in self._credible.values():
             yield from notice.marks_of(place)
 
-    def delivering(self, place: int) -> list[str]:
-        """Return the peers that can deliver to a destination."""
-        return [id for id, notice in self._credible.items() if notice.delivers(place)]
+    def delivering(self, place: int) -> dict[str, Severity]:
+        """Return the peers that can deliver to a destination, each with its `Notice.severity`."""
+        notices = self._credible.items()
+        return {id: notice.severity for id, notice in notices if notice.delivers(place)}
 
     def senders(self, place: int) -> list[str]:
         """Return the peers that can deliver to a destination, and are not shutting down."""

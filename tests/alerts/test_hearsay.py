@@ -50,3 +50,15 @@ class HearsayTests(AlertCase):
         self.world.run(45)
         (report,) = self.expect_severities("warning")
         assert_that(report.subject, contains_string("the certificate has expired"))
+
+    def test_problem_is_not_resolved_when_its_node_takes_over_the_reports(self):
+        self.start()
+        self.inbox.refusing.add("n0")
+        self.inject("pause n0")
+        self.inject("fail-check n0", then=335)
+        self.inbox.refusing.clear()
+        self.world.run(AFTERMATH)
+        assert_that([report.node for report in self.reports()[:2]], equal_to(["n1", "n0"]))
+        assert_that(
+            [report for report in self.reports() if "unserved" in codes(report.ended)], empty()
+        )

@@ -8,6 +8,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.alarms import Severity
 from flip.alerts import storage
 from flip.alerts.findings import Finding, absence, outage
 from flip.alerts.ledger import AlertLedger
@@ -184,7 +185,7 @@ class StorageTests(SynchronousTestCase):
         text = storage.encode({"id": storage.StoredChannel.of(ledger, None, 0.0)})
         ledger = storage.decode(text)["id"].ledger(0.0, 0.0)
         assert_that(ledger.owes(HEARSAY.key))
-        ledger.drop_hearsay(["n1"])
+        ledger.drop_hearsay({"n1": Severity.OK})
         assert_that(not ledger.owes(HEARSAY.key))
 
     def test_reminder_counts_across_a_reboot(self):
