@@ -47,6 +47,7 @@ class ProblemHistory:
     :ivar reminded: when any node is known to have done so.
     :ivar ended: when this node reported its end.
     :ivar closed: when any node last did so.
+    :ivar was_cut_off: whether what is owed has lasted without quorum, unknown to the peers.
     :ivar marks: those of the peers, which last changed at `marks_changed`.
     """
 
@@ -62,6 +63,7 @@ class ProblemHistory:
     reminded: float = 0.0
     ended: float | None = None
     closed: float | None = None
+    was_cut_off: bool = False
     marks: frozenset[Mark] = frozenset()
     marks_changed: float = -math.inf
 
@@ -114,6 +116,7 @@ class ProblemHistory:
     def disappear(self, now: float) -> None:
         has_lasted = self.since is not None and now >= self.since + TRANSITION
         if has_lasted and self.finding.key.is_critical:  # a peer's warning does not stand for it
+            self.was_cut_off = self.owed is not None and self.finding.summed_up_by is not None
             self.finding = self.finding._replace(summed_up_by=None)
         self.since = None
         self.ripe = None
@@ -130,6 +133,7 @@ class ProblemHistory:
             self.reminded = now
         self.is_open = True
         self.owed = None
+        self.was_cut_off = False
         self.ended = None
 
     def close(self, now: float) -> None:
@@ -138,6 +142,7 @@ class ProblemHistory:
         self.is_open = False
         self.is_told = False
         self.owed = None
+        self.was_cut_off = False
         self.sent = None
         self.closed = now
 
@@ -147,7 +152,7 @@ class ProblemHistory:
         if marks != self.marks:
             self.marks = marks
             self.marks_changed = now
-        if has_just_ended and (self.is_open or not self.is_present):
+        if has_just_ended and not self.was_cut_off and (self.is_open or not self.is_present):
             self.close(now)
         if marks - {Mark.ENDED} and (self.is_present or self.owed is not None):
             self.open(now)
@@ -287,6 +292,15 @@ class AlertLedger:
     @property
     def has_open_critical_problem(self) -> bool:
         return any(key.is_critical and entry.is_open for key, entry in self.entries.items())
+
+    def next_critical_news(self) -> float:
+        """Return when a critical problem is owed from then on, if it is still present."""
+        unowed = (
+            entry
+            for key, entry in self.entries.items()
+            if key.is_critical and not entry.is_open and entry.owed is None
+        )
+        return min((entry.ripe for entry in unowed if entry.ripe is not None), default=math.inf)
 
     def deadlines(self, turn: float) -> Iterator[float]:
         """Yield the times at which a report is due, given the seconds until this node's turn."""

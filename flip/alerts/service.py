@@ -210,7 +210,9 @@ class AlertService:
                 situation = situation or self._situation(document, peers)
                 self._send(channel, situation)
             else:
-                self._timers.by(due + _LATENESS, self._review)
+                # A problem can heal before this node's turn, and the peers may have missed it.
+                next_review = min(due, channel.ledger.next_critical_news())
+                self._timers.by(next_review + _LATENESS, self._review)
         self._publish()
 
     def _observe(self, peers: AlertPeers, extra: Sequence[Finding] = ()) -> NodeStatus:

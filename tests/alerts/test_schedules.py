@@ -30,3 +30,9 @@ class AlertScheduleTests(SynchronousTestCase):
 
     def test_peer_does_not_end_a_problem_for_a_node_that_delivers_again(self):
         self.check(12_700_218)
+
+    def test_end_that_the_other_side_has_reported_settles_no_lasting_problem(self):
+        self.check(12_900_037)
+
+    def test_outage_that_heals_before_the_turn_of_its_only_witness_is_reported(self):
+        self.check(12_900_041)

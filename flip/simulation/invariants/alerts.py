@@ -76,7 +76,8 @@ class _Obligation:
                 continue
             is_listed = self.is_among(report.problems, report.node)
             has_ended = not is_listed and self.is_among(report.ended, report.node)
-            in_hindsight = self.was_hindered and time > self.occurrence.seen
+            is_in_time = time <= self.occurrence.began + DEADLINE
+            in_hindsight = time > self.occurrence.seen and (self.was_hindered or is_in_time)
             if (is_listed and report.severity == "critical") or (
                 in_hindsight and (is_listed or has_ended)
             ):
@@ -99,8 +100,8 @@ class CriticalReported(Invariant):
     - The obligations of a node end with its process. A frozen node has no problems.
     - The 45 s count from when one node has been able to deliver without a break: the node itself,
       or a running peer with a direct and lossless link to it. A frozen node has no such peers.
-    - If the node itself has been unable to deliver, and the problem is over, a report of any
-      severity is enough, even one of its end.
+    - Once the problem is over, a report of any severity is enough, even one of its end, if it comes
+      within the 45 s, or if the node itself has been unable to deliver.
     - A report from a peer that has no link to the node withdraws none from the node's own side.
     - A node whose deliveries have failed for `LONG_FAILURE` is unable for 5 more minutes.
 
