@@ -28,6 +28,7 @@ from flip.alerts.wording import ClusterSituation, compose
 from flip.journal.journal import Event
 from flip.membership.roster import Change, State
 from flip.monitoring.assessment.status_types import NodeStatus
+from flip.monitoring.assessment.verdict_cache import VerdictCache
 from flip.monitoring.history.events import PAGE
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import is_removed_node, status
@@ -58,6 +59,7 @@ class AlertService:
         self._timers = Timers(node.clock)
         self._channels: dict[str, AlertChannel] = {}  # by the hash of the destination
         self._setting = b""
+        self._verdicts = VerdictCache()
         self._changed_at: float | None = None  # the first change that has not been reviewed
         self._left_at: dict[str, float] = {}
         self._milestones: object = None  # as they were last stored
@@ -220,7 +222,7 @@ class AlertService:
         now = self._now()
         began = now if self._changed_at is None else max(self._changed_at, now - LONGEST_DELAY)
         self._changed_at = None
-        document = status(self._node)
+        document = status(self._node, self._verdicts)
         survey = ProblemSurvey(self._node, document, peers, self.awaits_quorum_until)
         findings = [*survey.findings(), *extra]
         # A destination that is down for all nodes learns that from the report that reaches it.

@@ -3,9 +3,10 @@
 import subprocess
 import sys
 
-from hamcrest import assert_that, empty, equal_to, has_length
+from hamcrest import assert_that, empty, equal_to, has_length, is_not
 
 from flip.alerts import service
+from flip.monitoring.assessment import verdict_cache
 from tests.alerts.case import AlertCase
 from tests.cluster.service_case import VIP
 
@@ -17,9 +18,9 @@ class CostTests(AlertCase):
         reviews = []
         status = service.status
 
-        def counted(node):
+        def counted(node, *args):
             reviews.append(node.config.id)
-            return status(node)
+            return status(node, *args)
 
         self.patch(service, "status", counted)
         return reviews
@@ -29,6 +30,22 @@ class CostTests(AlertCase):
         reviews = self.count_reviews()
         self.world.run(60)
         assert_that(reviews, has_length(3 * 2))
+
+    def test_idle_node_does_not_judge_the_cluster_again(self):
+        self.start()
+        self.world.run(60)
+        verdicts = []
+        verdict = verdict_cache.verdict
+
+        def counted(*args):
+            verdicts.append(args)
+            return verdict(*args)
+
+        self.patch(verdict_cache, "verdict", counted)
+        self.world.run(60)
+        assert_that(verdicts, empty())
+        self.inject("drain n1", then=5)
+        assert_that(verdicts, is_not(empty()))
 
     def test_node_that_time_alone_can_make_critical_reviews_every_four_seconds(self):
         self.start()

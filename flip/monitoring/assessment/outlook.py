@@ -142,8 +142,9 @@ class ClusterOutlook:
         quorate = has_quorum(config, reached, witnessed=witnessed, confirmed=self._confirmed)
         return quorate and not (cut and can_vote_down(config, voters=cut, witnessed=True))
 
+    @cached_property
     def _detects_loss(self) -> bool:
-        """Return whether the nodes that have quorum can vote the lost host down."""
+        """Whether the nodes that have quorum can vote the lost host down."""
         witnessed = any(not self.running[id].impairments.no_witness for id in self._quorate)
         voters = len(self._quorate)
         return self._lost is None or can_vote_down(self._config, voters, witnessed=witnessed)
@@ -232,7 +233,7 @@ class ClusterOutlook:
         return self._vote_obstacle(system, owners) if owners else self._quorum_risk
 
     def _vote_obstacle(self, system: System, owners: set[str]) -> Alarm | None:
-        if not (owners <= self._quorate and self._detects_loss()):
+        if not (owners <= self._quorate and self._detects_loss):
             return self._quorum_risk
         return self._voter_risk(system, owners) if system.exclusive else None
 

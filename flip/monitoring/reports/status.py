@@ -35,6 +35,7 @@ from flip.monitoring.assessment.status_types import (
     WitnessStatus,
 )
 from flip.monitoring.assessment.verdict import Assessment, ServerView, Transitions, service, verdict
+from flip.monitoring.assessment.verdict_cache import VerdictCache
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status, lease_status
 from flip.monitoring.reports.draining_status import draining_status
@@ -68,7 +69,7 @@ class Availability(NamedTuple):
     absent: list[str]
 
 
-def status(node: NodeParts) -> NodeStatus:
+def status(node: NodeParts, cache: VerdictCache | None = None) -> NodeStatus:
     """Return the node's status document; `NodeStatus` documents the fields."""
     config = node.config
     membership = node.membership
@@ -77,7 +78,7 @@ def status(node: NodeParts) -> NodeStatus:
     quorum_tracker = membership.quorum_tracker
     now = node.clock.seconds()
     members = {member.id: _member(node, member, now) for member in membership.roster}
-    assessment, absent = availability(node)
+    assessment, absent = availability(node, cache)
     active = node.alarms.active()
     document: NodeStatus = {
         "id": config.id,
@@ -125,12 +126,13 @@ def status(node: NodeParts) -> NodeStatus:
     return document
 
 
-def availability(node: NodeParts) -> Availability:
+def availability(node: NodeParts, cache: VerdictCache | None = None) -> Availability:
     """Judge the cluster as this node sees it."""
     if is_removed_node(node):
         return Availability(Assessment(data={}, risks=[]), absent=[])
     configured, hosts = _servers(node)
-    assessment = verdict(node.config, configured, hosts, _transitions(node))
+    judge = verdict if cache is None else cache.verdict
+    assessment = judge(node.config, configured, hosts, _transitions(node))
     _omit_removed(node, assessment.data)
     absent = [id for id in hosts if id not in node.membership.roster]
     return Availability(assessment, absent)
