@@ -109,6 +109,8 @@ class AlarmCode(enum.StrEnum):
     PRIMARY_BARRED = "primary-barred", CRITICAL, "Demote it, or accept its data with 'flip move'"
     PRIMARY_SILENT = "primary-silent", CRITICAL, "Fix the service, or promote a standby"
     CHECK_FAILED = "check-failed", WARNING, "Fix the checked service"
+    CHECK_UNSTABLE = "check-unstable", WARNING, "Fix the checked service, or lower 'fall'"
+    FLAPPING = "flapping", WARNING, "Fix the cause, then run 'flip retry'"
     NOT_ELIGIBLE = "not-eligible", WARNING, "Fix the cause on this host"
     NO_HEALTHY_NODE = "no-healthy-node", WARNING, "Fix the service, or its health check"
     START_UNCONFIRMED = "start-unconfirmed", WARNING, "See the logs of flip and the service there"

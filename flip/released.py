@@ -1600,7 +1600,10 @@ flip.reconciler.eligibility
     Eligibility.standings advertised_states
     Eligibility.unfit flip.adapters.eligibility.unfit
     FLAPPING flip.adapters.eligibility.FLAPPING
-    count_down note_voted_down fitness=eligibility
+    FLAPPING_WINDOW flip.reconciler.candidacy.damping.FLAPPING_WINDOW
+    LONGEST_PENALTY flip.reconciler.candidacy.damping.LONGEST_WAIT_AFTER_VOTES
+    count_down flip.adapters.eligibility.count_down fitness=eligibility
+    penalty flip.reconciler.candidacy.damping.wait_after_votes
 flip.reconciler.failback
     DRAINED flip.adapters.eligibility.DRAINED
     Failback.away voted_down

@@ -8,7 +8,10 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Protocol
 
+from flip.journal.journal import Journal
+from flip.membership.roster import Roster
 from flip.monitoring.movement.move_causes import Cause
+from flip.reconciler.candidacy.damping import FLAPPING_WINDOW, record_votes, wait_after_votes
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 
@@ -80,3 +83,12 @@ def excluded(self: Eligibility, cause: str, system: str) -> bool:
 def unfit(self: Eligibility, system: str) -> set[str]:
     """Return the messages of the exclusions that make this node unhealthy."""
     return set(self.unhealthy(system).values())
+
+
+def count_down(roster: Roster, journal: Journal, eligibility: Eligibility, *, acting: bool) -> bool:
+    """Like `record_votes`, but also exclude a node that was voted down repeatedly."""
+    is_new_failure = record_votes(roster, journal, acting=acting)
+    seconds = wait_after_votes(journal.downs_since(FLAPPING_WINDOW))
+    if is_new_failure and seconds:
+        eligibility.add(ExclusionCause.FLAPPING, seconds=seconds)
+    return is_new_failure

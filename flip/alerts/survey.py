@@ -68,6 +68,7 @@ PATIENCE: dict[str, float] = {
     AlarmCode.CONFIG_MISMATCH: DOUBTFUL,
     AlarmCode.KEY_OUTDATED: PLANNED_WORK,
     AlarmCode.ALERT_FAILED: DOUBTFUL,
+    AlarmCode.FLAPPING: DOUBTFUL,
 }
 # The causes for which a peer's record shows that its service, link or hook has failed.
 FAILED_CAUSES = (
@@ -77,7 +78,7 @@ FAILED_CAUSES = (
     ExclusionCause.ALIVE_FAILED,
 )
 # The causes of ineligibility that follow from this node's absence, or that of its peers.
-ABSENCE_CAUSES = (ExclusionCause.FLAPPING, ExclusionCause.NOT_READY, ExclusionCause.NO_VOTERS)
+ABSENCE_CAUSES = (ExclusionCause.NOT_READY, ExclusionCause.NO_VOTERS)
 
 
 class ProblemSurvey:
@@ -164,6 +165,8 @@ class ProblemSurvey:
             return PROMPT
         if key.code == AlarmCode.PAUSED:
             return None
+        if key.code == AlarmCode.FLAPPING and not key.subject:
+            return None  # it follows from this node's absences, which its peers have reported
         if self._is_expected(key):
             return PLANNED_WORK
         if key.code in RISKS:
@@ -235,9 +238,9 @@ class ProblemSurvey:
         if finding.code != AlarmCode.NOT_ELIGIBLE:
             return finding
         cause = exclusion_cause(self._node.membership.own.record, system)
-        is_drained = self._node.reconciler.eligibility.has(ExclusionCause.DRAINED, system)
+        is_in_maintenance = self._node.reconciler.eligibility.is_in_maintenance(system)
         is_joining = self._node.invited and self._status["uptime"] < PLANNED_WORK
-        if cause is ExclusionCause.RESTARTING or is_drained or is_joining:
+        if cause is ExclusionCause.RESTARTING or is_in_maintenance or is_joining:
             return finding._replace(patience=PLANNED_WORK)
         if cause in ABSENCE_CAUSES:  # under a key of its own, so that it explains no consequence
             key = Key(AlarmCode.NOT_READY, system, is_local=True)

@@ -80,8 +80,8 @@ def candidates(
 def replicates(id: str, state: EligibilityState, penalty: int, chosen: Candidates) -> bool:
     """Return whether a node should hold every data point of a replicated system.
 
-    Failing hooks and flapping do not exclude it, because its peers already hold everything and
-    there is nothing to fail over.
+    Failing hooks do not exclude it, because its peers already hold everything and there is nothing
+    to fail over.
     """
     if state is EligibilityState.FAILING or (state is EligibilityState.FIT and not penalty):
         return True

@@ -17,6 +17,8 @@ Rules for checks that probe:
   that decide the first state. Void failures only set `ignored_since`, for an alarm.
 - A failing check has *timed out* until `fall` of its consecutive failures were not timeouts. Only
   then does a check with a `timeout_penalty` exclude the node, and no timeout reverses that.
+- A check that counts as passing is *unstable* while many of its recent probes have failed. That
+  only raises an alarm.
 
 A failure is *routine* if the check has yet to pass for the first time, or the node is drained or
 shutting down. It has the usual effect, but draws a warning only if it outlasts that explanation or
@@ -55,6 +57,10 @@ from flip.wire.eligibility import ExclusionCause
 
 UNPROVEN = "it has not passed for long enough since this node started (rise_on_start)"
 
+RECENT_PROBES = 60
+UNSTABLE_FROM = 12  # failures among the recent probes
+STABLE_BELOW = 3
+
 _NO_PENALTY = 0  # withdraws an earlier one
 _log = Logger()
 
@@ -76,6 +82,9 @@ class CheckResults(NamedTuple):
     :ivar never_passed: whether the check has failed ever since its first result.
     :ivar ignored_since: since when only a pause has kept failures from excluding the node. It ends
         with a success, or when the check counts as failed after the pause.
+    :ivar recent_failures: a bit for each recent probe since `fit` last changed, which is set for a
+        failure. The lowest bit is the latest probe.
+    :ivar unstable: whether the check counts as passing, but often fails.
     """
 
     fit: bool | None
@@ -92,6 +101,20 @@ class CheckResults(NamedTuple):
     routine: bool = False
     never_passed: bool = False
     ignored_since: float | None = None
+    recent_failures: int = 0
+    unstable: bool = False
+
+    def with_probe(self, *, has_failed: bool) -> CheckResults:
+        """Return the same state, with one more of the recent probes of a passing check."""
+        recent = (self.recent_failures << 1 | has_failed) % 2**RECENT_PROBES
+        if has_failed:  # this may be the beginning of a fall, so only a success decides
+            return self._replace(recent_failures=recent)
+        threshold = STABLE_BELOW if self.unstable else UNSTABLE_FROM
+        return self._replace(recent_failures=recent, unstable=recent.bit_count() >= threshold)
+
+    def without_probes(self) -> CheckResults:
+        """Return the same state, without the recent probes."""
+        return self._replace(recent_failures=0, unstable=False)
 
     def uncounted(self) -> CheckResults:
         """Return the same state, at the beginning of a new series of results."""
@@ -130,6 +153,8 @@ class CheckMemory(Memory, frozen=True):
     routine: bool = False
     never_passed: bool = False
     ignored_since: float | None = None
+    recent_failures: int = 0
+    unstable: bool = False
 
 
 class HealthCheck:
@@ -232,6 +257,8 @@ class HealthCheck:
         self.condition = CheckResults(*(getattr(memory, name) for name in CheckResults._fields))
         if self.check.kind != "link":  # it may have been one in the previous run
             self.condition = self.condition._replace(differs_since=None)
+        else:
+            self.condition = self.condition.without_probes()
         self._update_eligibility()
         # If no probe was scheduled, one starts at once.
         latest = self._clock.seconds() + self.check.interval
@@ -260,7 +287,7 @@ class HealthCheck:
         """Reset the parts of the state that had a meaning only under the settings `before`."""
         condition = self.condition.uncounted()
         if self.check.probe != before.probe:
-            condition = condition._replace(differs_since=None)
+            condition = condition.without_probes()._replace(differs_since=None)
         if role_unknown:
             condition = condition._replace(fit=None, presumed=False, silent=False)
         elif not self.check.role:  # only a role check can be silent
@@ -411,6 +438,10 @@ class HealthCheck:
             self._count_success()
         else:
             self._count_failure(error, stalled=stalled)
+        if self.condition.fit:
+            is_explained = stalled or self._is_in_maintenance
+            has_failed = error is not None and not is_explained
+            self.condition = self.condition.with_probe(has_failed=has_failed)
 
     def _count_success(self) -> None:
         before = self.condition
@@ -511,7 +542,9 @@ class HealthCheck:
         self._classify(is_normal=is_normal)
         self._report(kind, text, is_news=not (is_normal or self.condition.routine))
         now = self._clock.seconds()
-        self.condition = self.condition._replace(fit=fit, since=now, presumed=False)
+        self.condition = self.condition.without_probes()._replace(
+            fit=fit, since=now, presumed=False
+        )
         self._update_eligibility()
 
     def _classify(self, *, is_normal: bool) -> None:
@@ -524,8 +557,8 @@ class HealthCheck:
 
     @property
     def _is_in_maintenance(self) -> bool:
-        is_drained = self._eligibility.has(ExclusionCause.DRAINED, self._system)
-        return is_drained or self._is_leaving() or self._is_disabled()
+        is_handing_over = self._eligibility.is_in_maintenance(self._system)
+        return is_handing_over or self._is_leaving() or self._is_disabled()
 
     def report_overdue(self) -> None:
         """Report a routine failure again, as news, if planned work no longer explains it."""

@@ -29,7 +29,8 @@ from flip.process.memories import Parts
 from flip.programs.hooks import Hook
 from flip.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
-from flip.reconciler.candidacy.eligibility import Eligibility, note_voted_down
+from flip.reconciler.candidacy.damping import record_votes
+from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.candidacy.failback import Failback
 from flip.reconciler.candidacy.pauses import Pauses
 from flip.reconciler.candidacy.quarantine import Quarantine, QuarantineHistory, inheritances
@@ -315,7 +316,7 @@ class Reconciler:
     def remembering(self) -> Parts:
         """Return the parts whose state survives a restart; they resume before `start`."""
         return {
-            "eligibility": self.eligibility,
+            "eligibility": self.failback.damping,  # the name under which releases store it
             "readiness": self.readiness,
             "relay watch": self.relay_watch,
             "failback": self.failback,
@@ -392,6 +393,7 @@ class Reconciler:
             if system in (None, name):
                 reconciler.retry()
         self.orphaned.retry()
+        self.failback.retry(system)
         slow_releases.forget(self._journal, system)
 
     def retry_if_here(self, system: str) -> None:
@@ -513,9 +515,8 @@ class Reconciler:
         if self._timers.stopped:
             return
         self._membership.check_stall()  # detect a stall first, or this node may seem ready
-        is_new_failure = note_voted_down(
-            self._membership.roster, self._journal, self.eligibility, acting=self.readiness.open
-        )
+        roster = self._membership.roster
+        is_new_failure = record_votes(roster, self._journal, acting=self.readiness.open)
         if is_new_failure:
             self.failback.voted_down()
         self.cluster_view.ranks.apply(MismatchEvent.SEPARATED)  # peers may have taken over (R7)

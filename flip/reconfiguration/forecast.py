@@ -63,7 +63,6 @@ from flip.wire.forecast import Forecast, Impediment, Outlook
 from flip.wire.messages import Unservable
 
 PROBE_LIMIT = 7.0  # seconds; the whole exchange with the reviewer must end within 10
-NODE_WIDE = (ExclusionCause.FLAPPING, ExclusionCause.NOT_READY)  # apply to every system
 
 FailedChecks = Mapping[tuple[str, Check], FailingCheck]  # by system and check
 
@@ -280,7 +279,7 @@ class _Exclusions:
 
     def _lasts(self, exclusion: Exclusion, system: System) -> bool:
         cause = exclusion.cause
-        if cause in NODE_WIDE:
+        if cause is ExclusionCause.NOT_READY:  # concerns every system
             return True
         if cause is ExclusionCause.KERNEL:  # concerns every system that has VIPs
             return system.provider is not None

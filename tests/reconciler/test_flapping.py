@@ -5,7 +5,7 @@ from __future__ import annotations
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.candidacy.eligibility import penalty
+from flip.reconciler.candidacy.damping import wait_after_votes as penalty
 
 
 class PenaltyTests(SynchronousTestCase):

@@ -30,6 +30,7 @@ def derived_alarms(node: NodeParts) -> Iterator[Alarm]:
     yield from disabled_systems.alarms(node)
     yield from _configuration(node)
     yield from _eligibility(node)
+    yield from _unstable_checks(node)
     yield from _membership(node)
     yield from _dependent_witnesses(node)
     yield from _releases(node)
@@ -81,6 +82,7 @@ def _eligibility(node: NodeParts) -> Iterator[Alarm]:
         promote = "Promote a node, or fix the primary" if has_role_check else None
         yield Alarm(AlarmCode.NO_HEALTHY_NODE, message, name, name, promote)
     yield from node.reconciler.roles.alarms()
+    yield from node.reconciler.failback.damping.alarms()
     for name, system in node.reconciler.systems.items():
         if (seconds_left := node.reconciler.pauses.left(name)) is not None:
             message = (
@@ -93,6 +95,18 @@ def _eligibility(node: NodeParts) -> Iterator[Alarm]:
         if system.quarantine.alarm:
             action = f"Fix the cause, then run 'flip retry {name}'"
             yield Alarm(AlarmCode.QUARANTINED, system.quarantine.alarm, name, name, action)
+
+
+def _unstable_checks(node: NodeParts) -> Iterator[Alarm]:
+    for name in node.reconciler.systems:
+        for check, results in node.health.results(name):
+            if results.unstable:
+                subject = f"{name}/{check.name}" if check.name else name
+                message = (
+                    f"{name}: the {check.title} often fails on this node, but not {check.fall}"
+                    " times in a row ('fall'), so nothing moves"
+                )
+                yield Alarm(AlarmCode.CHECK_UNSTABLE, message, subject, name)
 
 
 def _membership(node: NodeParts) -> Iterator[Alarm]:

@@ -2,8 +2,8 @@
 
 Each cause is added and removed by the component that detects it: the reconciler (`alive` keeps
 failing, or the node does not become ready), health checks, link monitoring, operator commands, and
-flap damping (R8, below), which excludes a repeatedly voted-down node for increasing periods. Peers
-see the worst state among a system's causes, and the sum of the penalties of its failing checks.
+the wait for failback. Peers see the worst state among a system's causes, and the sum of the
+penalties of its failing checks.
 """
 
 from __future__ import annotations
@@ -15,11 +15,7 @@ from typing import NamedTuple
 from twisted.internet.interfaces import IReactorTime
 
 from flip.config.sections.checks import PENALTY_ROOM, penalty_size
-from flip.durations import backoff
-from flip.journal.journal import Journal
 from flip.log import Logger
-from flip.membership.roster import Roster
-from flip.process.memories import Memory
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.local.hook_queue import PassScheduler
 from flip.timers import Timers
@@ -30,9 +26,6 @@ from flip.wire.eligibility import (
     setting_penalty,
     state_name,
 )
-
-FLAPPING_WINDOW = 600.0  # seconds in which being voted down twice counts as flapping
-LONGEST_PENALTY = 60.0  # seconds
 
 _log = Logger()
 
@@ -53,13 +46,6 @@ class _Standing(NamedTuple):
 
     state: EligibilityState
     cause: ExclusionCause
-
-
-class EligibilityMemory(Memory, frozen=True):
-    """The end of the flap damping. Every other cause is restored by the part that detects it."""
-
-    lasting = True
-    flapping_until: float | None = None
 
 
 class Eligibility:
@@ -111,18 +97,6 @@ class Eligibility:
                 seconds = None if end is None else end - now
                 self.add(cause, added, subject, message=message, seconds=seconds)
 
-    def memory(self) -> EligibilityMemory:
-        """Return the state for the next run."""
-        _, end = self._general.get((ExclusionCause.FLAPPING, ""), (None, None))
-        return EligibilityMemory(end)
-
-    def resume(self, memory: EligibilityMemory) -> None:
-        """Continue the previous run's flap damping."""
-        end = memory.flapping_until
-        now = self.clock.seconds()
-        if end is not None and end > now:
-            self.add(ExclusionCause.FLAPPING, seconds=end - now)
-
     @property
     def ineligible(self) -> tuple[str, ...]:
         """The sorted names of the systems for which this node is ineligible."""
@@ -153,6 +127,10 @@ class Eligibility:
     def is_faultless(self, system: str) -> bool:
         """Return whether at most a drain, a deferred failback or a restart excludes this node."""
         return self.state_without(system, ExclusionCause.RESTARTING) <= EligibilityState.DRAINED
+
+    def is_in_maintenance(self, system: str) -> bool:
+        """Return whether this node is drained or about to stop, which explains a failing check."""
+        return self.has(ExclusionCause.DRAINED, system)
 
     def _causes(self, system: str) -> set[ExclusionCause]:
         return {exclusion.cause for exclusion in self._exclusions_from(system)}
@@ -328,39 +306,3 @@ class Eligibility:
             "eligible for {system} again (expired: {why})", system=exclusion.system, why=message
         )
         self._scheduler.ask()
-
-
-def penalty(downs: int) -> float:
-    """Return the flap penalty in seconds for `downs` failures in the window: 0, 1, 2, 4 ... 60.
-
-    It is unrelated to `Eligibility.penalty`, by which health checks demote a node.
-    """
-    return 0.0 if downs < 2 else backoff(downs - 2, 1.0, LONGEST_PENALTY)
-
-
-def note_voted_down(
-    roster: Roster, journal: Journal, eligibility: Eligibility, *, acting: bool
-) -> bool:
-    """Record that this node was voted down, and apply the flap penalty.
-
-    Late votes, against an incarnation that this node has refuted and resumed acting since, count
-    only towards the next penalty: withdrawing now would cause an additional outage.
-
-    :param acting: whether this node may currently acquire and release resources.
-    :returns: whether the failure is new and was not reported late.
-    """
-    is_new = journal.note_down(roster.voted_down_incarnation)
-    # A node refutes votes by raising its incarnation above the one that they name.
-    is_refuted = roster.voted_down_incarnation < roster[roster.me].incarnation
-    late = acting and is_refuted
-    downs = journal.downs_since(FLAPPING_WINDOW)
-    seconds = penalty(downs)
-    if seconds and is_new and not late:
-        text = (
-            f"this node was voted down {downs} times in {FLAPPING_WINDOW / 60:.0f} minutes:"
-            f" it is flapping, and ineligible for {seconds:.0f} s"
-        )
-        _log.warn("{text}", text=text)
-        journal.note_event("flapping", text)
-        eligibility.add(ExclusionCause.FLAPPING, seconds=seconds)
-    return is_new and not late

@@ -9,6 +9,9 @@ A node whose penalty falls has recovered in the same sense. It never waits for a
 penalty than its own, because a move away from that peer is a failover. A host setting counts as a
 penalty here, so nodes that all have one wait for each other as usual.
 
+Flap damping lengthens the wait, also with "auto". Until that ends, the node waits for every fit
+peer, so that a third node keeps what it takes over.
+
 `step` is the state machine of one system. `Failback` feeds it, applies the result, and decides in
 which stage a new system begins.
 
@@ -44,6 +47,7 @@ from flip.journal.journal import EventDetails, Journal
 from flip.log import Logger
 from flip.membership.roster import Change
 from flip.process.memories import Memory
+from flip.reconciler.candidacy.damping import Damping
 from flip.reconciler.candidacy.drains import Drains
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.cluster.cluster_view import SERVING, ClusterView
@@ -115,13 +119,14 @@ class OwnHealth(msgspec.Struct, frozen=True):
 class Peers(msgspec.Struct, frozen=True):
     """An input: the state of the peers, and the setting that is in force.
 
-    :ivar failback: the seconds to wait: 0 for "auto", infinity for "manual".
+    :ivar failback: the seconds to wait: 0 for "auto" without damping, infinity for "manual".
     :ivar able: whether this node is known to be able to serve.
     :ivar fit: the eligible peers and stand-ins whose penalty is not higher than this node's.
     :ivar serving: the peers that serve, or may.
     :ivar senior: the peers that were active before this run joined.
     :ivar equals: the returned peers, if this node is a stand-in. They may be waiting for it, so it
         does not wait for them; otherwise both would remain ineligible.
+    :ivar is_damped: whether flap damping applies now.
     """
 
     now: float
@@ -132,6 +137,7 @@ class Peers(msgspec.Struct, frozen=True):
     serving: frozenset[str]
     senior: frozenset[str]
     equals: frozenset[str] = frozenset()
+    is_damped: bool = False
 
 
 Input = FailbackEvent | OwnHealth | Peers
@@ -193,6 +199,8 @@ def _after_peers(state: FailbackState, peers: Peers) -> FailbackState:
 
 def _while_waiting(state: FailbackState, peers: Peers) -> FailbackState:
     """End a wait whose incumbents are gone, or whose time has passed."""
+    if peers.is_damped:
+        state = replace(state, incumbents=state.incumbents | (peers.fit - peers.equals))
     if state.incumbents.isdisjoint(peers.fit):
         return state.at(FailbackStage.ELIGIBLE)
     # A newer configuration may have a longer `failback`, so the time counts only under this one.
@@ -215,6 +223,12 @@ def excluded_until(state: FailbackState, failback: float, view: PeerKnowledge) -
         (FailbackStage.STARTING, PeerKnowledge.UNHEARD),
     )
     return math.inf if failback and undecided else -math.inf
+
+
+def wait_length(state: FailbackState, failback: float, damped_until: float, now: float) -> float:
+    """Return the seconds of the present wait, or of one that would begin now."""
+    since = state.since if state.stage is FailbackStage.WAITING else now
+    return max(failback, damped_until - since)
 
 
 def inherit(origins: Iterable[FailbackState], node: FailbackStage) -> FailbackState:
@@ -264,6 +278,7 @@ class Failback:
         self._membership = membership
         self._claims = claims
         self.drains = Drains(config.id, eligibility, journal)
+        self.damping = Damping(config.id, self._systems, eligibility, cluster_view, journal)
         self.states = dict.fromkeys(self._systems, FailbackState(FailbackStage.STARTING))
         self._node = FailbackStage.STARTING  # the stage in which an added system begins
         self._senior: set[str] = set()  # peers that were active before this node joined
@@ -301,6 +316,7 @@ class Failback:
         """Apply a new configuration; a system's state follows its resources."""
         before = self._systems
         self._systems = {name: config.systems[name] for name in systems}
+        self.damping.switch(self._systems)
         previous_states = self._unassigned | self.states
         self.states = {
             name: self._inherit(name, origins)
@@ -317,6 +333,7 @@ class Failback:
         # `is_ended_by` compares with `_revision`, which must still be the previous one.
         moved = [name for name in self.states if self.is_ended_by(config, name)]
         for name in moved:
+            self.damping.forget(name)
             self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
             self._note(name, "undrained", f"{name}: failback to {self._me}, because of 'flip move'")
         # The first revision only records the file that the nodes run, so missing it skips nothing.
@@ -351,13 +368,15 @@ class Failback:
         awaited = {}
         peers = frozenset(self._membership.roster.others)
         senior = frozenset(self._senior)
+        damping_ends = self.damping.foresee(systems)
         for name, origins in system_origins(self._systems, systems).items():
-            failback = systems[name].failback
             eligibility, penalty = health[name]
             serving = frozenset[str]().union(*map(self._cluster_view.may_serve, origins))
             able = eligibility < EligibilityState.FAILING
             state = self._inherit(name, origins)
             state = step(state, OwnHealth(eligibility, penalty, PeerKnowledge.CURRENT))
+            damped_until = damping_ends.get(name, 0.0)
+            failback = wait_length(state, systems[name].failback, damped_until, now)
             state = step(
                 state,
                 Peers(
@@ -391,6 +410,7 @@ class Failback:
 
     def voted_down(self) -> None:
         """Apply the failback policy after this node was voted down."""
+        self.damping.voted_down()
         starting = self._node is FailbackStage.STARTING  # the votes are against the previous run
         if not starting:
             self._node = FailbackStage.RETURNING
@@ -401,7 +421,8 @@ class Failback:
 
     def update(self) -> None:
         """Follow this node's health and its peers; call once per pass."""
-        for name in self.states:
+        for name, state in self.states.items():
+            self.damping.update(name, is_starting=state.stage is FailbackStage.STARTING)
             self._advance(name)
         if self._membership.ready and self._cluster_view.ranks.planning():
             self._node = FailbackStage.ELIGIBLE
@@ -420,6 +441,7 @@ class Failback:
         systems = None if systems is None else list(systems)
         selected = [name for name in self.states if systems is None or name in systems]
         for name in selected:
+            self.damping.forget(name)
             self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
             causes = ExclusionCause.DRAINED, ExclusionCause.RETURNED
             if any(self._eligibility.has(cause, name) for cause in causes):
@@ -434,6 +456,17 @@ class Failback:
         self._eligibility.declare()
         return self._journal.durable()
 
+    def retry(self, system: str | None = None) -> None:
+        """End the flap damping of one system or of all; a wait that `failback` imposes remains."""
+        for name in self.states:
+            if system in (None, name):
+                self.damping.forget(name)
+        self._impose()
+
+    def _wait_length(self, name: str, state: FailbackState) -> float:
+        now = self._eligibility.clock.seconds()
+        return wait_length(state, self._systems[name].failback, self.damping.end(name), now)
+
     def _advance(self, name: str, event: FailbackEvent | None = None) -> None:
         """Give a system's state machine its inputs, and report the beginning or end of a wait."""
         before = self.states[name]
@@ -447,7 +480,7 @@ class Failback:
         if state.stage in PENDING and view is not PeerKnowledge.STALE:
             state = step(state, self._peers(name, state, view, eligibility))
         self.states[name] = state
-        if self._systems[name].failback and state != before:
+        if state != before and self._wait_length(name, state):
             self._report(name, before, state)
 
     def _view(self, name: str, state: FailbackState) -> PeerKnowledge:
@@ -486,15 +519,17 @@ class Failback:
         # A wait can last for months, and does not need this scan of all claims.
         if not waiting and not self._has_kept_all_leases(name):
             serving = cluster.may_serve(name) | stand_ins
+        now = self._eligibility.clock.seconds()
         return Peers(
-            now=self._eligibility.clock.seconds(),
-            failback=self._systems[name].failback,
+            now=now,
+            failback=self._wait_length(name, state),
             view=view,
             able=eligibility < EligibilityState.FAILING,
             fit=frozenset(fit),
             serving=serving,
             senior=frozenset(self._senior),
             equals=returned if returned and self._stands_in(name, waiting) else frozenset(),
+            is_damped=now < self.damping.end(name),
         )
 
     def _has_kept_all_leases(self, name: str) -> bool:
@@ -520,7 +555,7 @@ class Failback:
         """Derive the exclusions from the states and the present settings."""
         now = self._eligibility.clock.seconds()
         for name, state in self.states.items():
-            end = excluded_until(state, self._systems[name].failback, self._view(name, state))
+            end = excluded_until(state, self._wait_length(name, state), self._view(name, state))
             if now >= end - EARLY:
                 if self._excluded.pop(name, None) is not None:
                     self._eligibility.remove(ExclusionCause.RETURNED, name)
@@ -531,7 +566,7 @@ class Failback:
 
     def _report(self, name: str, before: FailbackState, state: FailbackState) -> None:
         """Log the beginning or the early end of a wait."""
-        seconds = self._systems[name].failback
+        seconds = round(self._wait_length(name, state), 3)
         waited = before.stage is FailbackStage.WAITING
         same_wait = waited and state.since == before.since
         if state.stage is FailbackStage.WAITING and not same_wait:

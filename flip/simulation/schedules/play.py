@@ -16,7 +16,7 @@ from flip.config import Config
 from flip.errors import BadFault
 from flip.membership.detector import rotation
 from flip.programs.call import LONGEST_PAUSE
-from flip.reconciler.candidacy.eligibility import LONGEST_PENALTY
+from flip.reconciler.candidacy.damping import LONGEST_WAIT
 from flip.simulation.faults import Fault, schedule_faults
 from flip.simulation.faults.facts import ALL_FAULTS
 from flip.simulation.invariants import Invariants
@@ -63,8 +63,8 @@ def recovery_bound(config: Config) -> float:
     The bound is the sum of everything that may have to happen in turn, each at its longest.
     """
     systems = config.systems.values()
-    # The flapping penalty, the backoff before a hook retry, or ineligibility after `alive` failed.
-    own_wait = max(LONGEST_PENALTY, LONGEST_PAUSE, *(system.retry_after for system in systems), 0.0)
+    # Flap damping, the backoff before a hook retry, or ineligibility after `alive` failed.
+    own_wait = max(LONGEST_WAIT, LONGEST_PAUSE, *(system.retry_after for system in systems), 0.0)
     failback = max(
         (system.failback for system in systems if system.failback < math.inf), default=0.0
     )

@@ -1,0 +1,258 @@
+"""Flap damping (R8): a node that keeps failing waits longer before it takes resources back.
+
+This module only counts failures, and derives from them a time before which the node does not fail
+back. `flip.reconciler.candidacy.failback` applies that, so a damped node is *returned*: it takes
+over at once if no other node can serve.
+
+Two kinds of failure are counted apart, because one outage can be both:
+
+- A check or a link makes the node unhealthy, or raises its penalty. `Flaps` counts that by system.
+- The node is voted down. The journal counts that, so that the count survives a crash.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+import msgspec
+from msgspec import field
+from msgspec.structs import replace
+
+from flip.alarms import Alarm, AlarmCode
+from flip.config import System
+from flip.config.resources import system_origins
+from flip.durations import backoff
+from flip.journal.journal import EventDetails, Journal
+from flip.log import Logger
+from flip.membership.roster import Roster
+from flip.process.memories import Memory
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.wire.eligibility import EligibilityState, ExclusionCause
+
+FLAPPING_WINDOW = 600.0  # seconds for which a failure is remembered
+FIRST_WAIT = 10.0  # seconds, after the second failure of a check or link
+LONGEST_WAIT = 600.0
+# Votes get shorter waits: a node cannot tell whether it has failed, or the network.
+FIRST_WAIT_AFTER_VOTES = 1.0
+LONGEST_WAIT_AFTER_VOTES = 60.0
+
+_FAILURES = (ExclusionCause.CHECK, ExclusionCause.LINK)
+
+_log = Logger()
+
+
+class FailureLevel(NamedTuple):
+    """The effect of a system's checks and links on this node. A worse one is greater."""
+
+    is_unhealthy: bool = False
+    penalty: int = 0
+
+
+class Flaps(msgspec.Struct, frozen=True, omit_defaults=True):
+    """This node's recent failures in one system, with pure transitions.
+
+    :ivar level: as last seen.
+    :ivar is_blamed: whether a failure is under way, and nothing has excused it so far.
+    :ivar count: the failures of checks and links that have ended and were not excused.
+    :ivar until: the end of the wait after the last of them.
+    :ivar voted_down_until: the end of the wait after this node was last voted down.
+    """
+
+    level: FailureLevel = FailureLevel()
+    is_blamed: bool = False
+    count: int = 0
+    until: float = 0.0
+    voted_down_until: float = 0.0
+
+    @property
+    def failures(self) -> int:
+        """The `count`, with the failure that is under way."""
+        return self.count + self.is_blamed
+
+    def after(self, level: FailureLevel, now: float, *, is_excused: bool) -> Flaps:
+        """Return the next state. A failure that is excused at any moment does not count."""
+        is_forgotten = not self.is_blamed and now > self.until + FLAPPING_WINDOW
+        flaps = replace(self, level=level, count=0 if is_forgotten else self.count)
+        if self.is_blamed and level < self.level:
+            count = flaps.count + 1
+            return replace(flaps, is_blamed=False, count=count, until=now + wait_after_flaps(count))
+        is_failing = self.is_blamed or level > self.level
+        return replace(flaps, is_blamed=is_failing and not is_excused)
+
+    def is_flapping(self, now: float) -> bool:
+        """Return whether a check or link has failed again, and the wait for that is not over."""
+        return self.failures > 1 and (self.is_blamed or now < self.until)
+
+
+def wait_after_flaps(count: int) -> float:
+    """Return the seconds of waiting after that many failures of checks and links."""
+    return 0.0 if count < 2 else backoff(count - 2, FIRST_WAIT, LONGEST_WAIT)
+
+
+def wait_after_votes(downs: int) -> float:
+    """Return the seconds of waiting for a node that was voted down that often in the window."""
+    if downs < 2:
+        return 0.0
+    return backoff(downs - 2, FIRST_WAIT_AFTER_VOTES, LONGEST_WAIT_AFTER_VOTES)
+
+
+def record_votes(roster: Roster, journal: Journal, *, acting: bool) -> bool:
+    """Record that this node was voted down; return whether that is new, and was not learned late.
+
+    Late votes, against an incarnation that this node has refuted and resumed acting since, count
+    only towards the next wait: withdrawing now would cause an additional outage.
+
+    :param acting: whether this node may currently acquire and release resources.
+    """
+    is_new = journal.note_down(roster.voted_down_incarnation)
+    # A node refutes votes by raising its incarnation above the one that they name.
+    is_refuted = roster.voted_down_incarnation < roster[roster.me].incarnation
+    is_late = acting and is_refuted
+    return is_new and not is_late
+
+
+class DampingMemory(Memory, frozen=True):
+    """The failures by system.
+
+    :ivar flapping_until: only from 0.3.0 and earlier: the `Flaps.voted_down_until` of all systems.
+    """
+
+    lasting = True
+    flapping_until: float | None = None
+    flaps: dict[str, Flaps] = field(default_factory=dict)
+
+
+class Damping:
+    """Counts this node's failures in each system.
+
+    :param systems: all systems configured for this node.
+    """
+
+    def __init__(
+        self,
+        me: str,
+        systems: Mapping[str, System],
+        eligibility: Eligibility,
+        cluster_view: ClusterView,
+        journal: Journal,
+    ) -> None:
+        self._me = me
+        self._systems = systems
+        self._eligibility = eligibility
+        self._cluster_view = cluster_view
+        self._journal = journal
+        self._now = eligibility.clock.seconds
+        self._flaps = {name: Flaps() for name, system in systems.items() if _is_damped(system)}
+
+    def memory(self) -> DampingMemory:
+        """Return the state for the next run."""
+        flaps = {name: flaps for name, flaps in self._flaps.items() if flaps != Flaps()}
+        return DampingMemory(flaps=flaps)
+
+    def resume(self, memory: DampingMemory) -> None:
+        """Continue the previous run's counts and waits."""
+        default = Flaps(voted_down_until=memory.flapping_until or 0.0)
+        self._flaps = {name: memory.flaps.get(name, default) for name in self._flaps}
+
+    def switch(self, systems: Mapping[str, System]) -> None:
+        """Apply a new configuration; a system's failures follow its resources."""
+        self._flaps = self._inherited(systems)
+        self._systems = systems
+
+    def foresee(self, systems: Mapping[str, System]) -> dict[str, float]:
+        """Return the `end` that each system with damping would have after `switch`."""
+        return {name: _end(flaps) for name, flaps in self._inherited(systems).items()}
+
+    def _inherited(self, systems: Mapping[str, System]) -> dict[str, Flaps]:
+        inherited = {}
+        for name, origins in system_origins(self._systems, systems).items():
+            if _is_damped(systems[name]):
+                former = (self._flaps[origin] for origin in origins if origin in self._flaps)
+                inherited[name] = max(former, key=_end, default=Flaps())
+        return inherited
+
+    def end(self, name: str) -> float:
+        """Return the time before which this node does not fail back; it may have passed."""
+        return _end(self._flaps[name]) if name in self._flaps else 0.0
+
+    def forget(self, name: str) -> None:
+        """End a system's wait, and forget the failures of its checks and links."""
+        if name not in self._flaps:
+            return
+        if self._now() < self.end(name):
+            _log.info("{system}: an operator has ended the flap damping", system=name)
+        self._flaps[name] = Flaps(self._flaps[name].level)
+
+    def update(self, name: str, *, is_starting: bool) -> None:
+        """Follow the checks and links of a system; call once per pass."""
+        before = self._flaps.get(name)
+        if before is None or self._eligibility.state(name) is EligibilityState.UNKNOWN:
+            return
+        causes = (exclusion.cause for exclusion in self._eligibility.unhealthy(name))
+        is_unhealthy = any(cause in _FAILURES for cause in causes)
+        level = FailureLevel(is_unhealthy, self._eligibility.penalty(name))
+        if level == before.level and not before.is_blamed:
+            return
+        is_excused = is_starting or self._is_planned(name) or self._is_shared(name, level)
+        flaps = self._flaps[name] = before.after(level, self._now(), is_excused=is_excused)
+        has_recovered = flaps.count > before.count
+        if has_recovered and flaps.count > 1:
+            self._note(self._describe(name), EventDetails(name))
+
+    def _is_planned(self, name: str) -> bool:
+        return self._systems[name].disabled or self._eligibility.is_in_maintenance(name)
+
+    def _is_shared(self, name: str, level: FailureLevel) -> bool:
+        """Return whether no peer does better: the cause is then elsewhere, or nothing has moved."""
+        peers = self._cluster_view.able_to_serve(name) - {self._me}
+        if level.is_unhealthy:
+            return not peers
+        return all(self._cluster_view.penalty(id, name) >= level.penalty for id in peers)
+
+    def voted_down(self) -> None:
+        """Begin a wait in all systems if this node has been voted down repeatedly."""
+        downs = self._journal.downs_since(FLAPPING_WINDOW)
+        seconds = wait_after_votes(downs)
+        if not seconds:
+            return
+        for name, flaps in self._flaps.items():
+            self._flaps[name] = replace(flaps, voted_down_until=self._now() + seconds)
+        text = (
+            f"this node was voted down {downs} times in {FLAPPING_WINDOW / 60:.0f} minutes: it is"
+            f" flapping, and takes nothing back from a healthy peer for {seconds:.0f} s"
+        )
+        self._note(text, EventDetails())
+
+    def alarms(self) -> Iterator[Alarm]:
+        """Yield an alarm for each system whose checks or links flap, and one for the votes."""
+        now = self._now()
+        for name, flaps in self._flaps.items():
+            if flaps.is_flapping(now):
+                action = f"Fix the cause, then run 'flip retry {name}'"
+                yield Alarm(AlarmCode.FLAPPING, self._describe(name), name, name, action)
+        if any(now < flaps.voted_down_until for flaps in self._flaps.values()):
+            text = "this node was voted down repeatedly, and takes nothing back from a healthy peer"
+            yield Alarm(AlarmCode.FLAPPING, text)
+
+    def _describe(self, name: str) -> str:
+        failures = self._flaps[name].failures
+        return (
+            f"{name}: a health check or link has failed {failures} times on this node, which takes"
+            f" nothing back from a healthy peer until {wait_after_flaps(failures):.0f} s after its"
+            " recovery"
+        )
+
+    def _note(self, text: str, about: EventDetails) -> None:
+        _log.info("{text}", text=text)  # the alarm is the warning
+        self._journal.note_event("flapping", text, about)
+
+
+def _is_damped(system: System) -> bool:
+    """Return whether a wait can spare moves; a primary and a replica do not move by placement."""
+    return not system.role_check and system.type != "replicate"
+
+
+def _end(flaps: Flaps) -> float:
+    return max(flaps.until, flaps.voted_down_until)
