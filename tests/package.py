@@ -184,6 +184,12 @@ class ContentTests(SynchronousTestCase):
         missing = [name.partition("-")[0] for name in libraries if name not in text]
         assert_that(missing, equal_to(["flip"]))
 
+    def test_handover_units_name_the_installed_environment(self):
+        for name in ("flip-handover.service", "flip-handover@.service"):
+            text = (self.root / "usr/lib/systemd/system" / name).read_text()
+            assert_that(text, contains_string("exec /usr/lib/flip-ha/bin/python3 "))
+            assert_that(text, is_not(contains_string("/opt/flip")))
+
     def test_commands_and_units_name_the_installed_environment(self):
         for name in ("flip", "twistd"):
             lines = (self.bin / name).read_text().splitlines()

@@ -14,6 +14,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from flip.config.locations import not_a_system
+from flip.control.early_handover import hand_over
 from flip.control.events_page import read_events
 from flip.control.server import Command
 from flip.errors import BadRequest, CannotConfirm, CannotRelease
@@ -48,6 +49,7 @@ def commands(
         "drain": node.drain,
         "drain-progress": node.drain_progress,
         "drain-time": node.drain_time,
+        "hand-over": node.hand_over,
         "undrain": node.undrain,
         "pause": node.pause,
         "resume": node.resume,
@@ -93,6 +95,11 @@ class _NodeCommands:
     def drain_time(self, request: Mapping[str, Any]) -> float:
         """Return the seconds of connection draining that may follow a drain; 0 for none."""
         return expected_drain_time(self._running.parts, self._named_systems(request))
+
+    def hand_over(self, request: Mapping[str, Any]) -> dict[str, Any]:
+        """Give the VIPs up before a stop; `host` says whether the whole host is stopping."""
+        is_host_stopping = request.get("host") is True
+        return hand_over(self._running.parts, is_host_stopping=is_host_stopping)._asdict()
 
     def undrain(self, request: Mapping[str, Any]) -> Deferred[bool]:
         """End a drain; the result says whether that will survive a restart."""

@@ -10,7 +10,15 @@ from flip.unit_names import ORDERING_TARGET, is_template
 from flip.units.permissions import CONTROL, STARTER_SERVICE, STOP
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
-OWN_UNITS = ("flip", "flip.service", ORDERING_TARGET, STARTER_SERVICE)  # up to any "@"
+# Up to any "@".
+OWN_UNITS = (
+    "flip",
+    "flip.service",
+    "flip-handover",
+    "flip-handover.service",
+    ORDERING_TARGET,
+    STARTER_SERVICE,
+)
 # A unit that starts after one of these also starts after flip.
 AFTER_FLIP = frozenset(("flip.service", "multi-user.target", ORDERING_TARGET))
 

@@ -51,7 +51,7 @@ class EligibilityState(enum.IntEnum):
 
     FIT = 0
     RETURNED = 1  # able to serve, but back from an absence and waiting for failback
-    DRAINED = 2  # able to serve, but drained by an operator
+    DRAINED = 2  # able to serve, but drained by an operator, or about to stop
     FAILING = 3  # unable to serve for a reason other than its health
     UNFIT = 4  # unhealthy: a health check fails, or a link is down
     UNKNOWN = 5  # the first health check has not finished, or the role check gets no answer
@@ -126,6 +126,7 @@ class ExclusionCause(enum.IntEnum):
     # Only advertised, in place of CHECK: the check counts as failed, but no probe shows a failure.
     UNPROVEN = 21, _State.UNFIT, "check", "the health check does not count as passing yet"
     NO_VOTERS = 22, _State.EXCLUDED, "lapsed", "no answer from a majority of the lease voters"
+    STOPPING = 23, _State.DRAINED, "stopped", "handing over before it stops"
 
     def describe(self, parts: Sequence[str]) -> str:
         """Return the `message`, naming what the system starts (`System.started_parts`)."""
@@ -154,16 +155,18 @@ class ExclusionCause(enum.IntEnum):
         and then by their value, with two exceptions:
 
         - UNDETECTED ranks lowest in its state, so that it does not hide a cause, such as LINK, that
-          keeps VIPs from working. So does NO_VOTERS, which would hide a fault of the host itself.
+          keeps VIPs from working. So does NO_VOTERS, which would hide a fault of the host itself,
+          and STOPPING, which would hide a drain or a role.
         - The `ROLE_CAUSES` rank as DRAINED, so that they do not hide that a standby could not take
           over.
         """
         rank = _State.DRAINED if self in ROLE_CAUSES else self.state
-        is_above_lowest = self not in (ExclusionCause.UNDETECTED, ExclusionCause.NO_VOTERS)
+        is_above_lowest = self not in _LOWEST_IN_STATE
         return rank, is_above_lowest, self.value
 
 
 ROLE_CAUSES = frozenset({ExclusionCause.STANDBY, ExclusionCause.BARRED})
+_LOWEST_IN_STATE = (ExclusionCause.UNDETECTED, ExclusionCause.NO_VOTERS, ExclusionCause.STOPPING)
 _CAUSES = {cause.value: cause for cause in ExclusionCause}
 
 

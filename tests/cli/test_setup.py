@@ -6,6 +6,7 @@ import os
 import shutil
 import stat
 import subprocess
+import sys
 import sysconfig
 import venv
 from pathlib import Path
@@ -111,6 +112,16 @@ class SetupTests(CommandCase):
         before = self.snapshot()
         assert_that(self.install(), equal_to(0))
         assert_that(self.snapshot(), equal_to(before))
+
+    def test_handover_units_run_this_interpreter_and_can_be_masked(self):
+        mask = self.unit.with_name("flip-handover.service")
+        mask.parent.mkdir(parents=True)
+        mask.symlink_to("/dev/null")
+        assert_that(self.install(), equal_to(0), self.err.getvalue())
+        assert_that(mask.readlink(), equal_to(Path("/dev/null")))
+        for name in ("flip-handover.service", "flip-handover@.service"):
+            text = (self.path / "usr/local/lib/systemd/system" / name).read_text()
+            assert_that(text, contains_string(f"exec {sys.executable} -"))
 
     def test_firewalld_gets_a_service_definition_that_is_never_replaced(self):
         self.install()

@@ -36,6 +36,7 @@ class FakeHost:
         self.forbidden, self.failed = set(), set()
         self.time = 0
         self.said, self.calls = [], []
+        self.handovers = []
         self.current = NEW
 
     def _state(self):
@@ -70,6 +71,9 @@ class FakeHost:
 
     def enabled(self):
         return [UNIT]
+
+    def start_handover(self, unit):
+        self.handovers.append(unit)
 
     def has_failed(self, unit):
         return unit in self.failed
@@ -112,6 +116,19 @@ class UpgradeTests(SynchronousTestCase):
     def test_node_is_restarted_in_place(self):
         assert_that(main(self.host, "upgraded"), equal_to(0))
         assert_that((self.host.calls, self.host.said), equal_to(([RESTART], [])))
+
+    def test_handover_unit_is_started_for_each_running_node_of_the_package(self):
+        self.host.units = {"flip@a.service": "active", "flip@b.service": "active"}
+        main(self.host, "upgraded")
+        assert_that(self.host.handovers, equal_to([*self.host.units]))
+
+    def test_handover_unit_is_not_started_against_the_policy_or_for_pip(self):
+        self.host.forbidden.add("start")
+        main(self.host, "upgraded")
+        self.host.forbidden.clear()
+        self.host.present = daemon(home="/opt/flip"), status("first")
+        main(self.host, "upgraded")
+        assert_that(self.host.handovers, empty())
 
     def test_daemon_that_is_current_is_left_alone(self):
         for found in (daemon(python=NEW), None):

@@ -95,6 +95,10 @@ class Host:
         wanted = (Path("/etc/systemd/system").glob(f"*.wants/{pattern}") for pattern in UNITS)
         return list(dict.fromkeys(link.name for links in wanted for link in sorted(links)))
 
+    def start_handover(self, unit: str) -> None:
+        """Start the handover unit of a node's unit. That fails if an operator has masked it."""
+        _output("systemctl", "start", "--no-block", unit.replace("flip", "flip-handover", 1))
+
     def has_failed(self, unit: str) -> bool:
         """Return whether a unit has ended with an error."""
         return _output("systemctl", "is-failed", unit).strip() == "failed"
@@ -140,6 +144,8 @@ def upgrade(host: Host, *, python_only: bool = False) -> bool:
             host.say(_does_not_start(unit))
             return False
         daemon = host.daemon(unit)
+        if daemon is not None and daemon.is_packaged and not host.forbids(unit, "start"):
+            host.start_handover(unit)  # the node may have started without one
         if daemon is None or daemon.python == host.python():
             continue
         if not daemon.is_packaged:

@@ -27,6 +27,8 @@ ROOT = Path("/")
 # Relative to the root directory.
 CONFIGURATION = Path("etc/flip")
 UNIT_DIRECTORY = Path("etc/systemd/system")
+# A unit in `UNIT_DIRECTORY` cannot be masked, which is how an operator turns the handover off.
+HANDOVER_DIRECTORY = Path("usr/local/lib/systemd/system")
 PACKAGED_UNIT = Path("usr/lib/systemd/system/flip.service")
 LINK = Path("usr/local/bin/flip")
 FIREWALLD = Path("etc/firewalld")
@@ -34,6 +36,7 @@ FIREWALLD = Path("etc/firewalld")
 USER = f'u {ACCOUNT} - "flip failover daemon" /var/lib/flip'  # in the format of sysusers.d
 COMMAND_TIMEOUT = 300.0  # seconds; a reload of systemd can take minutes on a busy host
 UNITS = ("flip.service", "flip@.service")
+HANDOVER_UNITS = ("flip-handover.service", "flip-handover@.service")
 PLACEHOLDER = "/opt/flip/bin/"  # the directory of the programs in the distributed units
 SHARED_PLACEHOLDER = "/opt/flip/share/flip/"  # and that of the manual
 STAMP = "# Installed by 'flip setup'; change it with 'systemctl edit'. Checksum: "
@@ -72,7 +75,7 @@ def add(subparsers: Any) -> None:
         description=f"Create the user {ACCOUNT}, /{CONFIGURATION}, the systemd units and the link"
         f" /{LINK}, and define a service for firewalld if that is installed. Run it as root after"
         " each installation or upgrade with pip; the Debian package does not need it. It starts"
-        " nothing, and does not replace files that were modified.",
+        " no node, and does not replace files that were modified.",
         notes=["exit status: 0 everything is in place; 1 otherwise"],
         examples=["/opt/flip/bin/flip setup"],
     )
@@ -114,7 +117,9 @@ def _install(root: Path, *, force: bool) -> None:
     command = Path(sysconfig.get_path("scripts"), "flip")
     if root == ROOT:  # the service will run on this host, which is not known with --root
         check_usable(command)
-    units = {root / UNIT_DIRECTORY / name: _unit(name, command.parent) for name in UNITS}
+    paths = [root / UNIT_DIRECTORY / name for name in UNITS]
+    paths += [root / HANDOVER_DIRECTORY / name for name in HANDOVER_UNITS]
+    units = {path: _unit(path.name, command.parent) for path in paths}
     link = root / LINK
     needs_link = link.resolve() != command.resolve()
     # The files in the way that this command has not written, or that were modified since.
@@ -141,8 +146,22 @@ def _activate() -> None:
     """Prepare this host to start the service: reload systemd, and test the installation."""
     if Path("/run/systemd/system").is_dir():  # systemd is running
         call("systemctl", "daemon-reload")
+        _start_handover_units()
     write_caches(Path(sys.executable))
     check_loadable(Path(sys.executable), ACCOUNT)
+
+
+def _start_handover_units() -> None:
+    """Start the handover unit of each running node, which may have started without one."""
+    from flip.units.systemd import Systemd
+
+    systemd = Systemd(timeout=COMMAND_TIMEOUT)
+    nodes = systemd.show(UNITS, "ActiveState", instances=True)
+    running = (name for name, unit in nodes.items() if unit.active)
+    names = [name.replace("flip", "flip-handover", 1) for name in running]
+    for name, unit in systemd.show(names, "LoadState").items():
+        if unit["LoadState"] == "loaded":  # it is not masked
+            call("systemctl", "start", "--no-block", name)  # the boot may not have finished
 
 
 def check_usable(command: Path) -> None:
@@ -190,12 +209,16 @@ def _load(python: Path, script: str, user: str) -> None:
 
 def _unit(name: str, programs: Path) -> str:
     """Return the text of a unit for this installation, with a checksum in its first line."""
-    if not re.fullmatch(r"[\w/.+@-]+", str(programs)):
-        raise SetupFailed(
-            f"{programs} has characters that are special in a unit; install elsewhere."
-        )
+    for path in (str(programs), sys.executable):
+        if not re.fullmatch(r"[\w/.+@-]+", path):
+            raise SetupFailed(
+                f"{path} has characters that are special in a unit; install elsewhere."
+            )
     base = _distributed_files()
-    text = (base / "etc" / name).read_text(encoding="utf-8").replace(PLACEHOLDER, f"{programs}/")
+    text = (base / "etc" / name).read_text(encoding="utf-8")
+    # Outside a virtual environment, the interpreter is not beside the programs.
+    text = text.replace(f"{PLACEHOLDER}python3", sys.executable)
+    text = text.replace(PLACEHOLDER, f"{programs}/")
     text = text.replace(SHARED_PLACEHOLDER, f"{base}/")
     return _stamp(text) + text
 

@@ -45,6 +45,7 @@ HARMLESS = (
     ExclusionCause.UNGUARDED,
     ExclusionCause.RETURNED,
     ExclusionCause.DRAINED,
+    ExclusionCause.STOPPING,
 )
 
 

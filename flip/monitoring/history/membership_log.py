@@ -29,7 +29,12 @@ from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
 SMALL_QUORUM = 8  # the largest quorum for which every vote and every new peer is logged
 # The words that messages use for some eligibility states.
 LABELS = {"fit": "healthy", "unfit": "unhealthy", "second": "second primary"}
-PLANNED_EXCLUSIONS = (ExclusionCause.DRAINED, ExclusionCause.RESTARTING, ExclusionCause.RETURNED)
+PLANNED_EXCLUSIONS = (
+    ExclusionCause.DRAINED,
+    ExclusionCause.RESTARTING,
+    ExclusionCause.RETURNED,
+    ExclusionCause.STOPPING,
+)
 
 _log = Logger()
 

@@ -32,6 +32,7 @@ HARMLESS = frozenset(
     {
         ExclusionCause.RETURNED,
         ExclusionCause.DRAINED,
+        ExclusionCause.STOPPING,
         ExclusionCause.RESTARTING,
         ExclusionCause.NOT_READY,
         ExclusionCause.UNGUARDED,

@@ -442,6 +442,9 @@ class Failback:
         selected = [name for name in self.states if systems is None or name in systems]
         for name in selected:
             self.damping.forget(name)
+            if self._eligibility.has(ExclusionCause.STOPPING, name):
+                self._eligibility.remove(ExclusionCause.STOPPING, name)
+                self.states[name] = self.states[name].at(FailbackStage.ELIGIBLE)
             self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
             causes = ExclusionCause.DRAINED, ExclusionCause.RETURNED
             if any(self._eligibility.has(cause, name) for cause in causes):
@@ -472,6 +475,8 @@ class Failback:
         before = self.states[name]
         state = before if event is None else step(before, event)
         eligibility = self._eligibility.state_without_setting(name)
+        if self._eligibility.has(ExclusionCause.STOPPING, name):
+            eligibility = EligibilityState.FAILING  # if the stop is cancelled, this node returns
         penalty = self._eligibility.penalty(name)
         if self._eligibility.has(ExclusionCause.SETTING, name):
             penalty += SETTING_PENALTY

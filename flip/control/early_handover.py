@@ -1,0 +1,102 @@
+"""The `hand-over` request: a node gives its VIPs to a peer before it is told to stop.
+
+Until then, the node and the services on its host keep running, so no client is refused, and
+connections can drain. `flip.control.stop_command` repeats the request while systemd holds the stop
+back. Nothing is stored: the exclusion ends with the process, or expires.
+"""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple
+
+from flip.abbreviation import few
+from flip.config import System
+from flip.monitoring.assessment.problems import NAMED
+from flip.monitoring.parts import NodeParts
+from flip.monitoring.reports.draining_status import awaited_connections
+from flip.wire.claims import Phase
+from flip.wire.eligibility import EligibilityState, ExclusionCause, state_without_setting
+
+EXPIRY = 180.0  # seconds after which a node that was not stopped after all is eligible again
+STEP_ALLOWANCE = 5.0  # seconds for one release or acquisition, in addition to `delay`
+
+
+class EarlyHandover(NamedTuple):
+    """The response to a `hand-over` request.
+
+    :ivar state: "done" if nothing is left to wait for, whether or not anything has moved.
+    :ivar steps: while "moving", the releases and acquisitions that remain.
+    :ivar allowance: the seconds that one of them may take.
+    """
+
+    state: Literal["moving", "draining", "done"]
+    text: str
+    steps: int = 0
+    allowance: float = 0.0
+
+
+def hand_over(node: NodeParts, *, is_host_stopping: bool) -> EarlyHandover:
+    """Make this node a last resort for the VIPs that can move early, and report the progress."""
+    systems = [node.config.systems[name] for name in node.config.me.systems]
+    # A stopping host starts no units, so a wait would delay their failover. The shutdown of a
+    # fenced system also relies on the order of the stops.
+    if any(system.runs_programs or system.exclusive for system in systems):
+        return EarlyHandover(
+            "done", "none, because this node has units, hooks or exclusive systems"
+        )
+    if not node.membership.ready or node.reconciler.readiness.leaving:
+        return EarlyHandover("done", "none, because this node is not ready")
+    covered = [system for system in systems if _is_covered(system, is_host_stopping)]
+    if not covered:
+        return EarlyHandover("done", "none is needed")
+    names = [system.name for system in covered if _has_successor(node, system.name)]
+    _exclude(node, names)
+    # A peer with a host setting ranks below a stopping node.
+    view = node.reconciler.cluster_view
+    names = [name for name in names if node.config.id not in view.candidates(name).servers]
+    if not names:
+        return EarlyHandover("done", "no peer can take over")
+    return _progress(node, names)
+
+
+def _is_covered(system: System, is_host_stopping: bool) -> bool:
+    """Return whether a system gains from moving before the node stops."""
+    if system.disabled or system.role_check or system.type == "replicate":
+        return False
+    if system.drains_connections:
+        return True
+    return is_host_stopping and not system.keepalived_notify  # or BACKUP would precede STOP
+
+
+def _has_successor(node: NodeParts, name: str) -> bool:
+    """Return whether a reachable peer can serve, and is neither drained nor stopping too."""
+    roster = node.membership.roster
+    return any(
+        state_without_setting(roster[id].record, name) < EligibilityState.DRAINED
+        for id in node.reconciler.cluster_view.contenders(name)
+    )
+
+
+def _exclude(node: NodeParts, names: list[str]) -> None:
+    eligibility = node.reconciler.eligibility
+    if added := [name for name in names if not eligibility.has(ExclusionCause.STOPPING, name)]:
+        eligibility.add(ExclusionCause.STOPPING, added, seconds=EXPIRY)
+
+
+def _progress(node: NodeParts, names: list[str]) -> EarlyHandover:
+    steps = {name: _remaining_steps(node, name) for name in names}
+    if moving := [name for name in names if steps[name]]:
+        delay = max(node.config.systems[name].delay for name in moving)
+        text = f"a peer to take over {few(moving, NAMED)}"
+        return EarlyHandover("moving", text, sum(steps.values()), STEP_ALLOWANCE + delay)
+    if connections := awaited_connections(node, names):
+        return EarlyHandover("draining", connections.text)
+    return EarlyHandover("done", f"other nodes serve {few(names, NAMED)}")
+
+
+def _remaining_steps(node: NodeParts, name: str) -> int:
+    """Return how many data points this node has yet to release, and peers to acquire."""
+    view = node.reconciler.cluster_view
+    data = node.config.systems[name].data
+    vacant = sum(Phase.HELD not in view.claims(name, datum).values() for datum in data)
+    return len(node.reconciler.systems[name].claims()) + vacant
