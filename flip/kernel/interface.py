@@ -336,7 +336,8 @@ class Kernel(Protocol):
         the link cannot be probed. Fail with `AddressError` if sending fails. For an address with a
         virtual MAC, probe on the parent interface.
 
-        :param source: the IP to ask from, which the responder then caches.
+        :param source: the IP to ask from, which the responder then caches. IPv6 always needs one,
+            and by default uses a link-local address.
         """
 
     def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:

@@ -24,7 +24,13 @@ from flip.kernel.arp_ndp.announcement import Gateways, announcement
 from flip.kernel.arp_ndp.muting import Muting, close_prolonged
 from flip.kernel.arp_ndp.neighbours import cached_ips, cached_on
 from flip.kernel.arp_ndp.packets import Packets
-from flip.kernel.arp_ndp.probe import AdvertisementReader, ArpReader, PendingProbes, question
+from flip.kernel.arp_ndp.probe import (
+    AdvertisementFrameReader,
+    AdvertisementReader,
+    ArpReader,
+    PendingProbes,
+    question,
+)
 from flip.kernel.blocking import outgoing
 from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.connections import TcpConnections
@@ -117,6 +123,7 @@ class LinuxKernel:
         self._refreshes = ForeignRefreshes(lambda: self._sockets.rarp(), self._table.links)
         self._timers = Timers(reactor)  # of the table, which must not import Twisted
         self._readers: list[Reader] = []
+        self._vips: Collection[str] = ()  # see `expect_vips`
         self._arp_changes: ArpChanges = {}  # those of connection draining, which are temporary
 
     def start(self) -> Deferred[None]:
@@ -212,6 +219,8 @@ class LinuxKernel:
         link = self._table.links.get(address.interface)
         if link is None or not (link.up and can_probe(link)):
             return None
+        if source is None and address.version == 6:
+            source = self._ipv6_probe_source(link)
         frame = question(address, link.mac, source)
         # Listen before sending, so that no reply is missed. The timeout begins with `sent`.
         sent: Deferred[None] = Deferred()
@@ -225,6 +234,32 @@ class LinuxKernel:
         sent.callback(None)
         return await answered
 
+    def _ipv6_probe_source(self, link: Link) -> str:
+        """Return the link-local IP to probe from, and make sure that replies to it are read."""
+        source = str(ip_address(tokens.link_local_source(link, self._table.addresses, self._vips)))
+        if not self._receives(link.name, source):
+            self._read_advertisement_frames()
+        return source
+
+    def _receives(self, interface: str, ip: str) -> bool:
+        """Return whether an interface accepts packets for an IP."""
+        places = (place for place in self._table.places(ip) if place.interface == interface)
+        return any(self._table.addresses[place].serving for place in places)
+
+    def _read_advertisement_frames(self) -> None:
+        """Open that socket at its first use, because its filter runs for every IPv6 packet."""
+        is_open = any(isinstance(reader, AdvertisementFrameReader) for reader in self._readers)
+        is_running = bool(self._readers)
+        if is_open or not is_running:
+            return
+        try:
+            sock = self._sockets.advertisement_frames()
+        except OSError as error:
+            raise socket_error("Cannot open a packet socket", error) from error
+        self._readers.append(
+            AdvertisementFrameReader(self._reactor, sock, self._probes, self._receives)
+        )
+
     def send_token(self, address: Address, token: bytes, *, claim: bool) -> Deferred[None]:
         """Send a token in a request for an address, or in its announcement."""
         link = self._table.links.get(address.interface)
@@ -234,7 +269,7 @@ class LinuxKernel:
         if address.version == 4:
             frame = tokens.arp_frame(link.mac, ip, token, claim=claim)
         else:
-            source = tokens.link_local_source(link, self._table.addresses)
+            source = tokens.link_local_source(link, self._table.addresses, self._vips)
             if claim:
                 _, router = self._gateways.of(link.name, 6, link)
                 frame = tokens.advertisement(link.mac, source, ip, token, router=router)
@@ -296,6 +331,7 @@ class LinuxKernel:
 
     def expect_vips(self, ips: Collection[str]) -> None:
         """Name the configured VIPs, so that they are not taken for the host's own addresses."""
+        self._vips = ips
         self._table.order.expect(ips)
 
     def misplaced(self) -> Collection[Address]:

@@ -58,6 +58,9 @@ _DROP = (GIVE, 0, 0, 0)
 _DESTINATION_MAC = 0
 _ARP_SENDER_IP = 14 + 14
 _ARP_TARGET_IP = 14 + 24
+# Offsets in an Ethernet frame with an IPv6 packet, whose header has 40 bytes.
+_NEXT_HEADER = 14 + 6
+_ICMPV6_TYPE = 14 + 40
 # Offsets in a netlink message. Its header, struct nlmsghdr, has 16 bytes.
 _MESSAGE_TYPE = 4
 _MESSAGE_SEQUENCE = 8
@@ -105,6 +108,9 @@ class Sockets(Protocol):
 
     def advertisements(self) -> Sock:
         """Open a socket that receives ICMPv6 once `listen_to_advertisements` enables it."""
+
+    def advertisement_frames(self) -> Sock:
+        """Open a socket that receives neighbour advertisements, whatever their destination IP."""
 
 
 class HostSockets:
@@ -173,6 +179,21 @@ class HostSockets:
         listen_to_advertisements(sock, listening=False)
         sock.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVPKTINFO, 1)
         sock.setsockopt(socket.IPPROTO_IPV6, IPV6_RECVHOPLIMIT, 1)
+        return sock
+
+    def advertisement_frames(self) -> socket.socket:
+        sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(frames.ETHERTYPE_IPV6))
+        sock.setblocking(False)
+        _enlarge(sock)
+        only_advertisements = [
+            (LOAD_BYTE, 0, 0, _NEXT_HEADER),
+            (EQUAL, 0, 3, frames.ICMPV6),
+            (LOAD_BYTE, 0, 0, _ICMPV6_TYPE),
+            (EQUAL, 0, 1, frames.NEIGHBOUR_ADVERTISEMENT),
+            _ACCEPT,
+            _DROP,
+        ]
+        attach_filter(sock, only_advertisements)
         return sock
 
 

@@ -148,6 +148,9 @@ class ScriptedKernel:
     def advertisements(self) -> FakeSocket:
         return self._open("advertisements")
 
+    def advertisement_frames(self) -> FakeSocket:
+        return self._open("advertisement_frames")
+
     def sock(self, kind: str) -> FakeSocket:
         """Return the newest socket of a kind."""
         return self.opened[kind][-1]

@@ -22,8 +22,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import AddressError
 from flip.kernel import cooked_socket
-from flip.kernel.arp_ndp import announcement, frames, probe
-from flip.kernel.interface import AddAddress, Address, AnnouncementKind
+from flip.kernel.arp_ndp import announcement, frames, probe, tokens
+from flip.kernel.interface import AddAddress, Address, AnnouncementKind, Assigned
 from flip.kernel.linux import PROBE_LIMIT
 from flip.kernel.readers import SLICE
 from flip.kernel.sockets import ICMPV6_FILTER, SO_ATTACH_FILTER
@@ -37,6 +37,7 @@ ADDRESS6 = Address("eth0", "2001:db8::7", 128)
 OWN, OWN6 = (socket.inet_pton(f, ip) for f, ip in ((2, "192.0.2.7"), (10, "2001:db8::7")))
 GATEWAY, GATEWAY6 = b"\xc0\0\2\xfe", bytes.fromhex("fe8000000000000000000000000000fe")
 MAC, OTHER_MAC = MACS["eth0"], bytes.fromhex("02aabbccddee")
+DERIVED = tokens.derived_link_local(MAC)
 
 
 class NeighboursTestCase(SynchronousTestCase):
@@ -301,17 +302,55 @@ class ProbeTests(NeighboursTestCase):
         assert_that(self.sent(), equal_to([("eth0", bytes.fromhex(expected.replace(" ", "")))]))
         self.harness.advance(PROBE_LIMIT)
 
-    def test_ipv6_probe_has_no_source_address_or_options(self) -> None:
+    def test_ipv6_probe_has_a_link_local_source(self) -> None:
+        """The reply to the unspecified address would go to all nodes."""
         self.pending_probe(ADDRESS6)
         ((_, frame),) = self.sent()
         assert_that(frame[:14].hex(), equal_to("3333ff000007" + MAC.hex() + "86dd"))
-        assert_that(frame[14:22].hex(), equal_to("6c00000000183aff"))
-        addresses = bytes(16).hex() + "ff0200000000000000000001ff000007"
+        assert_that(frame[14:22].hex(), equal_to("6c00000000203aff"))
+        addresses = DERIVED.hex() + "ff0200000000000000000001ff000007"
         assert_that(frame[22:54].hex(), equal_to(addresses))
-        assert_that(frame[54:56].hex() + frame[58:].hex(), equal_to("870000000000" + OWN6.hex()))
-        pseudo = frame[22:54] + struct.pack("!II", 24, 58)
+        message = "870000000000" + OWN6.hex() + "0101" + MAC.hex()
+        assert_that(frame[54:56].hex() + frame[58:].hex(), equal_to(message))
+        pseudo = frame[22:54] + struct.pack("!II", 32, 58)
         assert_that(frames.checksum(pseudo + frame[54:]), equal_to(0))
         self.harness.advance(PROBE_LIMIT)
+
+    def test_ipv6_probe_comes_from_the_hosts_own_address_and_never_from_a_vip(self) -> None:
+        self.kernel.expect_vips({"fe80::1"})
+        for ip in ("fe80::1", "fe80::fe"):
+            self.kernel.apply([AddAddress(Address("eth0", ip, 64), marked=False)])
+            self.harness.advance()
+        self.pending_probe(ADDRESS6)
+        ((_, frame),) = self.sent()
+        assert_that(frame[22:38], equal_to(GATEWAY6))
+        assert_that(self.host.opened.get("advertisement_frames", []), empty())
+        self.harness.advance(PROBE_LIMIT)
+
+    def test_ipv6_probe_does_not_come_from_an_address_that_failed_detection(self) -> None:
+        failed = {Address("eth0", "fe80::fe", 64): Assigned(None, None, False, False)}
+        source = tokens.link_local_source(self.kernel.links()["eth0"], failed)
+        assert_that(source, equal_to(DERIVED))
+
+    def test_frame_counts_only_as_a_neighbours_reply_that_icmpv6_misses(self) -> None:
+        def hear(to: bytes = DERIVED, hops: int = 255, kind: int = socket.PACKET_HOST) -> None:
+            frame = bytearray(frames.discovery(OTHER_MAC, OWN6, to, advertisement(OTHER_MAC, OWN6)))
+            frame[21] = hops
+            sender = ("eth0", frames.ETHERTYPE_IPV6, kind, 1, OTHER_MAC)
+            self.host.sock("advertisement_frames").queue.append((bytes(frame), ([], 0, sender)))
+            self.harness.advance()
+
+        self.kernel.apply([AddAddress(ADDRESS6)])
+        self.harness.advance()
+        answered = self.pending_probe(ADDRESS6)
+        self.pending_probe(ADDRESS6)
+        assert_that(self.host.opened["advertisement_frames"], has_length(1))
+        hear(hops=254)
+        hear(kind=socket.PACKET_OTHERHOST)
+        hear(to=OWN6)
+        self.assertNoResult(answered)
+        hear()
+        assert_that(self.successResultOf(answered), equal_to(OTHER_MAC.hex(":")))
 
     def test_probe_returns_the_mac_of_a_host_that_claims_the_address(self) -> None:
         for operation in (frames.REPLY, frames.REQUEST):

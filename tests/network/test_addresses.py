@@ -162,6 +162,10 @@ class AddressesTests(KernelTestCase):
 
     def test_probe_finds_the_owner_without_changing_its_neighbour_table(self) -> None:
         one, two = self.agent(), self.agent(self.two)
+        # The owner caches the source of an IPv6 probe, and must learn nothing else.
+        (source,) = (ip for ip in self.one.addresses() if ip.startswith("fe80:"))
+        entry = [source.partition("/")[0], "lladdr", self.one.mac(), "dev", "eth0"]
+        self.two.run("ip", "neigh", "replace", *entry, "nud", "permanent")
         for address in (FOUR, SIX):
             assert_that(one.ask("probe", address), equal_to(None))
             two.ask("add", [address])

@@ -102,8 +102,8 @@ class NeighbourCheck:
         return sources
 
     def _request(self, ip: str, sources: dict[int, str]) -> Deferred[str | None]:
-        # A neighbour that is just configuring its address takes a request without a source for a
-        # conflict. IPv6 always has a link-local source; for IPv4, there may be no alternative.
+        # A neighbour that is just configuring its address takes an ARP request without a source
+        # for a conflict, but there may be no alternative.
         neighbour = Address(self._interface, ip, 128 if ":" in ip else 32)
         return self._kernel.probe(neighbour, sources.get(neighbour.version))
 

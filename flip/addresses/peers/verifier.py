@@ -135,5 +135,5 @@ class Verifier:
             (ip, source if len(packed_ip) == vip_length else source_for([ip], own_addresses))
             for ip, packed_ip in zip(ips, packed, strict=True)
         ]
-        # A solicitation without a source is duplicate address detection, and could fail another's.
+        # Like a client, a peer solicits only from an address that it has.
         return None if any(":" in ip and not source for ip, source in pairs) else pairs

@@ -1,10 +1,11 @@
 """Probes for another host that has an address, without claiming the address.
 
 IPv4 uses an ARP probe with an all-zero sender address (RFC 5227, 2.1.1). IPv6 uses a neighbour
-solicitation from the unspecified address (RFC 4862, 5.4.2). Neither changes the neighbours' caches,
-and any host that has the address replies. Given a source, a probe is an ordinary request instead.
+solicitation from a link-local address. Any host that has the address replies, and only to this one.
+A solicitation from the unspecified address would be answered to all nodes (RFC 4861, 7.2.4), which
+draws the clients to the responder. Given a source, a probe is an ordinary request from that.
 
-A neighbour *claims* an address with any ARP frame from it, or with an advertisement for it. The two
+A neighbour *claims* an address with any ARP frame from it, or with an advertisement for it. The
 readers at the end pass what they receive to `PendingProbes`, which matches it with the probes.
 """
 
@@ -36,6 +37,8 @@ SIZE = 256  # bytes read per frame or message; all relevant fields are in the fi
 ARP = struct.Struct("!14x HHBBH 6s4s6s4s")
 ARP_START = (1, 0x0800, 6, 4)  # Ethernet, IPv4, and their address lengths
 ADVERTISEMENT = struct.Struct("!BBH I 16s")  # kind, code, checksum, flags, target
+# An Ethernet and an IPv6 header, of which the next header, hop limit and destination are read.
+IPV6 = struct.Struct("!14x 6xBB 16x16s")
 HOP_LIMIT = 52  # IPV6_HOPLIMIT
 PACKET_INFO = 50  # IPV6_PKTINFO
 PLACE = struct.Struct("=16xI")  # in6_pktinfo: an address (skipped), then the interface index
@@ -57,10 +60,7 @@ def question(address: Address, mac: bytes, source: str | None = None) -> Frame:
         return address.interface, request(mac, pack(source), target)
     if address.version == 4:
         return address.interface, frames.arp(frames.REQUEST, mac, bytes(4), bytes(6), target)
-    # A solicitation has the layout of an advertisement. Code, checksum and flags are 0.
-    body = ADVERTISEMENT.pack(frames.NEIGHBOUR_SOLICITATION, 0, 0, 0, target)
-    destination = frames.SOLICITED_NODE + target[-3:]
-    return address.interface, frames.discovery(mac, bytes(16), destination, body)
+    return address.interface, frames.solicitation_to(mac, tokens.derived_link_local(mac), target)
 
 
 def read_arp(frame: bytes) -> tuple[bytes, bytes] | None:
@@ -364,3 +364,29 @@ class AdvertisementReader(_ReplyReader):
         if self._probes.token_heard and (token := tokens.in_discovery(data)):
             _, _, _, _, target = ADVERTISEMENT.unpack_from(data)
             self._probes.token_heard(interface, format_ip(socket.AF_INET6, target), token)
+
+
+class AdvertisementFrameReader(_ReplyReader):
+    """Reads the replies to probes from an interface that has no usable link-local address.
+
+    Their destination is not an address of this host, so they never reach the ICMPv6 socket.
+
+    :param receives: returns whether an interface has an IP, so that the ICMPv6 socket gets a reply.
+    """
+
+    def __init__(
+        self, reactor: Any, sock: Sock, asked: PendingProbes, receives: Callable[[str, str], bool]
+    ) -> None:
+        self._receives = receives
+        super().__init__(reactor, sock, asked)
+
+    def _received(self, data: bytes, ancillary: list[Any], sender: Any) -> None:
+        interface, _protocol, packet_type, *_ = sender
+        claim = read_advertisement(data[IPV6.size :])
+        if claim is None or packet_type != socket.PACKET_HOST:
+            return
+        next_header, hops, destination = IPV6.unpack_from(data)
+        is_heard_anyway = self._receives(interface, format_ip(socket.AF_INET6, destination))
+        if (next_header, hops) == (frames.ICMPV6, LINK_LOCAL_HOPS) and not is_heard_anyway:
+            _, _, _, flags, _ = ADVERTISEMENT.unpack_from(data, IPV6.size)
+            self._probes.hear(interface, *claim, reply=bool(flags & frames.SOLICITED))

@@ -8,7 +8,7 @@ hosts ignore both. With tokens, a node challenges its peer to prove that it stil
 from __future__ import annotations
 
 import struct
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 
 from flip.kernel.arp_ndp import frames
 from flip.kernel.interface import Address, Assigned, Link
@@ -46,14 +46,23 @@ def advertisement(mac: bytes, source: bytes, ip: bytes, token: bytes, *, router:
     return frames.discovery(mac, source, frames.ALL_NODES, body + _OPTION + token)
 
 
-def link_local_source(link: Link, addresses: Mapping[Address, Assigned]) -> bytes:
+def link_local_source(
+    link: Link, addresses: Mapping[Address, Assigned], vips: Container[str] = ()
+) -> bytes:
     """Return the host's own link-local IPv6 address, or else the one derived from its MAC."""
     for address, assigned in addresses.items():
-        is_own = assigned.until is None and not assigned.marked
-        if is_own and address.interface == link.name and address.ip.startswith("fe80:"):
+        if address.interface != link.name or not address.ip.startswith("fe80:"):
+            continue
+        is_own = assigned.until is None and not (assigned.marked or address.ip in vips)
+        if is_own and assigned.serving:
             return pack(address.ip)
+    return derived_link_local(link.mac)
+
+
+def derived_link_local(mac: bytes) -> bytes:
+    """Return the link-local IPv6 address that belongs to a MAC address."""
     # Modified EUI-64: the universal/local bit is inverted, and ff:fe is inserted in the middle.
-    identifier = bytes((link.mac[0] ^ 2,)) + link.mac[1:3] + b"\xff\xfe" + link.mac[3:]
+    identifier = bytes((mac[0] ^ 2,)) + mac[1:3] + b"\xff\xfe" + mac[3:]
     return pack("fe80::")[:8] + identifier  # RFC 4291, appendix A
 
 
