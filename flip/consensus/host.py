@@ -5,9 +5,9 @@ from __future__ import annotations
 import hashlib
 import os
 import socket
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from flip.config import Config, Problem, System
 from flip.config.identity import DISCARD, is_host_name, is_local
@@ -19,6 +19,9 @@ from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets, subnets_of
 from flip.programs.hooks import Hook, alert_warnings, find_hooks, find_notified, search_hooks
 from flip.units.findings import Survey
+
+if TYPE_CHECKING:
+    from flip.kernel.draining_survey import DrainingSurvey
 
 SYSTEMD_TIMEOUT = 5.0  # seconds for a query; a review must end within 10
 
@@ -88,6 +91,12 @@ class HostAccess(Protocol):
 
         :param puts: the addresses that would be added.
         :param ours: the IP addresses that this node manages under its active configuration.
+        """
+
+    def draining_survey(self, vips: Collection[str]) -> DrainingSurvey | None:
+        """Return what connection draining would find on the host; None if that is unknown.
+
+        :param vips: the IP addresses that are not the host's own.
         """
 
     def watchdog_problems(self, config: Config) -> Mapping[str, str]:
@@ -232,6 +241,14 @@ class LocalHost:
             return obstacles(puts, listed(), ours)
         except AddressError:
             return {}
+
+    def draining_survey(self, vips: Collection[str]) -> DrainingSurvey | None:
+        from flip.kernel.draining_survey import LinuxSurvey
+
+        try:
+            return LinuxSurvey(vips)
+        except AddressError:
+            return None
 
     def units(self, systems: Sequence[System], permissions: bool) -> Survey:
         from flip.units.survey import survey

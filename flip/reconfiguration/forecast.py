@@ -49,6 +49,7 @@ from flip.reconfiguration.inspection import (
     InterfaceFault,
     detected_systems,
     interface_faults,
+    new_draining_hazards,
     new_unit_hazards,
     outdated_data,
     survey_units,
@@ -149,7 +150,11 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
         subnets=() if subnets is None else tuple(subnets.around(after.me.ip)),
         unreleasable=unreleasable_systems(host, before, after),
         units=survey_units(host, with_units(after)),
-        hazards=[*new_unit_hazards(host, before, after), *vips_outside_subnets(host, old, new)],
+        hazards=[
+            *new_unit_hazards(host, before, after),
+            *vips_outside_subnets(host, old, new),
+            *new_draining_hazards(host, before, after, old, new),
+        ],
         watchdog_problems=host.watchdog_problems(after) if after.fenced_leases else {},
     )
 

@@ -9,6 +9,7 @@ from ipaddress import ip_address
 from typing import Any, NamedTuple
 
 from flip.abbreviation import few
+from flip.addresses.diagnosis.draining_obstacles import draining_obstacles, draining_warnings
 from flip.addresses.diagnosis.links import interfaces, is_unwatched
 from flip.addresses.vips.detection import detect, vips_of, with_interfaces, without_interface
 from flip.addresses.vips.managed import assignment
@@ -172,6 +173,26 @@ def new_unit_hazards(host: HostAccess, before: Config, after: Config) -> list[tu
     hazards = host.unit_hazards(new) if new and new != old else []
     existing = {text for _, text in host.unit_hazards(old)} if old and hazards else ()
     return [(name, text) for name, text in hazards if text not in existing]
+
+
+def new_draining_hazards(
+    host: HostAccess,
+    before: Config,
+    after: Config,
+    old: Mapping[str, System],
+    new: Mapping[str, System],
+) -> Iterator[tuple[str, str]]:
+    """Yield each system that gets VIPs which could not drain on this host, with a warning.
+
+    :param old: this node's systems in `before`, with the interfaces that the host detects.
+    :param new: the same for `after`.
+    """
+    obstacles = list(draining_obstacles(host.draining_survey, after, new.values()))
+    former = draining_obstacles(host.draining_survey, before, old.values()) if obstacles else ()
+    existing = {(obstacle.ip, obstacle.reason) for obstacle in former}
+    return draining_warnings(
+        obstacle for obstacle in obstacles if (obstacle.ip, obstacle.reason) not in existing
+    )
 
 
 def vips_outside_subnets(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Container, Iterable, Mapping, Sequence
+from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import replace
 from functools import lru_cache
 from itertools import chain
@@ -19,11 +19,12 @@ from flip.config.values import UNITS_HOOK, Program
 from flip.consensus.host import Programs
 from flip.errors import ConfigError
 from flip.guard.fence import evident_problems, short_leases
-from flip.kernel.interface import AddAddress, Address
+from flip.kernel.interface import AddAddress, Address, Assigned, Link
 from flip.kernel.subnets import Subnets
 from flip.programs.call import Hook
 from flip.programs.hooks import OWN, missing_hook, wanted_programs, with_built_in
 from flip.reconfiguration.inspection import interfaces_of
+from flip.simulation.draining import SimulatedDraining
 from flip.simulation.machine import Machine
 from flip.simulation.placement import DETECTED, SUBNETS
 from flip.simulation.services import UnitState
@@ -126,6 +127,9 @@ class SimulatedHost:
     def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
         return {}
 
+    def draining_survey(self, vips: Collection[str]) -> _DrainingSurvey:
+        return _DrainingSurvey(self._machine)
+
     def units(self, systems: Sequence[System], permissions: bool) -> Survey:
         machine = self._machine
         listed = (unit for system in systems for unit in system.units)
@@ -145,6 +149,23 @@ class SimulatedHost:
 
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
         return []
+
+
+class _DrainingSurvey(SimulatedDraining):
+    """A `flip.kernel.draining_survey.DrainingSurvey` of a simulated machine."""
+
+    def __init__(self, machine: Machine) -> None:
+        super().__init__()
+        self._stack = machine.stack
+
+    def addresses(self) -> Mapping[Address, Assigned]:
+        return self._stack.dump()
+
+    def links(self) -> Mapping[str, Link]:
+        return self._stack.links
+
+    def forwarding_obstacle(self, interface: str, version: int) -> str | None:
+        return None
 
 
 def validated(description: Mapping[str, Any]) -> Config:

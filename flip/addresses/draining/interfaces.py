@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from functools import cache, lru_cache
 from ipaddress import ip_address, ip_network
+from typing import Protocol
 
 from flip.addresses.vips.jobs import AddressJob
 from flip.addresses.vips.managed import placed
 from flip.addresses.vips.view import AddressView, ViewHolder
+from flip.config import System
 from flip.errors import AddressError
 from flip.kernel.draining.interface import DrainingKernel
-from flip.kernel.interface import Address, Kernel, link_problem
+from flip.kernel.interface import Address, Assigned, Kernel, Link, link_problem
 from flip.kernel.subnets import Attachment, attachments
 from flip.log import Logger
 
@@ -39,14 +41,12 @@ class DrainingInterfaces:
 
     def prepare(self, jobs: Iterable[AddressJob]) -> Iterator[tuple[AddressJob, str, str | None]]:
         """Yield each IP after its job, with the reason why it cannot drain, or None."""
-        prepare_once = cache(self._prepare)
-        borrowed = self._borrowed_subnets()
+        check = ReleaseCheck(self._kernel, self._draining, self._view.detected)
         for job in jobs:
             for vip in job.assignment.probed:
                 if vip.version == 4:
                     self._hidden.add(copy_of(vip.ip))
-                problem = _subnet_problem(vip, borrowed)
-                yield job, vip.ip, problem or prepare_once(vip.interface, vip.version)
+                yield job, vip.ip, check.problem(vip)
 
     def restore(self) -> None:
         """Restore the ARP settings, unless a copy remains that could not be removed."""
@@ -59,8 +59,40 @@ class DrainingInterfaces:
         except AddressError as error:
             _log.warn("the ARP settings of connection draining stay: {error}", error=error.details)
 
+
+class _Host(Protocol):
+    """The part of `Kernel` that a `ReleaseCheck` reads."""
+
+    def addresses(self) -> Mapping[Address, Assigned]: ...
+    def links(self) -> Mapping[str, Link]: ...
+
+
+class _Preparation(Protocol):
+    """The part of `DrainingKernel` that a `ReleaseCheck` calls."""
+
+    def obstacle(self, interface: str, version: int) -> str | None: ...
+    def hide_copies(self, interface: str) -> None: ...
+
+
+class ReleaseCheck:
+    """Decides which VIPs can drain, for one release or for a prediction of it.
+
+    :param view: has the detected interfaces.
+    """
+
+    def __init__(self, host: _Host, draining: _Preparation, view: AddressView) -> None:
+        self._host = host
+        self._draining = draining
+        self._borrowed = _borrowed_subnets(host, view)
+        self._prepare_once = cache(self._prepare)
+
+    def problem(self, vip: Address) -> str | None:
+        """Prepare the interface of a VIP; return why the VIP cannot drain, or None."""
+        problem = _subnet_problem(vip, self._borrowed)
+        return problem or self._prepare_once(vip.interface, vip.version)
+
     def _prepare(self, interface: str, version: int) -> str | None:
-        problem = link_problem(interface, self._kernel.links().get(interface))
+        problem = link_problem(interface, self._host.links().get(interface))
         problem = problem or self._draining.obstacle(interface, version)
         if problem is None and version == 4:  # IPv6 answers only on an address's own interface
             try:
@@ -69,23 +101,26 @@ class DrainingInterfaces:
                 return error.details
         return problem
 
-    def _borrowed_subnets(self) -> set[Attachment]:
-        """Return the subnets to which only VIPs attach this host."""
-        of_vips = _subnets_of_vips(self._view.detected)
-        if not of_vips:
-            return set()
-        own = attachments(self._kernel.addresses(), self._kernel.links(), self._view.current.vips)
-        return of_vips - set(map(_attachment, own))
+
+def configured_vips(system: System) -> Iterator[Address]:
+    """Yield the VIPs of a system, each on its configured interface and never on a macvlan."""
+    for point in system.points.values():
+        for member in point.members:
+            yield placed(member, point.config.get("interface", ""), point.config.get("prefix"))
+
+
+def _borrowed_subnets(host: _Host, view: AddressView) -> set[Attachment]:
+    """Return the subnets to which only VIPs attach a host."""
+    of_vips = _subnets_of_vips(view)
+    if not of_vips:
+        return set()
+    own = attachments(host.addresses(), host.links(), view.vips)
+    return of_vips - set(map(_attachment, own))
 
 
 @lru_cache(maxsize=1)
 def _subnets_of_vips(view: AddressView) -> set[Attachment]:
-    vips = (
-        placed(member, point.config.get("interface", ""), point.config.get("prefix"))
-        for system in view.systems.values()
-        for point in system.points.values()
-        for member in point.members
-    )
+    vips = (vip for system in view.systems.values() for vip in configured_vips(system))
     return {_attachment(vip) for vip in vips if vip.prefix < copy_of(vip.ip).prefix}
 
 

@@ -14,6 +14,7 @@ import sys
 from collections.abc import Collection, Iterator
 from contextlib import suppress
 from dataclasses import replace
+from ipaddress import ip_address
 from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
 
@@ -119,6 +120,7 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
         yield from _vip_problems(config)
         yield from subnet_warnings(config)
         yield from _exposed_routes(config)
+        yield from _draining_problems(config)
         yield from witness_warnings(config)
         yield from unknown_sources(config, is_local)
     yield from missing_permissions(config)
@@ -340,6 +342,22 @@ def _exposed_routes(config: Config) -> list[ValidationIssue]:
     except AddressError:
         return []  # the node reports this error when it starts
     return [ValidationIssue(("cluster", "system", name), text) for name, text in exposed]
+
+
+def _draining_problems(config: Config) -> Iterator[ValidationIssue]:
+    """Yield a warning for each reason why connections could not drain on this host."""
+    from flip.addresses.diagnosis.draining_obstacles import draining_obstacles, draining_warnings
+    from flip.consensus.host import LocalHost
+    from flip.reconfiguration.inspection import detected_systems
+
+    # With a wildcard or `ip_nonlocal_bind`, binding succeeds on any host.
+    ips = (ip for ip in (config.me.ip, config.bind) if ip and not ip_address(ip).is_unspecified)
+    if not any(map(is_local, ips)):
+        return
+    host = LocalHost(str(config.path))
+    systems = [system for system, _ in detected_systems(host, config).values()]
+    for name, text in draining_warnings(draining_obstacles(host.draining_survey, config, systems)):
+        yield ValidationIssue(("cluster", "system", name, "config", "connection_draining"), text)
 
 
 def _print_warnings(warnings: list[Problem], page: Page) -> None:

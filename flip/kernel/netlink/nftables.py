@@ -23,6 +23,7 @@ from flip.kernel.netlink.rtnetlink import (
     NUMBER,
     Message,
     Request,
+    RequestResult,
     attribute,
     attributes,
     frame,
@@ -75,6 +76,7 @@ PORT = 13
 INDEX = 20
 AT_ONCE = 1000  # elements per message, because an attribute holds at most 64 kB
 SHORTEST_TIMEOUT = 0.02  # seconds; less than a timer tick would be rounded to 0, which means never
+_BATCH = HEADER.pack(socket.AF_UNSPEC, NFTABLES)  # the payload of `BEGIN` and `END`
 
 # Attribute types, with their names in <linux/netfilter/nf_tables.h>.
 _NFTA_TABLE_NAME = 1  # chains, sets, elements and rules name their table with the same type
@@ -246,23 +248,34 @@ def commit(sock: Sock, requests: Iterable[Request]) -> None:
 
     :raises AddressError: the kernel refuses, and has changed nothing.
     """
-    marker = HEADER.pack(socket.AF_UNSPEC, NFTABLES)
-    batch = [Request(BEGIN, 0, marker), *requests, Request(END, 0, marker)]
+    _send(sock, [*requests, Request(END, 0, _BATCH)])
+
+
+def rehearse(sock: Sock, requests: Iterable[Request]) -> None:
+    """Let the kernel validate requests; it rolls back a transaction that has no end.
+
+    :raises AddressError: the kernel would refuse.
+    """
+    _send(sock, requests)
+
+
+def _send(sock: Sock, requests: Iterable[Request]) -> None:
+    batch = [Request(BEGIN, 0, _BATCH), *requests]
     try:
         sock.send(b"".join(frame(request, sequence) for sequence, request in enumerate(batch)))
         errors = list(_errors(sock))
     except (OSError, MalformedMessage) as error:
         raise unusable(error) from error
     if errors:
-        raise unusable(errors[0])
+        raise unusable(errors[0], errors[0].errno)
 
 
-def unusable(reason: object) -> AddressError:
-    """Return the error to raise when nftables fails."""
-    return AddressError(f"Cannot use nftables: {reason}.")
+def unusable(reason: object, code: int = 0) -> AddressError:
+    """Return the error to raise when nftables fails; `code` is its `errno`."""
+    return AddressError(f"Cannot use nftables: {reason}.", code)
 
 
-def _errors(sock: Sock) -> Iterator[str]:
+def _errors(sock: Sock) -> Iterator[RequestResult]:
     """Yield the errors of a transaction, which the kernel has queued before send() returns."""
     while True:
         try:
@@ -271,7 +284,7 @@ def _errors(sock: Sock) -> Iterator[str]:
             return
         for message in split(memoryview(received)):
             if message.kind == ERROR:
-                yield str(read_result(message))
+                yield read_result(message)
 
 
 def all_elements(family: int, table: str, set_name: str) -> Request:
