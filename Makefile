@@ -43,7 +43,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
 .PHONY: test-arm test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite nodes-suite lan-suite timing-suite restart-suite package-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems draining pacemaker clean
-.PHONY: alerts docs test-docs pin coverage
+.PHONY: alerts crash-loop docs test-docs pin coverage
 
 # Not a prerequisite, because other prerequisites could start to download beside it.
 ifneq ($(filter deb dist image test-deb test-hosts test-container pacemaker,$(MAKECMDGOALS)),)
@@ -227,6 +227,9 @@ alerts: $(STAMP)  ## the messages that incidents and planned work cause (root; a
 
 many-systems: $(STAMP)  ## the cost of hundreds of systems, beside keepalived (root; about 11 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.systems
+
+crash-loop: $(STAMP)  ## moves and failed connections while a service keeps crashing, beside keepalived (root; about 11 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.crash_loop
 
 draining: $(STAMP)  ## failed requests in planned moves behind HAProxy and nginx, beside keepalived (root; about 8 minutes)
 	@$(BIN)/python -m compileall -q flip > /dev/null || true  # each move runs a command
