@@ -332,10 +332,16 @@ class ProbeTests(NeighboursTestCase):
         source = tokens.link_local_source(self.kernel.links()["eth0"], failed)
         assert_that(source, equal_to(DERIVED))
 
+    def test_ipv6_probe_opens_no_socket_after_the_stop(self) -> None:
+        self.kernel.stop()
+        self.kernel.probe(ADDRESS6).addErrback(lambda failure: failure.trap(AddressError))
+        self.harness.advance(PROBE_LIMIT)
+        assert_that(self.host.opened.get("advertisement_frames", []), empty())
+
     def test_frame_counts_only_as_a_neighbours_reply_that_icmpv6_misses(self) -> None:
-        def hear(to: bytes = DERIVED, hops: int = 255, kind: int = socket.PACKET_HOST) -> None:
+        def hear(to=DERIVED, hops=255, kind=socket.PACKET_HOST, protocol=frames.ICMPV6):
             frame = bytearray(frames.discovery(OTHER_MAC, OWN6, to, advertisement(OTHER_MAC, OWN6)))
-            frame[21] = hops
+            frame[20:22] = protocol, hops
             sender = ("eth0", frames.ETHERTYPE_IPV6, kind, 1, OTHER_MAC)
             self.host.sock("advertisement_frames").queue.append((bytes(frame), ([], 0, sender)))
             self.harness.advance()
@@ -346,6 +352,7 @@ class ProbeTests(NeighboursTestCase):
         self.pending_probe(ADDRESS6)
         assert_that(self.host.opened["advertisement_frames"], has_length(1))
         hear(hops=254)
+        hear(protocol=socket.IPPROTO_UDP)
         hear(kind=socket.PACKET_OTHERHOST)
         hear(to=OWN6)
         self.assertNoResult(answered)

@@ -55,6 +55,15 @@ class Ipv6ProbeTests(SynchronousTestCase):
         self.add(self.dead, f"{VIP}/128")
         self.assert_found_quietly(self.dead.mac())
 
+    def test_link_local_address_may_be_tentative(self):
+        (link_local,) = (ip for ip in self.owner.addresses() if ip.startswith("fe80:"))
+        self.remove_addresses("link")
+        slow_detection = "echo 1 > accept_dad; echo 1000 > dad_transmits"
+        self.owner.run("sh", "-c", f"cd /proc/sys/net/ipv6/conf/eth0; {slow_detection}")
+        self.owner.run("ip", "addr", "add", link_local, "dev", "eth0")
+        self.add(self.dead, f"{VIP}/128")
+        self.assert_found_quietly(self.dead.mac())
+
     def test_both_hosts_may_have_the_same_link_local_address(self):
         self.remove_addresses("link")
         for host in (self.owner, self.dead):
