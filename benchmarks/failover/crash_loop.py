@@ -34,7 +34,6 @@ from tests.network.namespaces import unavailable
 DOWN = 5.0  # seconds
 UP = 7.0  # seconds
 PREFERRED = 0  # the node whose service crashes
-PROBE_PERIOD = 0.2  # seconds; the lab's own probes only show that it is stable
 # The timing is the default of flip's checks.
 SCRIPT = f"""vrrp_script service {{
     script "/bin/bash -c ': </dev/tcp/127.0.0.1/{PORT}'"
@@ -111,14 +110,12 @@ def run(seconds: float, directory: Path) -> dict[str, Result]:
     """
     with ExitStack() as stack:
         labs = [
-            stack.enter_context(Lab(program, directory / str(number), 1, period=PROBE_PERIOD))
+            stack.enter_context(Lab(program, directory / str(number), 1))
             for number, program in enumerate(CONTENDERS.values())
         ]
         services = [_start(lab) for lab in labs]
         clients = [_start_client(lab, seconds) for lab in labs]
-        for client in clients:
-            assert client.stdout is not None
-            client.stdout.readline()  # wait until it is ready
+        _await_ready(clients)
         begin = time.monotonic()
         for crash in crash_times(seconds):
             _sleep_until(begin + crash)
@@ -160,7 +157,9 @@ def table(results: Mapping[str, Result]) -> Iterator[str]:
 def _start(lab: Lab) -> subprocess.Popen[str]:
     """Start the services and the daemons; return the service of the preferred node."""
     services = [_start_service(lab, node) for node in range(len(lab.network.nodes))]
+    _await_ready(services)
     lab.start()
+    lab.finish()  # the lab's own probes only show that it is stable
     if lab.owners()[lab.addresses[0]] != {PREFERRED}:
         raise NotStable(f"the preferred node is not the owner: {lab.describe()}")
     return services[PREFERRED]
@@ -173,6 +172,12 @@ def _start_service(lab: Lab, node: int) -> subprocess.Popen[str]:
 def _start_client(lab: Lab, seconds: float) -> subprocess.Popen[str]:
     words = ["connect", lab.addresses[0], str(seconds)]
     return lab.instrument(lab.network.client, "tcp_service", *words)
+
+
+def _await_ready(processes: Iterable[subprocess.Popen[str]]) -> None:
+    for process in processes:
+        assert process.stdout is not None
+        process.stdout.readline()
 
 
 def _result(lab: Lab, client: subprocess.Popen[str], begin: float, end: float) -> Result:

@@ -1,8 +1,8 @@
 """A TCP service that only greets, and a client that connects to it at a fixed rate.
 
-``serve`` runs until it is killed. ``connect IP SECONDS`` prints "ready", and at its end the numbers
-of failed and of all connections. A connection that hangs does not delay the next one, so an outage
-counts the same whether it refuses connections or drops them.
+``serve`` runs until it is killed. ``connect IP SECONDS`` ends with the numbers of failed and of all
+connections. Both first print "ready". A connection that hangs does not delay the next one, so an
+outage counts the same whether it refuses connections or drops them.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ TIMEOUT = 0.5  # seconds; shorter than the first retransmission of a SYN
 def serve() -> None:
     """Greet each client, and close its connection."""
     with socket.create_server(("", PORT)) as listener:
+        print("ready", flush=True)
         while True:
             with suppress(ConnectionError), listener.accept()[0] as connection:
                 connection.sendall(GREETING)
