@@ -20,6 +20,9 @@ class SimulatedDraining:
     :ivar hidden: the interfaces whose ARP settings are changed.
     :ivar forwards: by IP.
     :ivar interruptions: what `interrupted` returns.
+    :ivar watched: the IPs whose handshakes are watched.
+    :ivar unanswered: the remote IP of a handshake that has failed, by local IP.
+    :ivar senders: those whose replies are delivered.
     """
 
     def __init__(self) -> None:
@@ -28,6 +31,9 @@ class SimulatedDraining:
         self.hidden: set[str] = set()
         self.forwards: dict[str, Forward] = {}
         self.interruptions: dict[str, str] = {}
+        self.watched: set[str] = set()
+        self.unanswered: dict[str, str] = {}
+        self.senders: set[tuple[str, bytes]] = set()
 
     def obstacle(self, interface: str, version: int) -> str | None:
         return None
@@ -40,6 +46,17 @@ class SimulatedDraining:
 
     def count_connections(self, ips: Collection[str]) -> Deferred[Mapping[str, int]]:
         return succeed({ip: self.connections.get(ip, 0) for ip in ips})
+
+    def watch_handshakes(self, ips: Collection[str]) -> None:
+        for ip in self.watched.difference(ips):
+            self.unanswered.pop(ip, None)
+        self.watched = set(ips)
+
+    def unanswered_handshakes(self) -> Mapping[str, str]:
+        return {ip: remote_ip for ip, remote_ip in self.unanswered.items() if ip in self.watched}
+
+    def deliver_replies(self, senders: Collection[tuple[str, bytes]]) -> None:
+        self.senders = set(senders)
 
     def start_forwarding(self, forwards: Collection[Forward]) -> None:
         self.stop_forwarding([forward.ip for forward in forwards])
@@ -58,3 +75,6 @@ class SimulatedDraining:
 
     def close(self) -> None:
         self.stop_forwarding(list(self.forwards))
+        self.watched.clear()
+        self.unanswered.clear()
+        self.senders.clear()

@@ -508,3 +508,75 @@ class FailureTests(Case):
         assert_that((self.hops(), self.kernel("n0").hidden), equal_to(({}, {"eth0"})))
         self.world.run(SECONDS)
         assert_that(self.kernel("n0").hidden, empty())
+
+
+class ConnectionFromVipTests(Case):
+    """A proxy that connects from the VIP gets no answer while it drains."""
+
+    def test_unanswered_handshake_ends_draining_with_a_warning(self):
+        self.draining()
+        self.kernel("n0").unanswered[VIP] = "198.51.100.7"
+        self.world.run(REVIEWS)
+        self.assert_was_reset()
+        self.assert_warned("n0", "198.51.100.7")
+        assert_that(self.events("n0", "connections-drained"), empty())
+        assert_that(self.kernel("n0").watched, empty())
+
+    def test_warning_is_given_even_if_the_last_client_has_just_left(self):
+        self.draining()
+        self.world.run(SETTLING + REVIEWS)
+        self.kernel("n0").connections.clear()
+        self.kernel("n0").unanswered[VIP] = "198.51.100.7"
+        self.world.run(REVIEWS)
+        self.assert_warned("n0", "198.51.100.7")
+
+    def test_other_vips_go_on_draining(self):
+        self.draining(data=[VIP, VIP6])
+        self.kernel("n0").unanswered[VIP6] = "2001:db8::7"
+        self.world.run(REVIEWS)
+        self.assert_drains()
+        assert_that(self.copies(VIP6), empty())
+
+    def test_vip_moves_with_resets_if_handshakes_cannot_be_watched(self):
+        self.serving()
+        self.kernel("n0").watch_handshakes = Mock(side_effect=AddressError("no nftables"))
+        self.inject("drain n0", then=REVIEWS)
+        self.assert_was_reset()
+        self.assert_warned("n0", "no nftables")
+
+    def test_draining_ends_if_handshakes_cannot_be_read(self):
+        self.draining()
+        self.kernel("n0").unanswered_handshakes = Mock(side_effect=AddressError("dump failed"))
+        self.world.run(REVIEWS)
+        self.assert_was_reset()
+        self.assert_warned("n0", "dump failed")
+
+
+class LocalClientTests(Case):
+    """The new owner's own clients can get the old owner's segments until its last reset."""
+
+    def assert_delivers_until_the_end(self):
+        assert_that(self.hops(), empty())
+        assert_that(self.kernel("n1").senders, equal_to({(VIP, self.mac("n0"))}))
+        self.kernel("n0").connections.clear()
+        self.world.run(SETTLING + REVIEWS)
+        assert_that(self.kernel("n1").senders, empty())
+
+    def test_delivery_outlasts_interrupted_forwarding(self):
+        self.draining()
+        self.kernel("n1").interruptions[VIP] = "too many new connections"
+        self.world.run(REVIEWS)
+        self.assert_delivers_until_the_end()
+
+    def test_delivery_does_not_depend_on_forwarding(self):
+        self.serving()
+        self.kernel("n1").start_forwarding = Mock(side_effect=AddressError("too many sockets"))
+        self.inject("drain n0", then=0.2)
+        self.assert_delivers_until_the_end()
+
+    def test_refused_delivery_is_logged_once_and_spares_the_other_clients(self):
+        self.serving()
+        self.kernel("n1").deliver_replies = Mock(side_effect=AddressError("no nft_dup_ipv4"))
+        self.inject("drain n0", then=2 * REVIEWS)
+        self.assert_drains()
+        assert_that(self.warnings(), contains_exactly(contains_string("no nft_dup_ipv4")))

@@ -39,6 +39,10 @@ class Backend(BaseHTTPRequestHandler):
         self.send_header("Content-Length", self.chunks * len(CHUNK))
         self.end_headers()
 
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.do_HEAD()
+
     def do_GET(self):
         self.do_HEAD()
         for _ in range(self.chunks):

@@ -184,6 +184,15 @@ class HaproxyTests(DrainingGuideCase):
         load_rules(self.network.name, SOURCE_CHECK)
         assert_that(self.try_network("flip drain"), equal_to(["lb1", "FAILED", "lb2"]))
 
+    def test_upload_of_the_network_test_survives_a_drain(self):
+        step = proxy_guide.step("--data-binary")
+        client = self.network.spawn("sh", "-c", step.script, stdout=PIPE, env=ENVIRONMENT)
+        uploads = "ss -Htn state established sport = :80"
+        wait_until(lambda: self.lb1.run(uploads).strip(), "the upload has begun")
+        self.lb1.run("flip drain")
+        printed, _ = client.communicate()
+        assert step.matches(printed), printed
+
     def try_network(self, command):
         """Run the guide's test around a command on lb1, and return the last word of each line."""
         script = proxy_guide.step("telnet").script

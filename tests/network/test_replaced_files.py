@@ -2,7 +2,7 @@
 
 import json
 
-from hamcrest import assert_that, equal_to, has_entries
+from hamcrest import assert_that, contains_string, equal_to, has_entries
 
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.end_to_end.releases import LAST_RELEASE, ROOT, VERSIONS, install, installed_release
@@ -39,4 +39,19 @@ class FirstVipTests(AddressTestCase):
             for ip in DATA:
                 cluster.client.run("ping", "-c", "1", "-w", "20", ip)
             assert_that(cluster.status("flip2"), has_entries(version=VERSIONS[LAST_RELEASE]))
+            self.assert_no_traceback(cluster)
+
+
+class FirstDrainTests(AddressTestCase):
+    def test_old_daemon_drains_with_the_new_modules(self):
+        with LastReleaseLan(config={"kernel_lease": 10_000}, **QUICK_GOSSIP) as cluster:
+            install(ROOT, cluster.installed)
+            changed = json.loads(cluster.write().read_text())
+            changed["cluster"]["system"]["ip"]["config"]["connection_draining"] = 30_000
+            path = cluster.write("changed.json", **changed)
+            socket = str(cluster.workspace.control("flip"))
+            for command in (("apply", str(path), "--yes"), ("drain", "--wait")):
+                done = cluster.flip(*command, "--socket", socket)
+                assert_that(done.returncode, equal_to(0), done.stdout + done.stderr)
+            assert_that(cluster.logged("flip"), contains_string("connection draining ended"))
             self.assert_no_traceback(cluster)

@@ -37,6 +37,8 @@ FIRST_TIER = (
     "tests.end_to_end.test_alert_setting",
     "tests.end_to_end.test_exclusive.DaemonTests",
     "tests.end_to_end.test_fence",
+    "tests.network.draining.test_handshakes",
+    "tests.network.draining.test_local_clients",
     "tests.network.test_cluster",
     "tests.network.test_exclusive",
     "tests.network.test_expiry.LateScanTests",

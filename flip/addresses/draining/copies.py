@@ -10,6 +10,7 @@ from __future__ import annotations
 import math
 from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorTime
@@ -140,6 +141,11 @@ class LoopbackCopies:
             reason = "too many VIPs, or too scattered ones, would drain on this node at once"
             self._reports.failed((copy.point, reason) for copy in added)
             return
+        try:
+            self._draining.watch_handshakes(combined)
+        except AddressError as error:
+            self._reports.failed((copy.point, error.details) for copy in added)
+            return
         self._copies = combined
         self._publish_offers()
         applied = self._kernel.apply([copy.addition for copy in added])
@@ -178,6 +184,7 @@ class LoopbackCopies:
         :param objection: a reason to remove all copies.
         """
         await self._count(list(self._copies.values()))
+        await self._abandon_unanswered()
         endings: defaultdict[tuple[str, str], list[_Copy]] = defaultdict(list)
         for system, copies in self._by_system().items():
             # Idle VIPs wait for the others, so that a move has one event and one new record.
@@ -228,6 +235,23 @@ class LoopbackCopies:
         for copy in copies:
             copy.connections = None if counts is None else counts.get(copy.address.ip, 0)
 
+    async def _abandon_unanswered(self) -> None:
+        """Reset the clients of VIPs from which connections cannot open while two hosts have them.
+
+        A proxy would otherwise answer each of their requests with an error, after its timeout.
+        """
+        try:
+            reasons = {
+                ip: f"a connection from {ip} to {remote_ip} got no answer, because two hosts had"
+                " the VIP. Connect from the hosts' own addresses instead"
+                for ip, remote_ip in self._draining.unanswered_handshakes().items()
+            }
+        except AddressError as error:
+            reasons = dict.fromkeys(self._copies, error.details)
+        failed = [copy for ip, copy in self._copies.items() if ip in reasons and copy.in_place]
+        await self._remove(failed)
+        self._reports.failed((copy.point, reasons[copy.address.ip]) for copy in failed)
+
     def _is_in_use(self, copy: _Copy, relayed: Container[str]) -> bool:
         """Return whether a client may still need a copy, and note if its VIP has no owner."""
         now = self._clock.seconds()
@@ -267,6 +291,8 @@ class LoopbackCopies:
                 del self._copies[copy.address.ip]
         if copies:
             self._publish_offers()
+            with suppress(AddressError):  # the next change tries again
+                self._draining.watch_handshakes(self._copies)
 
     def _publish_offers(self) -> None:
         self._publish(_encode(self._copies.values()))

@@ -17,6 +17,7 @@ from flip.addresses.draining.conditions import DrainingConditions
 from flip.addresses.draining.copies import LoopbackCopies
 from flip.addresses.draining.forwarding import SegmentForwarding
 from flip.addresses.draining.interfaces import DrainingInterfaces
+from flip.addresses.draining.local_clients import LocalClients
 from flip.addresses.draining.offers import PeerOffers
 from flip.addresses.draining.progress import DrainingProgress
 from flip.addresses.draining.reports import DrainingLog, DrainingReports
@@ -61,6 +62,7 @@ class ConnectionDraining:
             clock, kernel, draining, conditions, interfaces, reports=reports, publish=publish
         )
         self._forwarding = SegmentForwarding(clock, draining, conditions, self._copies, reports)
+        self._local_clients = LocalClients(draining)
         self._reviewing = DeferredLock()
         self._timers = Timers(clock)
 
@@ -112,9 +114,10 @@ class ConnectionDraining:
         self._forwarding.start(
             [job for job in acquired if conditions.seconds(job.call.system)], offers
         )
+        self._local_clients.start(acquired, offers)
 
     def _schedule_review(self) -> None:
-        if self._copies.busy or self._forwarding.busy:
+        if self._copies.busy or self._forwarding.busy or self._local_clients.busy:
             self._timers.ensure(INTERVAL, self._start_review)
         else:
             self._conditions.forget_doubt()
@@ -128,6 +131,7 @@ class ConnectionDraining:
         async with self._reviewing:
             offers = PeerOffers(self._roster)
             self._forwarding.review(offers)
+            self._local_clients.review(offers)
             relayed = self._forwarding.relayed(offers)
             await self._copies.review(relayed, self._conditions.lasting_doubt())
 

@@ -56,6 +56,27 @@ class DrainingKernel(Protocol):
         An IP without any may be missing. Fail with `AddressError` if the numbers are unknown.
         """
 
+    def watch_handshakes(self, ips: Collection[str]) -> None:
+        """Record the connections that begin from these IPs, and no longer those from others.
+
+        :raises AddressError: the kernel refuses, and nothing has changed; never without IPs.
+        """
+
+    def unanswered_handshakes(self) -> Mapping[str, str]:
+        """Return the watched IPs from which a connection could not open, each with its remote IP.
+
+        It may come from this host or from the new owner. Those within this host do not count.
+
+        :raises AddressError: the kernel does not list them.
+        """
+
+    def deliver_replies(self, senders: Collection[tuple[str, bytes]]) -> None:
+        """Let this host's clients receive segments from a VIP, although the host has it too.
+
+        :param senders: each a VIP and an old owner's MAC address; they replace the previous ones.
+        :raises AddressError: as for `watch_handshakes`.
+        """
+
     def start_forwarding(self, forwards: Collection[Forward]) -> None:
         """Start forwarding for some VIPs, or start afresh; other VIPs are not affected.
 
@@ -81,4 +102,4 @@ class DrainingKernel(Protocol):
         """
 
     def close(self) -> None:
-        """Stop all forwarding, which also ends with this process."""
+        """Stop all forwarding, watching and delivering, which also end with this process."""

@@ -13,7 +13,9 @@ from flip.kernel.addressing.table import Table
 from flip.kernel.draining.arp import ArpChanges, ArpSettings
 from flip.kernel.draining.flows import OpenFlows
 from flip.kernel.draining.forwarding import ForwardingTables
+from flip.kernel.draining.handshakes import HandshakeWatch
 from flip.kernel.draining.interface import Forward
+from flip.kernel.draining.replies import ReplyDelivery
 from flip.kernel.interface import COPY_LABEL, can_probe
 from flip.kernel.readers import TimeSlicer
 from flip.kernel.sockets import Sockets
@@ -30,6 +32,8 @@ class LinuxDraining:
         # With a shared budget, address changes would wait behind a long count.
         self._flows = OpenFlows(sockets, TimeSlicer(clock))
         self._forwarding = ForwardingTables(sockets.netfilter, table, self._flows)
+        self._handshakes = HandshakeWatch(sockets.netfilter)
+        self._replies = ReplyDelivery(sockets.netfilter)
 
     def obstacle(self, interface: str, version: int) -> str | None:
         """Return why connections of an IP version cannot drain on an interface, or None."""
@@ -64,6 +68,18 @@ class LinuxDraining:
         """Count the open TCP connections by IP."""
         return Deferred.fromCoroutine(self._flows.count(ips))
 
+    def watch_handshakes(self, ips: Collection[str]) -> None:
+        """Record the connections that begin from these IPs."""
+        self._handshakes.watch(ips)
+
+    def unanswered_handshakes(self) -> Mapping[str, str]:
+        """Return the watched IPs from which a connection could not open."""
+        return self._handshakes.unanswered()
+
+    def deliver_replies(self, senders: Collection[tuple[str, bytes]]) -> None:
+        """Let this host's clients receive the segments of old owners."""
+        self._replies.deliver(senders)
+
     def start_forwarding(self, forwards: Collection[Forward]) -> None:
         """Start forwarding for some VIPs, or start afresh."""
         self._forwarding.start(forwards)
@@ -81,6 +97,8 @@ class LinuxDraining:
         return self._forwarding.interrupted()
 
     def close(self) -> None:
-        """Stop all forwarding, and close the sockets."""
+        """Delete all tables, and close the sockets."""
         self._forwarding.close()
+        self._handshakes.close()
+        self._replies.close()
         self._flows.close()

@@ -49,22 +49,24 @@ from flip.kernel.netlink.nftables import (
 from flip.kernel.netlink.rtnetlink import pack
 
 FULL = "full"  # the set of VIPs with a connection that could not be remembered
+SYN = 0x02  # TCP flags
+ACK = 0x10
 
 _INGRESS = 0  # NF_NETDEV_INGRESS
 _FOR_THIS_HOST = b"\0"  # PACKET_HOST
 _ETHERNET = (1).to_bytes(2, sys.byteorder)  # ARPHRD_ETHER
-_SYN = b"\x02"
+IS_ETHERNET = meta(nftables.INPUT_HARDWARE) + equals(_ETHERNET)
 _TAGGED = b"\x81\x00"
 _VLAN_ID = b"\x0f\xff"
-_PADDING = bytes(2)  # fills the last register of a port or MAC address within a key
+PADDING = bytes(2)  # fills the last register of a port or MAC address within a key
 _SAVED = nftables.FIRST + 4  # the registers behind an IPv6 address
 
 _DESTINATION_MAC = PacketField(nftables.LINK, 0, 6)
-_SOURCE_MAC = PacketField(nftables.LINK, 6, 6)
+SOURCE_MAC = PacketField(nftables.LINK, 6, 6)
 _ETHERTYPE = PacketField(nftables.LINK, 12, 2)
 _TAG = PacketField(nftables.LINK, 14, 2)
-_SOURCE_PORT = PacketField(nftables.TRANSPORT, 0, 2)
-_DESTINATION_PORT = PacketField(nftables.TRANSPORT, 2, 2)
+SOURCE_PORT = PacketField(nftables.TRANSPORT, 0, 2)
+DESTINATION_PORT = PacketField(nftables.TRANSPORT, 2, 2)
 _TCP_FLAGS = PacketField(nftables.TRANSPORT, 13, 1)
 _ICMP_TYPE = PacketField(nftables.TRANSPORT, 0, 1)
 
@@ -83,7 +85,7 @@ class _Version(NamedTuple):
     too_big: bytes
 
 
-_VERSIONS = {
+VERSIONS = {
     4: _Version(
         b"\x08\x00",
         DataType(nftables.IPV4, 4),
@@ -111,17 +113,16 @@ class ForwardingChanges(nftables.TableChanges):
 
     def create(self, link: Link, version: int, capacity: int) -> None:
         """Create the table without VIPs, and with room for `capacity` connections."""
-        ip = _VERSIONS[version]
+        ip = VERSIONS[version]
         self.add_table()
         self._add_sets(ip.address, capacity)
         self.add_base_chain("ingress", _INGRESS, link.name)
         for chain in ("ours", "sort", "remember"):
             self.add_chain(chain)
         # Without these tests in each rule, `nft list` could not name its fields.
-        is_ethernet = meta(nftables.INPUT_HARDWARE) + equals(_ETHERNET)
         is_ip = meta(nftables.NETWORK_PROTOCOL) + equals(ip.ethertype)
         for chain, expressions in _selecting_rules(ip) + _sorting_rules(ip, link):
-            context = is_ethernet if chain == "ingress" else is_ethernet + is_ip
+            context = IS_ETHERNET if chain == "ingress" else IS_ETHERNET + is_ip
             self.add_rule(chain, context + expressions)
 
     def watch(self, forwards: Collection[Forward]) -> None:
@@ -133,7 +134,7 @@ class ForwardingChanges(nftables.TableChanges):
     def remember(self, flows: Iterable[Flow]) -> None:
         """Keep existing connections on this host."""
         keys = (
-            flow.remote_ip + flow.remote_port + _PADDING + pack(flow.ip) + flow.port + _PADDING
+            flow.remote_ip + flow.remote_port + PADDING + pack(flow.ip) + flow.port + PADDING
             for flow in flows
         )
         self.add_elements("mine", map(element, keys))
@@ -141,7 +142,7 @@ class ForwardingChanges(nftables.TableChanges):
     def add_targets(self, forwards: Collection[Forward], now: float) -> None:
         """Forward all other connections of watched VIPs."""
         guards = (
-            pack(forward.ip) + mac + _PADDING for forward in forwards for mac in forward.old_owners
+            pack(forward.ip) + mac + PADDING for forward in forwards for mac in forward.old_owners
         )
         self.add_elements("old_owners", map(element, guards))
         targets = (
@@ -166,17 +167,13 @@ class ForwardingChanges(nftables.TableChanges):
 
     def _add_sets(self, ip: DataType, capacity: int) -> None:
         mac = DataType(nftables.MAC, 6)
-        flow = DataType(
-            nftables.concatenation(ip.code, nftables.PORT, ip.code, nftables.PORT),
-            2 * (ip.size + 4),
-        )
         self.add_set("vips", ip)
         self.add_set("virtual_macs", mac)
         self.add_set(
             "old_owners", DataType(nftables.concatenation(ip.code, nftables.MAC), ip.size + 8)
         )
         self.add_set("targets", ip, nftables.EXPIRING, values=mac)
-        self.add_set("mine", flow, nftables.DYNAMIC, capacity=capacity)
+        self.add_set("mine", flow_type(ip), nftables.DYNAMIC, capacity=capacity)
         self.add_set(FULL, ip, nftables.DYNAMIC)
 
 
@@ -201,11 +198,11 @@ def _sorting_rules(ip: _Version, link: Link) -> list[tuple[str, bytes]]:
     """Return the rules that keep or forward the selected frames, each with its chain."""
     accept = verdict(ACCEPT)
     vip = load(ip.destination)
-    is_tcp = _carries(socket.IPPROTO_TCP)
-    is_syn = is_tcp + load(_TCP_FLAGS) + mask(_SYN) + equals(_SYN)
-    flow = is_tcp + load_all(ip.source, _SOURCE_PORT, ip.destination, _DESTINATION_PORT)
+    is_tcp = carries(socket.IPPROTO_TCP)
+    is_syn = has_tcp_flags(SYN, among=SYN)
+    flow = is_tcp + load_all(ip.source, SOURCE_PORT, ip.destination, DESTINATION_PORT)
     readdress = vip + nftables.translate("targets") + store(_DESTINATION_MAC)
-    readdress += nftables.constant(link.mac) + store(_SOURCE_MAC)
+    readdress += nftables.constant(link.mac) + store(SOURCE_MAC)
     # Either host may need an ICMP error. A macvlan gets it only with its original destination.
     copy = load(_DESTINATION_MAC, _SAVED) + readdress + nftables.duplicate(link.number)
     copy += store(_DESTINATION_MAC, _SAVED)
@@ -213,9 +210,9 @@ def _sorting_rules(ip: _Version, link: Link) -> list[tuple[str, bytes]]:
         ("sort", vip + lookup(FULL) + accept),
         ("sort", is_syn + verdict(GOTO, "remember")),
         # Forwarding lowers no TTL, so nothing else would end a loop.
-        ("sort", load_all(ip.destination, _SOURCE_MAC) + lookup("old_owners") + accept),
+        ("sort", load_all(ip.destination, SOURCE_MAC) + lookup("old_owners") + accept),
         ("sort", flow + missing_from("mine") + readdress + nftables.forward(link.number)),
-        ("sort", _carries(ip.icmp) + _is(_ICMP_TYPE, ip.too_big) + copy),
+        ("sort", carries(ip.icmp) + _is(_ICMP_TYPE, ip.too_big) + copy),
         ("remember", flow + insert("mine") + accept),
         ("remember", vip + insert(FULL)),
     ]
@@ -225,5 +222,18 @@ def _is(field: PacketField, value: bytes) -> bytes:
     return load(field) + equals(value)
 
 
-def _carries(protocol: int) -> bytes:
+def flow_type(ip: DataType) -> DataType:
+    """Return the type of a key with the address and port of both ends."""
+    code = nftables.concatenation(ip.code, nftables.PORT, ip.code, nftables.PORT)
+    return DataType(code, 2 * (ip.size + 4))
+
+
+def has_tcp_flags(flags: int, among: int) -> bytes:
+    """Return the expressions that select TCP segments with exactly these of some flags."""
+    selected = load(_TCP_FLAGS) + mask(bytes([among]))
+    return carries(socket.IPPROTO_TCP) + selected + equals(bytes([flags]))
+
+
+def carries(protocol: int) -> bytes:
+    """Return the expressions that select the packets of a transport protocol."""
     return meta(nftables.TRANSPORT_PROTOCOL) + equals(bytes([protocol]))
