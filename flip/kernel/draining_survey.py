@@ -12,11 +12,13 @@ from twisted.internet.task import Clock
 
 from flip.errors import AddressError
 from flip.kernel.blocking import BlockingRequests, listed
-from flip.kernel.draining.arp import _Planner
+from flip.kernel.draining import handshakes
+from flip.kernel.draining.arp import ArpPlanner
 from flip.kernel.draining.linux import LinuxDraining
 from flip.kernel.draining.ruleset import ForwardingChanges
 from flip.kernel.interface import Address, Assigned, Link
 from flip.kernel.netlink import nftables
+from flip.kernel.netlink.nftables_ip import IpTableChanges
 from flip.kernel.netlink.rtnetlink import all_addresses, read_new_address
 from flip.kernel.sockets import HostSockets
 
@@ -43,7 +45,7 @@ class DrainingSurvey(Protocol):
         """
 
     def forwarding_obstacle(self, interface: str, version: int) -> str | None:
-        """Return why a new owner could not forward on an existing interface, if that is known."""
+        """Return why nftables would refuse the rules for an existing interface, if that is known."""
 
 
 class LinuxSurvey:
@@ -72,14 +74,17 @@ class LinuxSurvey:
 
     def hide_copies(self, interface: str) -> None:
         links = self._table.links
-        _Planner(links.values(), self._ipv4).settings(links[interface])
+        ArpPlanner(links.values(), self._ipv4).settings(links[interface])
 
     def forwarding_obstacle(self, interface: str, version: int) -> str | None:
         try:
             with closing(self._sockets.netfilter()) as sock:
                 changes = ForwardingChanges(nftables.table_name(sock))
                 changes.create(self._table.links[interface], version, capacity=1)
-                nftables.rehearse(sock, changes.requests)
+                watch = IpTableChanges(nftables.INET, nftables.table_name(sock))
+                watch.add_table()
+                handshakes.define_table(watch)
+                nftables.rehearse(sock, [*changes.requests, *watch.requests])
         except OSError as error:  # the kernel has no netfilter
             return _cannot_forward(nftables.unusable(error))
         except AddressError as error:

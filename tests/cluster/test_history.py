@@ -1,4 +1,4 @@
-"""Drains, failback, quarantine and flap damping across configuration changes and restarts."""
+"""Drains, failback and quarantine across configuration changes and restarts."""
 
 import json
 
@@ -13,7 +13,7 @@ from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants import Invariants
 from flip.simulation.method import Method
 from flip.simulation.world import World
-from flip.wire.eligibility import EligibilityState, ExclusionCause
+from flip.wire.eligibility import EligibilityState
 from tests.cluster.case import ClusterTestCase, larger
 from tests.control.requests import ask
 
@@ -245,17 +245,6 @@ class DelayTests(HistoryCase):
         ask(world, "n0", "drain")
         self.change()
         assert_that(self.owner(), equal_to("n1"))
-
-
-class FlappingTests(HistoryCase):
-    def test_damping_covers_new_systems_and_survives_a_restart(self):
-        world = self.begin(file(), file({"web": ["x"], "db": ["y"]}))
-        self.reconciler.eligibility.add(ExclusionCause.FLAPPING, seconds=12)
-        end = world.now + 12
-        self.change()
-        assert_that(self.eligibility_states(), equal_to({"web": FAILING, "db": FAILING}))
-        self.restart()
-        assert_that(self.eligible_at(), close_to(end, 0.01))
 
 
 class QuarantineTests(HistoryCase):

@@ -46,13 +46,15 @@ class Snapshot:
         status = self.statuses[id]
         if not status["in_touch"]:
             yield f"{id} has no quorum"
+        if any(alarm["code"] == "flapping" for alarm in status.get("active_alarms", ())):
+            yield f"{id} is flapping"
         for name, system in status["systems"].items():
             if set(system["wanted"]) != set(system["held"]):
                 yield f"{id} wants {words(system['wanted'])}, but holds {words(system['held'])}"
             # Both end by themselves, and then resources move.
             if system["check"] and system["check"]["fit"] is None:
                 yield f"{id} awaits the first check of {name}"
-            if "flapping" in (system["ineligible"] or ""):
+            if "flapping" in (system["ineligible"] or ""):  # up to 0.3.0
                 yield f"{id} is flapping"
         for system in status["members"][id]["systems"].values():
             for datum, phase in system["claims"].items():

@@ -313,9 +313,10 @@ class ConfigurationTests(ReconcilerTestCase):
 
 
 class FlappingTests(ReconcilerTestCase):
-    """R8: a node that is voted down repeatedly is excluded for a while."""
+    """R8: a node that is voted down repeatedly leaves its resources to a peer for a while."""
 
     def find_down(self) -> tuple[str, ...]:
+        self.peers.publish("flip1", {"ip": {"b": Phase.HELD}})
         self.membership.find_down()
         self.clock.advance(0)
         return self.membership.own.record.ineligible

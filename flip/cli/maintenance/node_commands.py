@@ -135,7 +135,7 @@ ORDERS = {
     "retry": NodeCommand(
         help="retry a node's failed hooks immediately",
         description="Retry a running node's failed hooks immediately, and make the node eligible"
-        " again for systems that it gave up after repeated failures.",
+        " again for systems that it gave up after repeated failures. This also ends flap damping.",
         done="The node is retrying; see 'flip status' for the result.",
         arguments=_add_system,
         examples=("flip retry", "flip retry ip"),

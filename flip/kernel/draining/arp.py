@@ -66,7 +66,7 @@ class ArpSettings:
             return
         with BlockingRequests(self._sockets) as kernel:
             addresses = kernel.listing(all_addresses(socket.AF_INET), read_new_address)
-            plan = _Planner(self._links.values(), addresses).settings(link)
+            plan = ArpPlanner(self._links.values(), addresses).settings(link)
             for changed, settings in plan.items():
                 made = {
                     name: ArpChange(_read(changed.name, name), value)
@@ -94,7 +94,7 @@ class ArpSettings:
         self._changes.clear()
 
 
-class _Planner:
+class ArpPlanner:
     """Chooses the settings for a snapshot of the host's interfaces and IPv4 addresses."""
 
     def __init__(self, links: Iterable[Link], addresses: Sequence[AddressMessage]) -> None:

@@ -60,7 +60,7 @@ class HandshakeWatch:
     """
 
     def __init__(self, opened: Callable[[], Sock]) -> None:
-        self._table = OwnedTable(opened, nftables.INET, "handshakes", _define)
+        self._table = OwnedTable(opened, nftables.INET, "handshakes", define_table)
         self._dumps = DumpReader(opened)
         self._watched: dict[str, Member] = {}  # by IP
         self._former: set[str] = set()  # the IPs that have left the table, unlike their handshakes
@@ -108,7 +108,8 @@ def _member(ip: str) -> Member:
     return "vips6" if ":" in ip else "vips4", pack(ip)
 
 
-def _define(table: IpTableChanges) -> None:
+def define_table(table: IpTableChanges) -> None:
+    """Add the sets, chains and rules to a new table."""
     # At these priorities, a packet has the addresses that it has on the wire.
     table.add_ip_chain("prerouting", nftables_ip.PREROUTING, nftables_ip.BEFORE_NAT)
     table.add_ip_chain("postrouting", nftables_ip.POSTROUTING, nftables_ip.AFTER_NAT)
