@@ -45,7 +45,6 @@ def wait_for_handover(
         if progress["state"] == "done":
             return str(progress["text"])
         if progress["state"] != "moving":
-            advanced = now()
             fewest_steps = sys.maxsize  # a later move starts afresh
         elif progress["steps"] < fewest_steps:
             advanced = now()

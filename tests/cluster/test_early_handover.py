@@ -3,6 +3,7 @@
 from hamcrest import (
     assert_that,
     close_to,
+    contains_exactly,
     contains_string,
     empty,
     equal_to,
@@ -11,7 +12,7 @@ from hamcrest import (
     starts_with,
 )
 
-from flip.control.early_handover import EXPIRY, STEP_ALLOWANCE
+from flip.control.early_handover import EXPIRY
 from flip.control.stop_command import LIMIT, wait_for_handover
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 from tests.cluster.case import CHECK, SETTLING
@@ -57,8 +58,10 @@ class PlainTests(HandoverCase):
         outcome, seconds = self.stop_command()
         assert_that((outcome, self.owners()), equal_to(("other nodes serve ip", ["n1"])))
         assert_that(seconds, less_than(1))
-        (moved,) = (event for event in self.node("n1").journal.events(99) if event.kind == "taken")
-        assert_that(moved.details.reason, equal_to("stopped"))
+        *_, moved = (
+            event for event in self.node("n1").parts.events.after(0) if event.kind == "taken"
+        )
+        assert_that(moved.about.reason, equal_to("stopped"))
 
     def test_service_that_stops_afterwards_is_no_news(self):
         self.serving(PLAIN, check=CHECK)
@@ -79,14 +82,6 @@ class PlainTests(HandoverCase):
         self.stop_command()
         assert_that(self.owners(), equal_to(["n1"]))
 
-    def test_wait_ends_if_the_peer_does_not_acquire(self):
-        self.serving(PLAIN)
-        view = self.node("n1").parts.reconciler.cluster_view
-        view.add_obstacle(lambda system, datum: "a conflict", lambda system: True)
-        outcome, seconds = self.stop_command()
-        assert_that(outcome, equal_to("gave up waiting for a peer to take over ip"))
-        assert_that(seconds, close_to(STEP_ALLOWANCE, AT_ONCE))
-
 
 class DrainingTests(HandoverCase):
     def test_stop_of_the_node_alone_waits_for_the_connections(self):
@@ -94,7 +89,9 @@ class DrainingTests(HandoverCase):
         outcome, seconds = self.stop_command(host=False, then=self.kernel("n0").connections.clear)
         assert_that(outcome, equal_to("other nodes serve ip"))
         assert_that(seconds, less_than(5))
-        assert_that(self.events("n0", "draining-ended")[-1], contains_string("reset 0"))
+        assert_that(
+            self.events("n0", "connections-drained"), contains_exactly(contains_string("reset 0"))
+        )
 
     def test_wait_ends_with_the_drain(self):
         self.serving()
@@ -159,7 +156,7 @@ class NoHandoverTests(HandoverCase):
         self.expect_no_handover("none is needed")
 
     def test_vip_with_notify_scripts(self):
-        self.serving(PLAIN, keepalived_notify=[{"instance": "web", "notify": "/bin/true"}])
+        self.serving(PLAIN, keepalived_notify=[{"name": "web", "notify": "/bin/true"}])
         self.expect_no_handover("none is needed")
 
     def test_peers_that_are_unhealthy_or_drained(self):

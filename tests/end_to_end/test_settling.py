@@ -75,6 +75,10 @@ class ObstacleTests(SynchronousTestCase):
         self.assert_obstacle("b awaits the first check")
 
     def test_flap_damping(self):
+        self.status["active_alarms"] = [{"code": "flapping"}]
+        self.assert_obstacle("b is flapping")
+
+    def test_flap_damping_of_an_earlier_release(self):
         self.status["systems"]["ip"]["ineligible"] = ExclusionCause.FLAPPING.message
         self.assert_obstacle("b is flapping")
 

@@ -249,7 +249,7 @@ class UnitTests(ClusterCase):
         frozen = owner.unit("MainPID")
         owner.run(f"kill -STOP {frozen}; systemctl stop --no-block flip")
         wait_until(lambda: len(outcomes(owner)) > 1, "the wait for a frozen node has ended")
-        assert_that(outcomes(owner)[1], contains_string("failed: No response"))
+        assert_that(outcomes(owner)[1], contains_string("No response on"))
         owner.attempt(f"kill -CONT {frozen}")
         wait_until(lambda: owner.unit("MainPID") == "0", "the node has stopped")
         assert_that(owner.run("systemctl show -P Result flip-handover"), equal_to("success"))

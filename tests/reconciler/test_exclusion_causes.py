@@ -58,6 +58,7 @@ EXPECTED = {
     "NO_ANSWER": (20, "UNKNOWN", "role", "the role check gets no answer"),
     "UNPROVEN": (21, "UNFIT", "check", "the health check does not count as passing yet"),
     "NO_VOTERS": (22, "EXCLUDED", "lapsed", "no answer from a majority of the lease voters"),
+    "STOPPING": (23, "DRAINED", "stopped", "handing over before it stops"),
 }
 
 

@@ -325,7 +325,7 @@ class FlappingTests(ReconcilerTestCase):
         assert_that(self.find_down(), empty())
 
     def test_repeated_failures_cause_growing_exclusions(self) -> None:
-        self.membership.quorum_tracker.reachable.clear()  # or this node would count as relayed
+        self.hold_own()
         self.find_down()
         for seconds in (1, 2, 4, 8, 16, 32, 60, 60):
             assert_that(self.find_down(), equal_to(("ip",)))
@@ -333,7 +333,7 @@ class FlappingTests(ReconcilerTestCase):
             assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
             self.clock.advance(0.2)
             assert_that(self.membership.own.record.ineligible, empty())
-        events = [event for event in self.journal.events(10) if event.kind == "flapping"]
+        events = [event for event in self.journal.events(99) if event.kind == "flapping"]
         assert_that(events, has_length(8))
 
     def test_active_node_is_excluded_too(self) -> None:
@@ -372,6 +372,7 @@ class FlappingTests(ReconcilerTestCase):
         own = self.membership.own.record.incarnation
         self.membership.roster.accuse("me", own, ("flip1",))
         self.membership.roster.accuse("me", own, ("flip1", "flip2"))
+        self.act()
         assert_that(self.membership.own.record.ineligible, equal_to(("ip",)))
 
     def test_failures_over_ten_minutes_apart_cause_no_exclusion(self) -> None:
