@@ -44,7 +44,7 @@ def hand_over(node: NodeParts, *, is_host_stopping: bool) -> EarlyHandover:
         return EarlyHandover(
             "done", "none, because this node has units, hooks or exclusive systems"
         )
-    if not node.membership.ready or node.reconciler.readiness.leaving:
+    if not node.membership.ready:
         return EarlyHandover("done", "none, because this node is not ready")
     covered = [system for system in systems if _is_covered(system, is_host_stopping)]
     if not covered:

@@ -45,7 +45,7 @@ class DrainingSurvey(Protocol):
         """
 
     def forwarding_obstacle(self, interface: str, version: int) -> str | None:
-        """Return why nftables would refuse the rules for an existing interface, if that is known."""
+        """Return why nftables would refuse the rules for an existing interface, if known."""
 
 
 class LinuxSurvey:

@@ -187,6 +187,12 @@ class StallTests(HealthCase):
         self.clock.advance(0)
         assert_that(self.prober.begun, equal_to(3))
 
+    def test_failure_after_a_stall_does_not_make_a_check_unstable(self) -> None:
+        self.end(True)
+        self.clock.advance(8)
+        self.prober.pending.pop().errback(CheckFailed("no response within 0.5 s"))
+        assert_that(self.health.conditions["ip"].recent_failures, equal_to(0))
+
     def test_constant_stalls_do_not_excuse_failures_forever(self) -> None:
         self.end(True)
         for _ in range(2 * FALL):

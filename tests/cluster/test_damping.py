@@ -174,7 +174,8 @@ class ExcuseTests(DampingCase):
     def test_replicas_are_exempt(self):
         self.begin(type="replicate")
         self.flap(3)
-        self.vote_down(3)
+        self.expect_owners("n0", "n1", "n2")
+        self.vote_down(6)
         self.expect_owners("n0", "n1", "n2")
         assert_that(self.problems(), empty())
 
@@ -282,6 +283,13 @@ class OperatorTests(DampingCase):
         self.flap(5)
         ask(self.world, "n0", "undrain")
         self.expect_undamped()
+
+    def test_preview_of_a_change_knows_the_wait(self):
+        self.begin()
+        self.flap(5)
+        health = {"ip": (EligibilityState.FIT, 0)}
+        awaited = self.failback("n0").foresee(self.world["n0"].config.systems, health)
+        assert_that(awaited["ip"], has_item("n1"))
 
     def test_wait_and_count_survive_a_graceful_restart(self):
         self.begin()

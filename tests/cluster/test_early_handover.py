@@ -15,9 +15,10 @@ from hamcrest import (
 from flip.control.early_handover import EXPIRY
 from flip.control.stop_command import LIMIT, wait_for_handover
 from flip.wire.eligibility import EligibilityState, ExclusionCause
-from tests.cluster.case import CHECK, SETTLING
+from tests.cluster.case import CHECK, SETTLING, larger
 from tests.cluster.draining_case import SECONDS, VIP, DrainingCase, described
 from tests.cluster.log_case import HOOKS
+from tests.cluster.role_case import ROLE
 from tests.cluster.service_case import MOUNT
 from tests.control.requests import ask
 
@@ -76,6 +77,13 @@ class PlainTests(HandoverCase):
     def test_standby_does_not_wait(self):
         self.serving(PLAIN)
         assert_that(self.stop_command("n1"), equal_to(("other nodes serve ip", 0)))
+
+    def test_slow_next_owner_is_waited_for(self):
+        self.serving(PLAIN)
+        self.world["n1"].slowness = 0.05
+        self.world.fault("n1 is slow")
+        self.stop_command()
+        assert_that(self.owners(), equal_to(["n1"]))
 
     def test_delay_is_waited_for(self):
         self.serving(PLAIN, delay=8000)
@@ -155,6 +163,22 @@ class NoHandoverTests(HandoverCase):
         self.serving(PLAIN, type="replicate")
         self.expect_no_handover("none is needed")
 
+    def test_disabled_system(self):
+        self.serving(disabled=True)
+        assert_that(self.stop_command(), equal_to(("none is needed", 0)))
+
+    def test_standby_of_a_role_check(self):
+        self.serving(PLAIN, check=[ROLE])
+        assert_that(self.stop_command("n1"), equal_to(("none is needed", 0)))
+
+    def test_minority_that_reaches_a_peer(self):
+        description = described()
+        description["servers"] = larger(5, 0)["servers"]
+        self.running(description, founded=False)
+        self.world.cut(["n0", "n1"], ["n2", "n3", "n4"])
+        self.world.run(SETTLING)
+        self.expect_no_handover("not ready")
+
     def test_vip_with_notify_scripts(self):
         self.serving(PLAIN, keepalived_notify=[{"name": "web", "notify": "/bin/true"}])
         self.expect_no_handover("none is needed")
@@ -168,9 +192,8 @@ class NoHandoverTests(HandoverCase):
     def test_peers_with_a_host_setting(self):
         self.serving()
         for id in ("n1", "n2"):
-            self.node(id).parts.reconciler.eligibility.add(ExclusionCause.SETTING, ["ip"], "test")
+            self.node(id).parts.reconciler.eligibility.add(ExclusionCause.SETTING, ["ip"])
         self.world.run(1)
-        self.stop_command()
         assert_that(self.stop_command(), equal_to(("no peer can take over", 0)))
 
 

@@ -7,7 +7,7 @@ import json
 from twisted.internet.task import deferLater
 
 from flip.wire.messages import MANUAL_FAILBACK
-from tests.cluster.case import larger
+from tests.cluster.case import CHECK, larger
 from tests.cluster.command_line_case import NOT_SERVED, CommandLineCase
 
 
@@ -70,6 +70,19 @@ class ManualFailbackTests(CommandLineCase):
         self.delay_activation("n0")
         self.expect_failback("d0")
         self.assertEqual(self.on("n2", "revert --yes"), 0, self.err.getvalue())
+
+    def test_move_ends_flap_damping_and_its_alarm(self):
+        description = larger(3, 1)
+        description["cluster"]["system"]["ip"] |= {"type": "failover", "check": CHECK}
+        self.launch(description)
+        for failing in ({"ip"}, set()) * 5:
+            self.world["n0"].check_faults.fails = failing
+            self.world.fault("a check changes")
+            self.world.run(3)
+        self.assertEqual(self.standing("ip"), "returned")
+        self.assertEqual(self.on("n2", "move d0 n0"), 0, self.err.getvalue())
+        self.world.run(3)
+        self.assertEqual(self.request("n0", "status")["troubles"], [])
 
     def test_only_the_named_shard_moves_whichever_node_is_late(self):
         for datum, late in (("d0", "n1"), ("d3", "n0"), ("d1", "n0")):

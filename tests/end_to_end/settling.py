@@ -46,16 +46,14 @@ class Snapshot:
         status = self.statuses[id]
         if not status["in_touch"]:
             yield f"{id} has no quorum"
-        if any(alarm["code"] == "flapping" for alarm in status.get("active_alarms", ())):
+        if is_flapping(status):
             yield f"{id} is flapping"
         for name, system in status["systems"].items():
             if set(system["wanted"]) != set(system["held"]):
                 yield f"{id} wants {words(system['wanted'])}, but holds {words(system['held'])}"
-            # Both end by themselves, and then resources move.
+            # That ends by itself, and then resources move.
             if system["check"] and system["check"]["fit"] is None:
                 yield f"{id} awaits the first check of {name}"
-            if "flapping" in (system["ineligible"] or ""):  # up to 0.3.0
-                yield f"{id} is flapping"
         for system in status["members"][id]["systems"].values():
             for datum, phase in system["claims"].items():
                 if phase != "held":
@@ -95,6 +93,13 @@ class Snapshot:
 def is_ready(status: Status | None) -> bool:
     """Return whether a node responds, is ready, and is not stopping."""
     return bool(status) and status["settled"] and status["status"] == "active"
+
+
+def is_flapping(status: Status) -> bool:
+    """Return whether flap damping applies, at whose end resources move."""
+    codes = [alarm["code"] for alarm in status.get("active_alarms", ())]
+    reasons = [system["ineligible"] or "" for system in status["systems"].values()]  # up to 0.3.0
+    return "flapping" in codes or any("flapping" in reason for reason in reasons)
 
 
 def held(status: Status) -> set[str]:

@@ -29,7 +29,7 @@ from flip.membership.roster import Roster
 from flip.process.memories import Memory
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.cluster.cluster_view import ClusterView
-from flip.wire.eligibility import EligibilityState, ExclusionCause
+from flip.wire.eligibility import ExclusionCause
 
 FLAPPING_WINDOW = 600.0  # seconds for which a failure is remembered
 FIRST_WAIT = 10.0  # seconds, after the second failure of a check or link
@@ -188,7 +188,7 @@ class Damping:
     def update(self, name: str, *, is_starting: bool) -> None:
         """Follow the checks and links of a system; call once per pass."""
         before = self._flaps.get(name)
-        if before is None or self._eligibility.state(name) is EligibilityState.UNKNOWN:
+        if before is None:
             return
         causes = (exclusion.cause for exclusion in self._eligibility.unhealthy(name))
         is_unhealthy = any(cause in _FAILURES for cause in causes)
