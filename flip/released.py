@@ -1602,7 +1602,7 @@ flip.reconciler.eligibility
     FLAPPING flip.adapters.eligibility.FLAPPING
     FLAPPING_WINDOW flip.reconciler.candidacy.damping.FLAPPING_WINDOW
     LONGEST_PENALTY flip.reconciler.candidacy.damping.LONGEST_WAIT_AFTER_VOTES
-    count_down flip.adapters.eligibility.count_down fitness=eligibility
+    count_down flip.adapters.eligibility.count_down
     penalty flip.reconciler.candidacy.damping.wait_after_votes
 flip.reconciler.failback
     DRAINED flip.adapters.eligibility.DRAINED
@@ -2016,6 +2016,7 @@ REPLACED: dict[str, str] = {
     "flip.holdings.division.Division": "flip.adapters.holdings.Division",
     "flip.holdings.due.Due": "flip.adapters.holdings.Due",
     "flip.holdings.fitness.Fitness": "flip.adapters.holdings.Fitness",
+    "flip.holdings.flapping.count_down": "flip.adapters.eligibility.count_down_with_fitness",
     "flip.holdings.gate.Gate": "flip.adapters.holdings.Gate",
     "flip.holdings.grants.claimant.Claimant": "flip.adapters.holdings_state.ReleasedClaimant",
     "flip.holdings.guard.turn.FileTurn": "flip.adapters.lease_guard.FileTurn",
@@ -2029,6 +2030,7 @@ REPLACED: dict[str, str] = {
     "flip.holdings.slots.stuck": "flip.adapters.holdings.stuck",
     "flip.holdings.system.SystemKeeper": "flip.adapters.holdings_system.SystemKeeper",
     "flip.holdings.verification.Verification": "flip.adapters.holdings_system.ReleasedVerification",
+    "flip.keeper.fitness.count_down": "flip.adapters.eligibility.count_down_with_fitness",
 }
 # Current path of a method whose released calls differ in an argument's type or by an option: a
 # decorator that makes it accept both. It is imported with the module, so it must import little.

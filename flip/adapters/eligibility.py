@@ -92,3 +92,10 @@ def count_down(roster: Roster, journal: Journal, eligibility: Eligibility, *, ac
     if is_new_failure and seconds:
         eligibility.add(ExclusionCause.FLAPPING, seconds=seconds)
     return is_new_failure
+
+
+def count_down_with_fitness(
+    roster: Roster, journal: Journal, fitness: Eligibility, *, acting: bool
+) -> bool:
+    """`count_down` with the argument names of the first two releases."""
+    return count_down(roster, journal, fitness, acting=acting)

@@ -116,12 +116,12 @@ class SurvivalTests(HoldCase):
         self.fault(NETWORK)
         assert_that(self.world.run_until(lambda: self.changes.seen, 12), less_than(4.5))
 
-    def test_owner_that_is_voted_down_twice_hands_over(self):
-        """R8 applies although the lease is valid."""
+    def test_owner_that_is_voted_down_twice_keeps_serving(self):
+        """R8 only delays a failback, and no peer has taken over."""
         self.hold(**HOOKS)
         self.outage(OWNER, 5)
         self.outage(OWNER, 5)
-        assert_that(self.changes.seen[:2], equal_to([("n0", False), ("n1", True)]))
+        self.expect_undisturbed()
 
     def test_isolated_owner_refuses_a_restart_that_would_end_the_service(self):
         self.hold(**HOOKS)

@@ -336,6 +336,17 @@ class FlappingTests(ReconcilerTestCase):
         events = [event for event in self.journal.events(99) if event.kind == "flapping"]
         assert_that(events, has_length(8))
 
+    def test_released_function_still_excludes(self) -> None:
+        from flip.holdings.flapping import count_down
+
+        roster = self.membership.roster
+        for incarnation, excluded in ((1, ()), (2, ("ip",))):
+            roster.voted_down_incarnation = incarnation
+            assert count_down(
+                roster, self.journal, fitness=self.reconciler.eligibility, acting=False
+            )
+            assert_that(self.reconciler.eligibility.ineligible, equal_to(excluded))
+
     def test_active_node_is_excluded_too(self) -> None:
         """Its resources have moved, and must not move back yet."""
         self.hold_own()

@@ -17,7 +17,7 @@ from unittest.mock import patch
 import flip.membership.probe
 import flip.membership.roster
 import flip.node
-import flip.reconciler.candidacy.eligibility
+import flip.reconciler.candidacy.damping
 from flip.config import Config
 from flip.exclusive import hold_down, lease, promises
 from flip.exclusive.claimant import Claimant
@@ -453,8 +453,8 @@ RULES: Mapping[str, Rule] = {
         [(OwnRecord, "_note_duplicate", nothing)],
     ),
     "R8": Rule(
-        "A flapping node stays ineligible for an increasing time.",
-        [(flip.reconciler.candidacy.eligibility, "penalty", _no_penalty)],
+        "A flapping node waits for failback for an increasing time.",
+        [(flip.reconciler.candidacy.damping, "wait_after_votes", _no_penalty)],
     ),
     "isolation": Rule(
         "An isolated node releases the systems that are configured for that.",

@@ -135,7 +135,10 @@ class CheckFaultTests(FaultTestCase):
         for _ in range(100):
             world.run(0.1)
             reported.add(world["flip1"].eligibility_state("ip"))
-        assert_that(reported, equal_to({EligibilityState.FIT, EligibilityState.UNFIT}))
+        assert_that(
+            reported,
+            equal_to({EligibilityState.FIT, EligibilityState.RETURNED, EligibilityState.UNFIT}),
+        )
 
 
 class OperatorTests(FaultTestCase):
