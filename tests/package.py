@@ -187,7 +187,7 @@ class ContentTests(SynchronousTestCase):
     def test_handover_units_name_the_installed_environment(self):
         for name in ("flip-handover.service", "flip-handover@.service"):
             text = (self.root / "usr/lib/systemd/system" / name).read_text()
-            assert_that(text, contains_string("exec /usr/lib/flip-ha/bin/python3 "))
+            assert_that(text, contains_string("ExecStop=-/usr/lib/flip-ha/bin/python3 "))
             assert_that(text, is_not(contains_string("/opt/flip")))
 
     def test_commands_and_units_name_the_installed_environment(self):

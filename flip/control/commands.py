@@ -86,10 +86,7 @@ class _NodeCommands:
 
     def drain_progress(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Report on a drain for which the client has waited `waited` seconds."""
-        waited = request.get("waited", 0)
-        # This also refuses booleans, NaN and infinity.
-        if type(waited) not in (int, float) or not 0 <= waited <= sys.float_info.max:
-            raise BadRequest(f"waited must be a number of seconds, not {waited!r}.")
+        waited = _waited(request)
         return drain_progress(self._running.parts, self._named_systems(request), waited)._asdict()
 
     def drain_time(self, request: Mapping[str, Any]) -> float:
@@ -99,7 +96,10 @@ class _NodeCommands:
     def hand_over(self, request: Mapping[str, Any]) -> dict[str, Any]:
         """Give the VIPs up before a stop; `host` says whether the whole host is stopping."""
         is_host_stopping = request.get("host") is True
-        return hand_over(self._running.parts, is_host_stopping=is_host_stopping)._asdict()
+        parts = self._running.parts
+        return hand_over(
+            parts, is_host_stopping=is_host_stopping, waited=_waited(request)
+        )._asdict()
 
     def undrain(self, request: Mapping[str, Any]) -> Deferred[bool]:
         """End a drain; the result says whether that will survive a restart."""
@@ -200,6 +200,14 @@ class _NodeCommands:
                 f"{not_a_system(name)}. The command takes no node: it acts on the node where it"
                 f" runs, which is {node}."
             )
+
+
+def _waited(request: Mapping[str, Any]) -> float:
+    waited: float = request.get("waited", 0)
+    # This also refuses booleans, NaN and infinity.
+    if type(waited) not in (int, float) or not 0 <= waited <= sys.float_info.max:
+        raise BadRequest(f"waited must be a number of seconds, not {waited!r}.")
+    return waited
 
 
 def _text(request: Mapping[str, Any], name: str) -> str:

@@ -13,7 +13,7 @@ from flip.abbreviation import few
 from flip.config import System
 from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.draining_status import awaited_connections
+from flip.monitoring.reports.draining_status import awaited_connections, describe_resets
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause, state_without_setting
 
@@ -35,8 +35,11 @@ class EarlyHandover(NamedTuple):
     allowance: float = 0.0
 
 
-def hand_over(node: NodeParts, *, is_host_stopping: bool) -> EarlyHandover:
-    """Make this node a last resort for the VIPs that can move early, and report the progress."""
+def hand_over(node: NodeParts, *, is_host_stopping: bool, waited: float = 0.0) -> EarlyHandover:
+    """Make this node a last resort for the VIPs that can move early, and report the progress.
+
+    :param waited: the seconds since the first request.
+    """
     systems = [node.config.systems[name] for name in node.config.me.systems]
     # A stopping host starts no units, so a wait would delay their failover. The shutdown of a
     # fenced system also relies on the order of the stops.
@@ -56,7 +59,7 @@ def hand_over(node: NodeParts, *, is_host_stopping: bool) -> EarlyHandover:
     names = [name for name in names if node.config.id not in view.candidates(name).servers]
     if not names:
         return EarlyHandover("done", "no peer can take over")
-    return _progress(node, names)
+    return _progress(node, names, waited)
 
 
 def _is_covered(system: System, is_host_stopping: bool) -> bool:
@@ -83,7 +86,7 @@ def _exclude(node: NodeParts, names: list[str]) -> None:
         eligibility.add(ExclusionCause.STOPPING, added, seconds=EXPIRY)
 
 
-def _progress(node: NodeParts, names: list[str]) -> EarlyHandover:
+def _progress(node: NodeParts, names: list[str], waited: float) -> EarlyHandover:
     steps = {name: _remaining_steps(node, name) for name in names}
     if moving := [name for name in names if steps[name]]:
         delay = max(node.config.systems[name].delay for name in moving)
@@ -91,7 +94,9 @@ def _progress(node: NodeParts, names: list[str]) -> EarlyHandover:
         return EarlyHandover("moving", text, sum(steps.values()), STEP_ALLOWANCE + delay)
     if connections := awaited_connections(node, names):
         return EarlyHandover("draining", connections.text)
-    return EarlyHandover("done", f"other nodes serve {few(names, NAMED)}")
+    text = f"other nodes serve {few(names, NAMED)}"
+    resets = describe_resets(node, names, waited)
+    return EarlyHandover("done", f"{text}; {resets}" if resets else text)
 
 
 def _remaining_steps(node: NodeParts, name: str) -> int:

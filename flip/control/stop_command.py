@@ -2,6 +2,9 @@
 
 It asks the unit's node to hand its VIPs over, and waits for that. Any trouble ends the wait,
 because the node's own stop follows in any case.
+
+Services that systemd does not hold back are already stopping, and the restart after a crash waits
+for this command too. It must therefore start fast, and imports nothing of Twisted.
 """
 
 from __future__ import annotations
@@ -19,29 +22,30 @@ from typing import Any
 from flip.control import client
 from flip.control.socket_discovery import directories, discover
 from flip.errors import FlipError
-from flip.process.host_shutdown import host_is_stopping
-from flip.units.systemd import Systemd
+from flip.subprocesses import run_command
 
 LIMIT = 65.0  # seconds for the whole wait; the units' TimeoutStopSec is longer
 ANSWER_LIMIT = 3.0  # seconds for one answer of the node or of systemd
 POLL = 0.1  # seconds
+SHUTDOWN = "shutdown.target"  # it has a job while the host reboots or powers off
+AFTER_CANCEL = "Run 'flip undrain', and 'systemctl start' for the node's unit"
 
 _CREDENTIALS = struct.Struct("iII")  # struct ucred: process, user and group
 
 
 def wait_for_handover(
-    ask: Callable[[], Mapping[str, Any]],
+    ask: Callable[[float], Mapping[str, Any]],
     now: Callable[[], float] = time.monotonic,
     sleep: Callable[[float], object] = time.sleep,
 ) -> str:
     """Repeat the request until nothing is left to wait for, and describe the outcome.
 
-    :param ask: returns the fields of an `EarlyHandover`.
+    :param ask: takes the seconds waited so far, and returns the fields of an `EarlyHandover`.
     """
     began = advanced = now()
     fewest_steps = sys.maxsize
     while True:
-        progress = ask()
+        progress = ask(now() - began)
         if progress["state"] == "done":
             return str(progress["text"])
         if progress["state"] != "moving":
@@ -75,23 +79,58 @@ def _listener(path: Path) -> int | None:
     return int(pid)
 
 
-def _hand_over(unit: str) -> str:
-    (service,) = Systemd(timeout=ANSWER_LIMIT).show([unit], "MainPID").values()
-    path = control_socket(int(service["MainPID"]))
+def _systemctl(*arguments: str) -> list[str]:
+    return run_command(("systemctl", *arguments), timeout=ANSWER_LIMIT).stdout.splitlines()
+
+
+def _jobs(unit: str) -> dict[str, str]:
+    """Return the types of the jobs for a unit and for `SHUTDOWN`, by unit."""
+    rows = map(str.split, _systemctl("list-jobs", "--no-legend", "--full", unit, SHUTDOWN))
+    return {name: job_type for _, name, job_type, _ in rows}
+
+
+def _awaits_stop(unit: str, jobs: Mapping[str, str]) -> bool:
+    return jobs.get(unit) in ("stop", "restart")
+
+
+def _running_process(unit: str) -> int | None:
+    """Return the ID of a unit's main process, unless the unit is starting or has crashed."""
+    lines = _systemctl("show", "--property=ActiveState,MainPID", unit)
+    properties = dict(line.split("=", 1) for line in lines)
+    return int(properties["MainPID"]) if properties.get("ActiveState") == "active" else None
+
+
+def _ask(unit: str, path: Path, waited: float) -> Any:
+    """Send the request. During a long wait, the stop can be cancelled, or a reboot can begin."""
+    jobs = _jobs(unit)
+    if not _awaits_stop(unit, jobs):
+        return {"state": "done", "text": f"the stop was cancelled. {AFTER_CANCEL}"}
+    is_host_stopping = SHUTDOWN in jobs
+    return client.request(
+        path, "hand-over", timeout=ANSWER_LIMIT, host=is_host_stopping, waited=waited
+    )
+
+
+def hand_over(unit: str) -> str | None:
+    """Wait for the handover, and describe the outcome; None unless the node is about to stop."""
+    pid = _running_process(unit)
+    if pid is None or not _awaits_stop(unit, _jobs(unit)):
+        return None
+    path = control_socket(pid)
     if path is None:
         return f"none, because no control socket of {unit} answers"
-    ask = partial(client.request, path, "hand-over", timeout=ANSWER_LIMIT, host=host_is_stopping())
-    return wait_for_handover(ask)
+    return wait_for_handover(partial(_ask, unit, path))
 
 
 def main(unit: str) -> None:
     """Wait for the handover, and log the outcome."""
     began = time.monotonic()
     try:
-        outcome = _hand_over(unit)
+        outcome = hand_over(unit)
     except FlipError as error:  # the node hangs, has exited, or runs an older version
         outcome = f"failed: {error}"
-    print(f"handover before the stop: {outcome} (after {time.monotonic() - began:.1f} s)")
+    if outcome is not None:
+        print(f"handover before the stop: {outcome} (after {time.monotonic() - began:.1f} s)")
 
 
 if __name__ == "__main__":

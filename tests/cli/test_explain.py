@@ -156,10 +156,10 @@ class ExplainTests(CommandCase):
 
     def test_footnote_prints_only_the_linked_section(self):
         (topic,) = re.findall(r"\[1\] flip explain (.*)", self.explain("not-eligible"))
-        assert_that(self.explain(topic), contains_string("voted down repeatedly"))
+        assert_that(self.explain(topic), contains_string("handing over before it stops"))
         text = self.explain("docs/operations/troubleshooting.md#log-messages")
         assert_that(text, contains_string("\nNetwork\n"))
-        assert_that(text, is_not(contains_string("voted down repeatedly")))
+        assert_that(text, is_not(contains_string("handing over before it stops")))
 
     def test_missing_manual_is_reported(self):
         self.parsed_once.restore()

@@ -121,7 +121,7 @@ class SetupTests(CommandCase):
         assert_that(mask.readlink(), equal_to(Path("/dev/null")))
         for name in ("flip-handover.service", "flip-handover@.service"):
             text = (self.path / "usr/local/lib/systemd/system" / name).read_text()
-            assert_that(text, contains_string(f"exec {sys.executable} -"))
+            assert_that(text, contains_string(f"ExecStop=-{sys.executable} -"))
 
     def test_firewalld_gets_a_service_definition_that_is_never_replaced(self):
         self.install()

@@ -16,7 +16,7 @@ from hamcrest import (
 
 from flip.monitoring.reports.status import status
 from flip.process import memories
-from flip.reconciler.candidacy.damping import FLAPPING_WINDOW
+from flip.reconciler.candidacy.damping import FLAPPING_WINDOW, VOTE_DELAY
 from flip.wire.eligibility import EligibilityState, ExclusionCause
 from tests.cluster import role_case
 from tests.cluster.case import SETTLING
@@ -54,7 +54,8 @@ class DampingCase(DelayCase):
 
     def expect_damped(self):
         assert_that(self.world["n0"].eligibility_state("ip"), equal_to(EligibilityState.RETURNED))
-        assert_that(self.problems(), equal_to(["flapping"]))
+        assert_that(set(self.problems()), equal_to({"flapping"}))
+        assert_that(self.status("n0")["systems"]["ip"]["ineligible"], contains_string("flip retry"))
         self.expect_owners("n1")
 
     def expect_undamped(self):
@@ -188,6 +189,54 @@ class ExcuseTests(DampingCase):
         assert_that(self.failback("n0").damping.end(name), equal_to(0))
 
 
+class CutOffTests(DampingCase):
+    """The link that fails also carries the gossip."""
+
+    def lose_links(self, ids, seconds):
+        for id in ids:
+            self.world.cut([id], self.world.others(id))
+        self.world.run(0.01)  # packets that are under way still arrive
+        for id in ids:
+            self.link(id, up=False)
+        self.world.run(seconds)
+        for id in ids:
+            self.link(id, up=True)
+        self.world.run(0.01)
+        self.world.heal()
+        self.world.run(5)
+
+    def test_outages_of_the_switch_do_not_count(self):
+        self.begin(check={"link": "eth0"})
+        for seconds in (1, 1, 5, 5):
+            self.lose_links(("n0", "n1", "n2"), seconds)
+        for id in self.world.machines:
+            assert_that(self.events(id, "flapping"), empty())
+
+    def test_outages_of_one_node_count_once_it_learns_of_the_votes(self):
+        self.begin(check={"link": "eth0"})
+        for _ in range(3):
+            self.lose_links(("n0",), 5)
+        self.expect_damped()
+        assert_that(self.failback_delay(), close_to(20 - 5, 2))
+
+    def test_much_later_votes_do_not_count_an_outage_of_the_switch(self):
+        self.begin(check={"link": "eth0"})
+        self.lose_links(("n0",), 5)
+        self.lose_links(("n0", "n1", "n2"), 5)
+        self.world.run(VOTE_DELAY)
+        self.vote_down(1)
+        self.expect_undamped()
+
+    def test_brief_failures_of_a_different_link_count(self):
+        self.begin(check={"link": "eth0"})
+        for _ in range(2):
+            self.link(up=False)
+            self.world.run(0.15)
+            self.link(up=True)
+            self.world.run(2)
+        self.expect_damped()
+
+
 class FailoverTests(DampingCase):
     """n0 is damped for minutes, n1 is the owner, and n2 cannot serve."""
 
@@ -219,6 +268,14 @@ class FailoverTests(DampingCase):
         self.damp()
         ask(self.world, "n1", "drain")
         assert_that(self.time_until_owner("n0"), less_than(0.5))
+
+    def test_damped_node_takes_over_from_an_owner_with_a_penalty(self):
+        """A penalty may stand for a dead service, as after an import from keepalived."""
+        self.begin(check=[CHECK, CHECK | {"name": "db", "tcp": "127.0.0.1:81", "penalty": 1}])
+        self.break_checks(n2="web")
+        self.flap(6)
+        self.break_checks(n1="db")
+        self.expect_owners("n0")
 
     def test_third_node_keeps_what_it_takes_over(self):
         self.damp()

@@ -38,7 +38,9 @@ class HandoverCase(DrainingCase):
                 pending.pop()()
 
         outcome = wait_for_handover(
-            lambda: ask(self.world, id, "hand-over", host=host), lambda: self.world.now, sleep
+            lambda waited: ask(self.world, id, "hand-over", host=host, waited=waited),
+            lambda: self.world.now,
+            sleep,
         )
         return outcome, self.world.now - began
 
@@ -103,7 +105,9 @@ class DrainingTests(HandoverCase):
 
     def test_wait_ends_with_the_drain(self):
         self.serving()
-        assert_that(self.stop_command()[1], close_to(SECONDS, 2))
+        outcome, seconds = self.stop_command()
+        assert_that(seconds, close_to(SECONDS, 2))
+        assert_that(outcome, contains_string("the remaining connections to ip were reset"))
 
     def test_wait_is_bounded(self):
         self.serving({"connection_draining": 600_000})

@@ -242,8 +242,8 @@ class LoopbackCopies:
         """
         try:
             reasons = {
-                ip: f"a connection from {ip} to {remote_ip} got no answer, because two hosts had"
-                " the VIP. Connect from the hosts' own addresses instead"
+                ip: f"a connection from {ip} to {remote_ip} got no answer, which it cannot while"
+                " two hosts have the VIP. Connect from the hosts' own addresses instead"
                 for ip, remote_ip in self._draining.unanswered_handshakes().items()
             }
         except AddressError as error:

@@ -33,8 +33,8 @@ def advise_waiting(path: Path, system: str | None) -> None:
     if seconds:
         command = f"flip drain {shlex.quote(system)} --wait" if system else "flip drain --wait"
         print(
-            f"Open connections may take {seconds:.0f} s to finish. A stop or reboot breaks them, so"
-            f" run '{command}' first."
+            f"Open connections may take {seconds:.0f} s to finish. Before you stop their"
+            f" service, wait for them with '{command}'."
         )
 
 

@@ -8,6 +8,9 @@ Two kinds of failure are counted apart, because one outage can be both:
 
 - A check or a link makes the node unhealthy, or raises its penalty. `Flaps` counts that by system.
 - The node is voted down. The journal counts that, so that the count survives a crash.
+
+A failure that the peers share does not count. A node that was cut off during its failure cannot see
+that, so the failure is *doubtful*, and counts only if it turns out that they have voted it down.
 """
 
 from __future__ import annotations
@@ -37,6 +40,7 @@ LONGEST_WAIT = 600.0
 # Votes get shorter waits: a node cannot tell whether it has failed, or the network.
 FIRST_WAIT_AFTER_VOTES = 1.0
 LONGEST_WAIT_AFTER_VOTES = 60.0
+VOTE_DELAY = 30.0  # seconds after a doubtful failure within which the votes must arrive
 
 _FAILURES = (ExclusionCause.CHECK, ExclusionCause.LINK)
 
@@ -55,6 +59,8 @@ class Flaps(msgspec.Struct, frozen=True, omit_defaults=True):
 
     :ivar level: as last seen.
     :ivar is_blamed: whether a failure is under way, and nothing has excused it so far.
+    :ivar began: when that failure began.
+    :ivar doubtful_until: until when votes would show that the last failure counts.
     :ivar count: the failures of checks and links that have ended and were not excused.
     :ivar until: the end of the wait after the last of them.
     :ivar voted_down_until: the end of the wait after this node was last voted down.
@@ -62,6 +68,8 @@ class Flaps(msgspec.Struct, frozen=True, omit_defaults=True):
 
     level: FailureLevel = FailureLevel()
     is_blamed: bool = False
+    began: float = 0.0
+    doubtful_until: float = 0.0
     count: int = 0
     until: float = 0.0
     voted_down_until: float = 0.0
@@ -71,15 +79,25 @@ class Flaps(msgspec.Struct, frozen=True, omit_defaults=True):
         """The `count`, with the failure that is under way."""
         return self.count + self.is_blamed
 
-    def after(self, level: FailureLevel, now: float, *, is_excused: bool) -> Flaps:
-        """Return the next state. A failure that is excused at any moment does not count."""
-        is_forgotten = not self.is_blamed and now > self.until + FLAPPING_WINDOW
-        flaps = replace(self, level=level, count=0 if is_forgotten else self.count)
+    def after(self, level: FailureLevel, now: float, *, heard: float, is_excused: bool) -> Flaps:
+        """Return the next state. A failure that is excused at any moment does not count.
+
+        :param heard: when this node has last heard from a peer.
+        """
         if self.is_blamed and level < self.level:
-            count = flaps.count + 1
-            return replace(flaps, is_blamed=False, count=count, until=now + wait_after_flaps(count))
-        is_failing = self.is_blamed or level > self.level
-        return replace(flaps, is_blamed=is_failing and not is_excused)
+            ended = replace(self, level=level, is_blamed=False)
+            if heard > self.began:
+                return ended.counted(now)
+            return replace(ended, doubtful_until=now + VOTE_DELAY)
+        if self.is_blamed or level <= self.level:
+            return replace(self, level=level, is_blamed=self.is_blamed and not is_excused)
+        count = 0 if now > self.until + FLAPPING_WINDOW else self.count
+        return replace(self, level=level, is_blamed=not is_excused, began=now, count=count)
+
+    def counted(self, now: float) -> Flaps:
+        """Return the state with one more failure, which has just ended."""
+        count = self.count + 1
+        return replace(self, count=count, until=now + wait_after_flaps(count), doubtful_until=0.0)
 
     def is_flapping(self, now: float) -> bool:
         """Return whether a check or link has failed again, and the wait for that is not over."""
@@ -128,6 +146,7 @@ class Damping:
     """Counts this node's failures in each system.
 
     :param systems: all systems configured for this node.
+    :param acks: by peer, when it has last answered a probe.
     """
 
     def __init__(
@@ -137,12 +156,15 @@ class Damping:
         eligibility: Eligibility,
         cluster_view: ClusterView,
         journal: Journal,
+        acks: Mapping[str, float],
     ) -> None:
         self._me = me
         self._systems = systems
         self._eligibility = eligibility
         self._cluster_view = cluster_view
         self._journal = journal
+        self._acks = acks
+        self._news_at = 0.0  # when a peer's record or its votes have last arrived
         self._now = eligibility.clock.seconds
         self._flaps = {name: Flaps() for name, system in systems.items() if _is_damped(system)}
 
@@ -196,8 +218,17 @@ class Damping:
         if level == before.level and not before.is_blamed:
             return
         is_excused = is_starting or self._is_planned(name) or self._is_shared(name, level)
-        flaps = self._flaps[name] = before.after(level, self._now(), is_excused=is_excused)
-        has_recovered = flaps.count > before.count
+        heard = max([self._news_at, *self._acks.values()])
+        self._change(name, before.after(level, self._now(), heard=heard, is_excused=is_excused))
+
+    def record_received(self) -> None:
+        """Note that a new record of a peer has arrived."""
+        self._news_at = self._now()
+
+    def _change(self, name: str, flaps: Flaps) -> None:
+        """Store a system's state, and report the beginning of a wait."""
+        has_recovered = flaps.count > self._flaps[name].count
+        self._flaps[name] = flaps
         if has_recovered and flaps.count > 1:
             self._note(self._describe(name), EventDetails(name))
 
@@ -212,16 +243,20 @@ class Damping:
         return all(self._cluster_view.penalty(id, name) >= level.penalty for id in peers)
 
     def voted_down(self) -> None:
-        """Begin a wait in all systems if this node has been voted down repeatedly."""
+        """Count the doubtful failures, and wait in all systems if this is not the first time."""
+        now = self._news_at = self._now()
+        for name, flaps in self._flaps.items():
+            if now < flaps.doubtful_until:
+                self._change(name, flaps.counted(now))
         downs = self._journal.downs_since(FLAPPING_WINDOW)
         seconds = wait_after_votes(downs)
         if not seconds:
             return
         for name, flaps in self._flaps.items():
-            self._flaps[name] = replace(flaps, voted_down_until=self._now() + seconds)
+            self._flaps[name] = replace(flaps, voted_down_until=now + seconds)
         text = (
             f"this node was voted down {downs} times in {FLAPPING_WINDOW / 60:.0f} minutes: it is"
-            f" flapping, and takes nothing back from a healthy peer for {seconds:.0f} s"
+            f" flapping, and delays its failback by {seconds:.0f} s"
         )
         self._note(text, EventDetails())
 
@@ -233,15 +268,14 @@ class Damping:
                 action = f"Fix the cause, then run 'flip retry {name}'"
                 yield Alarm(AlarmCode.FLAPPING, self._describe(name), name, name, action)
         if any(now < flaps.voted_down_until for flaps in self._flaps.values()):
-            text = "this node was voted down repeatedly, and takes nothing back from a healthy peer"
+            text = "this node was voted down repeatedly, and delays its failback"
             yield Alarm(AlarmCode.FLAPPING, text)
 
     def _describe(self, name: str) -> str:
         failures = self._flaps[name].failures
         return (
-            f"{name}: a health check or link has failed {failures} times on this node, which takes"
-            f" nothing back from a healthy peer until {wait_after_flaps(failures):.0f} s after its"
-            " recovery"
+            f"{name}: a health check or link has failed {failures} times on this node, which"
+            f" delays its failback by {wait_after_flaps(failures):.0f} s unless its peers fail too"
         )
 
     def _note(self, text: str, about: EventDetails) -> None:

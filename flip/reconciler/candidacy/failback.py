@@ -57,6 +57,7 @@ from flip.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCa
 from flip.wire.messages import Status, active_revision
 
 SOON = 5.0  # seconds; a preview treats a wait that ends within this time as ended
+DAMPED = "flap damping defers the failback; fix the cause, and run 'flip retry'"
 
 _log = Logger()
 
@@ -278,7 +279,8 @@ class Failback:
         self._membership = membership
         self._claims = claims
         self.drains = Drains(config.id, eligibility, journal)
-        self.damping = Damping(config.id, self._systems, eligibility, cluster_view, journal)
+        acks = membership.quorum_tracker.last_any_ack
+        self.damping = Damping(config.id, self._systems, eligibility, cluster_view, journal, acks)
         self.states = dict.fromkeys(self._systems, FailbackState(FailbackStage.STARTING))
         self._node = FailbackStage.STARTING  # the stage in which an added system begins
         self._senior: set[str] = set()  # peers that were active before this node joined
@@ -395,6 +397,8 @@ class Failback:
 
     def member_changed(self, change: Change) -> None:
         """Record whether a newly seen peer was active before this node joined."""
+        if change.record != change.record_before:
+            self.damping.record_received()
         if change.record_before is not None or change.record is None:
             return
         # Nodes of a starting cluster have only unsure claims. A peer with firm claims was active
@@ -560,18 +564,24 @@ class Failback:
         """Derive the exclusions from the states and the present settings."""
         now = self._eligibility.clock.seconds()
         for name, state in self.states.items():
-            end = excluded_until(state, self._wait_length(name, state), self._view(name, state))
+            length = self._wait_length(name, state)
+            end = excluded_until(state, length, self._view(name, state))
             if now >= end - EARLY:
                 if self._excluded.pop(name, None) is not None:
                     self._eligibility.remove(ExclusionCause.RETURNED, name)
             elif end != self._excluded.get(name):
                 self._excluded[name] = end
                 seconds = None if math.isinf(end) else end - now
-                self._eligibility.add(ExclusionCause.RETURNED, (name,), seconds=seconds)
+                message = DAMPED if length > self._systems[name].failback else None
+                self._eligibility.add(
+                    ExclusionCause.RETURNED, (name,), message=message, seconds=seconds
+                )
 
     def _report(self, name: str, before: FailbackState, state: FailbackState) -> None:
         """Log the beginning or the early end of a wait."""
-        seconds = round(self._wait_length(name, state), 3)
+        seconds = self._wait_length(name, state)
+        if seconds > self._systems[name].failback:  # what is left of the damping
+            seconds = math.ceil(seconds)
         waited = before.stage is FailbackStage.WAITING
         same_wait = waited and state.since == before.since
         if state.stage is FailbackStage.WAITING and not same_wait:
