@@ -43,9 +43,7 @@ HARMLESS = (
     ExclusionCause.UNCHECKED,
     ExclusionCause.UNPROVEN,
     ExclusionCause.UNGUARDED,
-    ExclusionCause.RETURNED,
-    ExclusionCause.DRAINED,
-    ExclusionCause.STOPPING,
+    *(cause for cause in ExclusionCause if cause.state <= EligibilityState.DRAINED),
 )
 
 
