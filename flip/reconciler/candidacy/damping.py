@@ -164,7 +164,7 @@ class Damping:
         self._cluster_view = cluster_view
         self._journal = journal
         self._acks = acks
-        self._news_at = 0.0  # when a peer's record or its votes have last arrived
+        self._news_at = 0.0  # when a new record of a peer has last arrived
         self._now = eligibility.clock.seconds
         self._flaps = {name: Flaps() for name, system in systems.items() if _is_damped(system)}
 
@@ -244,7 +244,7 @@ class Damping:
 
     def voted_down(self) -> None:
         """Count the doubtful failures, and wait in all systems if this is not the first time."""
-        now = self._news_at = self._now()
+        now = self._now()
         for name, flaps in self._flaps.items():
             if now < flaps.doubtful_until:
                 self._change(name, flaps.counted(now))
