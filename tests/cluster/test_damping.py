@@ -219,6 +219,27 @@ class CutOffTests(DampingCase):
         self.expect_damped()
         assert_that(self.failback_delay(), close_to(20 - 5, 2))
 
+    def test_outage_of_the_switch_does_not_count_if_one_port_returns_late(self):
+        """n2 still looks healthy to the others when their checks pass again."""
+        self.begin()
+        for _ in range(3):
+            for id in self.world.machines:
+                self.world.cut([id], self.world.others(id))
+            self.break_checks(n0="web", n1="web", n2="web")
+            self.world.heal()
+            self.world.cut(["n2"], ["n0", "n1"])
+            self.world.run(1.5)
+            self.break_checks(n0="", n1="")
+            self.world.heal()
+            self.break_checks(n2="")
+        assert_that(self.events("n0", "flapping") + self.events("n1", "flapping"), empty())
+
+    def test_outages_of_one_node_that_are_too_brief_for_votes_count_at_the_next(self):
+        self.begin(check={"link": "eth0"})
+        for _ in range(4):
+            self.lose_links(("n0",), 0.5)
+        assert_that(self.problems(), has_item("flapping"))
+
     def test_much_later_votes_do_not_count_an_outage_of_the_switch(self):
         self.begin(check={"link": "eth0"})
         self.lose_links(("n0",), 5)

@@ -9,8 +9,9 @@ Two kinds of failure are counted apart, because one outage can be both:
 - A check or a link makes the node unhealthy, or raises its penalty. `Flaps` counts that by system.
 - The node is voted down. The journal counts that, so that the count survives a crash.
 
-A failure that the peers share does not count. A node that was cut off during its failure cannot see
-that, so the failure is *doubtful*, and counts only if it turns out that they have voted it down.
+A failure counts only if some peer has done better throughout. If this node has not heard from such
+a peer meanwhile, the failure is *doubtful*, because the switch may have failed. It counts later if
+this node was voted down, or if that peer's record has not changed at all.
 """
 
 from __future__ import annotations
@@ -41,6 +42,7 @@ LONGEST_WAIT = 600.0
 FIRST_WAIT_AFTER_VOTES = 1.0
 LONGEST_WAIT_AFTER_VOTES = 60.0
 VOTE_DELAY = 30.0  # seconds after a doubtful failure within which the votes must arrive
+RECORD_DELAY = 1.0  # seconds after it within which a peer's changed record arrives
 
 _FAILURES = (ExclusionCause.CHECK, ExclusionCause.LINK)
 
@@ -54,13 +56,30 @@ class FailureLevel(NamedTuple):
     penalty: int = 0
 
 
+class Contacts(NamedTuple):
+    """By peer, when it has last answered a probe, and when a new record of it has last arrived."""
+
+    acks: Mapping[str, float]
+    records: dict[str, float]
+
+    def is_heard(self, id: str, since: float) -> bool:
+        """Return whether anything has come from a peer since a time."""
+        return max(self.acks.get(id, 0.0), self.records.get(id, 0.0)) > since
+
+    def is_unchanged(self, id: str, since: float, until: float) -> bool:
+        """Return whether a peer's record is known to have stayed the same for a period."""
+        has_answered = self.acks.get(id, 0.0) > until + RECORD_DELAY
+        return has_answered and self.records.get(id, 0.0) <= since
+
+
 class Flaps(msgspec.Struct, frozen=True, omit_defaults=True):
     """This node's recent failures in one system, with pure transitions.
 
     :ivar level: as last seen.
     :ivar is_blamed: whether a failure is under way, and nothing has excused it so far.
-    :ivar began: when that failure began.
-    :ivar doubtful_until: until when votes would show that the last failure counts.
+    :ivar began: when the last failure began.
+    :ivar better_peers: those that have done better than this node throughout that failure.
+    :ivar doubtful_since: when it ended, if it is doubtful.
     :ivar count: the failures of checks and links that have ended and were not excused.
     :ivar until: the end of the wait after the last of them.
     :ivar voted_down_until: the end of the wait after this node was last voted down.
@@ -69,7 +88,8 @@ class Flaps(msgspec.Struct, frozen=True, omit_defaults=True):
     level: FailureLevel = FailureLevel()
     is_blamed: bool = False
     began: float = 0.0
-    doubtful_until: float = 0.0
+    better_peers: frozenset[str] = frozenset()
+    doubtful_since: float | None = None
     count: int = 0
     until: float = 0.0
     voted_down_until: float = 0.0
@@ -79,25 +99,52 @@ class Flaps(msgspec.Struct, frozen=True, omit_defaults=True):
         """The `count`, with the failure that is under way."""
         return self.count + self.is_blamed
 
-    def after(self, level: FailureLevel, now: float, *, heard: float, is_excused: bool) -> Flaps:
-        """Return the next state. A failure that is excused at any moment does not count.
+    def after(
+        self, level: FailureLevel, now: float, better_peers: frozenset[str], contacts: Contacts
+    ) -> Flaps:
+        """Return the next state.
 
-        :param heard: when this node has last heard from a peer.
+        :param better_peers: those that do better now; none during planned work.
         """
+        flaps = replace(self, level=level)
         if self.is_blamed and level < self.level:
-            ended = replace(self, level=level, is_blamed=False)
-            if heard > self.began:
-                return ended.counted(now)
-            return replace(ended, doubtful_until=now + VOTE_DELAY)
-        if self.is_blamed or level <= self.level:
-            return replace(self, level=level, is_blamed=self.is_blamed and not is_excused)
-        count = 0 if now > self.until + FLAPPING_WINDOW else self.count
-        return replace(self, level=level, is_blamed=not is_excused, began=now, count=count)
+            return flaps._ended(now, contacts)
+        if self.is_blamed:
+            remaining = self.better_peers & better_peers
+            return replace(flaps, is_blamed=bool(remaining), better_peers=remaining)
+        if level > self.level:
+            return flaps._without_doubt(now, contacts)._begun(now, better_peers)
+        return flaps
 
-    def counted(self, now: float) -> Flaps:
-        """Return the state with one more failure, which has just ended."""
+    def after_votes(self, now: float) -> Flaps:
+        """Return the state after this node has learned that it was voted down."""
+        is_explained = self.doubtful_since is not None and now < self.doubtful_since + VOTE_DELAY
+        return self._counted(now) if is_explained else self
+
+    def _begun(self, now: float, better_peers: frozenset[str]) -> Flaps:
+        count = 0 if now > self.until + FLAPPING_WINDOW else self.count
+        is_blamed = bool(better_peers)
+        return replace(self, is_blamed=is_blamed, began=now, better_peers=better_peers, count=count)
+
+    def _ended(self, now: float, contacts: Contacts) -> Flaps:
+        flaps = replace(self, is_blamed=False)
+        if any(contacts.is_heard(id, self.began) for id in self.better_peers):
+            return flaps._counted(now)
+        return replace(flaps, doubtful_since=now)
+
+    def _without_doubt(self, now: float, contacts: Contacts) -> Flaps:
+        """Count or drop the doubtful failure, if there is one."""
+        ended = self.doubtful_since
+        if ended is None:
+            return self
+        is_confirmed = any(contacts.is_unchanged(id, self.began, ended) for id in self.better_peers)
+        if is_confirmed and now < ended + FLAPPING_WINDOW:
+            return self._counted(now)
+        return replace(self, doubtful_since=None)
+
+    def _counted(self, now: float) -> Flaps:
         count = self.count + 1
-        return replace(self, count=count, until=now + wait_after_flaps(count), doubtful_until=0.0)
+        return replace(self, count=count, until=now + wait_after_flaps(count), doubtful_since=None)
 
     def is_flapping(self, now: float) -> bool:
         """Return whether a check or link has failed again, and the wait for that is not over."""
@@ -163,8 +210,7 @@ class Damping:
         self._eligibility = eligibility
         self._cluster_view = cluster_view
         self._journal = journal
-        self._acks = acks
-        self._news_at = 0.0  # when a new record of a peer has last arrived
+        self._contacts = Contacts(acks, records={})
         self._now = eligibility.clock.seconds
         self._flaps = {name: Flaps() for name, system in systems.items() if _is_damped(system)}
 
@@ -217,37 +263,36 @@ class Damping:
         level = FailureLevel(is_unhealthy, self._eligibility.penalty(name))
         if level == before.level and not before.is_blamed:
             return
-        is_excused = is_starting or self._is_planned(name) or self._is_shared(name, level)
-        heard = max([self._news_at, *self._acks.values()])
-        self._change(name, before.after(level, self._now(), heard=heard, is_excused=is_excused))
+        is_excused = is_starting or self._is_planned(name)
+        better_peers = frozenset[str]() if is_excused else self._better_peers(name, level)
+        self._change(name, before.after(level, self._now(), better_peers, self._contacts))
 
-    def record_received(self) -> None:
+    def record_received(self, id: str) -> None:
         """Note that a new record of a peer has arrived."""
-        self._news_at = self._now()
+        self._contacts.records[id] = self._now()
 
     def _change(self, name: str, flaps: Flaps) -> None:
         """Store a system's state, and report the beginning of a wait."""
-        has_recovered = flaps.count > self._flaps[name].count
+        is_counted = flaps.count > self._flaps[name].count
         self._flaps[name] = flaps
-        if has_recovered and flaps.count > 1:
+        if is_counted and flaps.count > 1:
             self._note(self._describe(name), EventDetails(name))
 
     def _is_planned(self, name: str) -> bool:
         return self._systems[name].disabled or self._eligibility.is_in_maintenance(name)
 
-    def _is_shared(self, name: str, level: FailureLevel) -> bool:
-        """Return whether no peer does better: the cause is then elsewhere, or nothing has moved."""
+    def _better_peers(self, name: str, level: FailureLevel) -> frozenset[str]:
+        """Return the peers whose records show that they do not share a failure."""
         peers = self._cluster_view.able_to_serve(name) - {self._me}
         if level.is_unhealthy:
-            return not peers
-        return all(self._cluster_view.penalty(id, name) >= level.penalty for id in peers)
+            return peers
+        return frozenset(id for id in peers if self._cluster_view.penalty(id, name) < level.penalty)
 
     def voted_down(self) -> None:
         """Count the doubtful failures, and wait in all systems if this is not the first time."""
         now = self._now()
         for name, flaps in self._flaps.items():
-            if now < flaps.doubtful_until:
-                self._change(name, flaps.counted(now))
+            self._change(name, flaps.after_votes(now))
         downs = self._journal.downs_since(FLAPPING_WINDOW)
         seconds = wait_after_votes(downs)
         if not seconds:

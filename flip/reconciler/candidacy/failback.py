@@ -396,9 +396,9 @@ class Failback:
         return awaited
 
     def member_changed(self, change: Change) -> None:
-        """Record whether a newly seen peer was active before this node joined."""
+        """Note a peer's new record, and whether a newly seen peer was active before this node."""
         if change.record != change.record_before:
-            self.damping.record_received()
+            self.damping.record_received(change.member)
         if change.record_before is not None or change.record is None:
             return
         # Nodes of a starting cluster have only unsure claims. A peer with firm claims was active
