@@ -434,6 +434,12 @@ class UnstableCheckTests(DampingCase):
         self.break_checks(n0="web")
         assert_that(self.problems(), is_not(has_item("check-unstable")))
 
+    def test_check_that_also_falls_has_only_the_other_alarm(self):
+        self.begin()
+        self.flap(6)
+        self.fail_every(2, 30)
+        assert_that(self.problems(), contains_exactly("flapping"))
+
     def test_single_long_fall_does_not_warn(self):
         self.begin(check=[CHECK | {"fall": 30}])
         self.break_checks(n0="web")

@@ -18,7 +18,7 @@ VERIFIED = described(**HOOKS, verify="verify", check_interval=5000)
 
 
 class CostTests(LastingCase):
-    def expect_one_incident(self):
+    def expect_one_incident(self, lasts_on=("n0", "n1", "n2")):
         self.world.run(LASTS + 900)
         for id in self.world.machines:
             assert_that(self.mails(id, 0, 120), not_(empty()))
@@ -28,7 +28,7 @@ class CostTests(LastingCase):
                 assert_that(len(mails), less_than_or_equal_to(1), str(mails))
                 lines = self.logged(id, since, until)
                 assert_that(len(lines), less_than_or_equal_to(60), "\n".join(lines))
-            assert_that(self.mails(id, LASTS), not_(empty()))
+            assert_that(bool(self.mails(id, LASTS)), equal_to(id in lasts_on))
             history = self.node(id).journal.events(100, repeats=0)
             assert_that([event.kind for event in history], has_item("started"))
 
@@ -54,7 +54,7 @@ class CostTests(LastingCase):
         check = {"tcp": "127.0.0.1:80", "interval": 3000}
         self.start(described(**PROVIDER, check=check) | RARE_GOSSIP)
         self.impose("flap-check n0", LASTS)
-        self.expect_one_incident()
+        self.expect_one_incident(lasts_on=["n0"])  # damping soon ends the moves that peers see
 
 
 class AlarmTests(LastingCase):

@@ -98,9 +98,10 @@ def _eligibility(node: NodeParts) -> Iterator[Alarm]:
 
 
 def _unstable_checks(node: NodeParts) -> Iterator[Alarm]:
+    damping = node.reconciler.failback.damping
     for name in node.reconciler.systems:
         for check, results in node.health.results(name):
-            if results.unstable:
+            if results.unstable and not damping.is_flapping(name):  # that has its own alarm
                 subject = f"{name}/{check.name}" if check.name else name
                 message = (
                     f"{name}: the {check.title} often fails on this node, but not {check.fall}"

@@ -245,6 +245,10 @@ class Damping:
         """Return the time before which this node does not fail back; it may have passed."""
         return _end(self._flaps[name]) if name in self._flaps else 0.0
 
+    def is_flapping(self, name: str) -> bool:
+        """Return whether a system has the alarm for its checks and links."""
+        return name in self._flaps and self._flaps[name].is_flapping(self._now())
+
     def forget(self, name: str) -> None:
         """End a system's wait, and forget the failures of its checks and links."""
         if name not in self._flaps:
@@ -308,10 +312,9 @@ class Damping:
     def alarms(self) -> Iterator[Alarm]:
         """Yield an alarm for each system whose checks or links flap, and one for the votes."""
         now = self._now()
-        for name, flaps in self._flaps.items():
-            if flaps.is_flapping(now):
-                action = f"Fix the cause, then run 'flip retry {name}'"
-                yield Alarm(AlarmCode.FLAPPING, self._describe(name), name, name, action)
+        for name in filter(self.is_flapping, self._flaps):
+            action = f"Fix the cause, then run 'flip retry {name}'"
+            yield Alarm(AlarmCode.FLAPPING, self._describe(name), name, name, action)
         if any(now < flaps.voted_down_until for flaps in self._flaps.values()):
             text = "this node was voted down repeatedly, and delays its failback"
             yield Alarm(AlarmCode.FLAPPING, text)

@@ -581,7 +581,7 @@ class Failback:
         """Log the beginning or the early end of a wait."""
         seconds = self._wait_length(name, state)
         if seconds > self._systems[name].failback:  # what is left of the damping
-            seconds = math.ceil(seconds)
+            seconds = max(1, round(seconds))
         waited = before.stage is FailbackStage.WAITING
         same_wait = waited and state.since == before.since
         if state.stage is FailbackStage.WAITING and not same_wait:
