@@ -93,14 +93,16 @@ class DrainingGuideCase(GuideCase):
     def prepare(self, host):
         super().prepare(host)
         host.run("systemctl disable --now nftables; apt-get purge -y nftables libnftables1")
+        host.run("! command -v nft")
         self.load_firewall(host)
 
     def revive(self, host):
-        super().revive(host)
+        # As at a real boot. A firewall that is loaded later drops the open backend connections.
+        host.power_on()
         self.load_firewall(host)
+        host.wait_until_booted()
 
     def load_firewall(self, host):
-        host.run("! command -v nft")
         load_rules(host.namespace, proxy_guide.step("nftables.conf").file)
 
     def patch_both_hosts_under_load(self):
