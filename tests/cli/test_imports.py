@@ -23,14 +23,9 @@ import flip
 from flip.cli import COMMANDS
 from tests.cli.statuses import STATUS
 from tests.config.case import GOOD
+from tests.heavy_imports import HEAVY
 
 ROOT = Path(flip.__file__).parent.parent
-HEAVY = {
-    *("cryptography", "jsonschema", "msgspec", "rich", "twisted", "zope.interface"),
-    *("dataclasses", "hashlib", "inspect", "tempfile"),
-    *("flip.config.loading", "flip.config.settings", "flip.config.values"),
-    *("flip.membership", "flip.simulation", "flip.wire"),
-}
 PROGRAM = """
 import argparse, sys
 argparse.ArgumentParser()  # which imports dataclasses since Python 3.14

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.control import socket_discovery, stop_command
 from flip.control.early_handover import EarlyHandover
-from tests.cli.test_imports import HEAVY
+from tests.heavy_imports import HEAVY
 
 ETC = Path(__file__).parents[2] / "etc"
 UNITS = {"flip.service": "flip-handover.service", "flip@%i.service": "flip-handover@%i.service"}
