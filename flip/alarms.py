@@ -84,6 +84,7 @@ class AlarmCode(enum.StrEnum):
     REVISION_UNUSABLE = "revision-unusable", WARNING, "Fix the cause on this host"
     PROGRAM_MISSING = "program-missing", WARNING, "Install the program, or change the setting"
     UNIT_UNUSABLE = "unit-unusable", WARNING, "Install the unit, and run 'flip allow' as root"
+    MOUNT_UNGUARDED = "mount-unguarded", WARNING, "Run 'flip allow' as root on this host"
     NODE_OUTDATED = "node-outdated", WARNING, "Upgrade flip on that node, or remove the setting"
     NODE_REMOVED = "node-removed", WARNING, "Stop this node; it no longer serves anything"
     NODE_REJECTED = "node-rejected", WARNING, "Run 'flip invite' on a peer, then 'flip join' here"

@@ -76,6 +76,11 @@ GROUPS = {
 COMMANDS = {name: module for group in GROUPS.values() for name, module in group.items()}
 
 HOST_COMMANDS = ("allow", "cutover", "setup")  # these control the services of the host
+# These can make the local node unmount a disk.
+RELEASING_COMMANDS = (
+    *("drain", "move", "disable", "restart", "retry", "release"),
+    *("edit", "apply", "reload", "revert", "data", "server"),
+)
 FAILED = 1
 MISTYPED = 2  # argparse's usage error; also used for an invalid configuration
 UNKNOWN = 3  # UNKNOWN for monitoring plugins, where 2 means CRITICAL
@@ -134,6 +139,10 @@ def _run(words: Sequence[str]) -> int:
         if args.command in HOST_COMMANDS and in_container():
             raise NeedsHost(f"{NO_SYSTEMD}; if you need it, {USE_PACKAGE}.")
         with escaped_output():
+            if args.command in RELEASING_COMMANDS and not getattr(args, "dry_run", False):
+                from flip.cli.own_shell import warn_if_in_guarded_mount
+
+                warn_if_in_guarded_mount(args.command)
             code: int = args.run(args)
     except SystemExit as end:  # raised by argparse, and for an invalid configuration
         # Monitoring systems would take a usage error of `flip health` for CRITICAL.

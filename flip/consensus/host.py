@@ -251,10 +251,12 @@ class LocalHost:
             return None
 
     def units(self, systems: Sequence[System], permissions: bool) -> Survey:
+        from flip.units.mount_guard.coverage import unguarded
         from flip.units.survey import survey
         from flip.units.systemd import Systemd
 
-        return survey(Systemd(SYSTEMD_TIMEOUT), systems, permissions=permissions)
+        findings = survey(Systemd(SYSTEMD_TIMEOUT), systems, permissions=permissions)
+        return findings._replace(unguarded=unguarded(systems))
 
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
         from flip.units.hazards import hazards

@@ -11,6 +11,7 @@ whether systemd runs (`stop`), and the control group of a unit with uncounted ta
 - A *trigger* is a socket, timer, path or target that may start other units at any time.
 - A unit's *parts* are the units that systemd stops with it (PartOf=, BindsTo=).
 - A unit's *followers* are ordered after it, so its stop job waits for theirs.
+- A *guarded* mount has a gate and an evictor; see `flip.hooks.guarded_mounts`.
 """
 
 from __future__ import annotations
@@ -20,6 +21,7 @@ import sys
 import time
 
 from flip.hooks.failure import FAILED, HookError
+from flip.hooks.guarded_mounts import evictor_of, gate_of
 from flip.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, instance
 
 # Lists of properties, for `systemctl show`.
@@ -101,6 +103,16 @@ class Unit:
         """The units that start after this one and stop before it, except for flip's own."""
         flip_prefixes = ("flip.service", "flip@")
         return [name for name in self.names("Before") if not name.startswith(flip_prefixes)]
+
+    @property
+    def guarded(self) -> bool:
+        """True for a mount that `flip allow` has guarded."""
+        return evictor_of(self.name) in self.followers
+
+    @property
+    def unmount_failed(self) -> bool:
+        """After a stop job: true if the mount is still active because of an error."""
+        return self.active and self["Result"] != "success"
 
     @property
     def stopping(self) -> bool:
@@ -238,10 +250,22 @@ def start(names: list[str]) -> Steps[None]:
     if remaining and remaining[0].awaits_restart:
         # A start would wait for RestartSec, which prolongs the outage and delays a quarantine.
         yield "stop", ALONE, "--", remaining[0].name
+    # All gates open first, because a unit may pull in a mount that is listed after it.
+    for unit in units:
+        if unit.guarded:
+            yield from _open_gate(unit)
     for unit in (*triggers, *remaining):
         yield from _start_unit(unit)
     final_states = yield from states(names)
     _require_active(final_states)
+
+
+def _open_gate(mount: Unit) -> Steps[None]:
+    """Let a guarded mount start. An active one also needs that after a failed unmount."""
+    gate = gate_of(mount.name)
+    status, output = yield "start", "--", gate
+    if status and not mount.active:
+        raise HookError(f"cannot start {gate}: {first_line(output)}")
 
 
 def _start_unit(unit: Unit) -> Steps[None]:
@@ -301,9 +325,26 @@ def _stop_unit(name: str) -> Steps[None]:
     """Stop a unit, and raise `HookError` if it or one of its parts still runs."""
     status, output = yield "stop", "--", name  # `run` turns this into `_await_stop`
     running = yield from _first_unstopped(name)
+    if running is not None and running.guarded and running.unmount_failed and not status:
+        yield from _unmount_without_users(running.name)
+        running = yield from _first_unstopped(name)
     if running is not None:
         reason = first_line(output) if status else f"{running}; see journalctl -u '{running.name}'"
         raise HookError(f"cannot stop {name}: {reason}")
+
+
+def _unmount_without_users(mount: str) -> Steps[None]:
+    """End the processes that keep a guarded mount busy, and stop it again."""
+    evictor = evictor_of(mount)
+    eviction_status, _ = yield "start", ALONE, "--", evictor  # `ALONE` works during a shutdown
+    yield "stop", "--", mount
+    (unit,) = yield from states([mount])
+    if unit.stopped:
+        yield "reset-failed", "--", mount  # or the first attempt leaves the host "degraded"
+    elif eviction_status:
+        raise HookError(
+            f"cannot stop {mount}: its users were not ended; see journalctl -u '{evictor}'"
+        )
 
 
 def _first_unstopped(name: str) -> Steps[Unit | None]:

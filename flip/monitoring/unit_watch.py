@@ -49,6 +49,7 @@ class UnitsMemory(Memory, frozen=True):
     restarts: dict[str, RestartHistory] = {}  # noqa: RUF012
     stopped: dict[str, list[str]] = {}  # noqa: RUF012
     stopped_since: dict[str, float] = {}  # noqa: RUF012
+    unguarded: frozenset[str] = frozenset()
 
 
 def excludes(survey: Survey, system: System, reconciler: Reconciler) -> bool:
@@ -129,19 +130,20 @@ class UnitWatch:
 
     def memory(self) -> UnitsMemory:
         """Return the state for the next run."""
-        faults = {} if self._survey is None else dict(self._survey.faults)
+        survey = self._survey or Survey()
         return UnitsMemory(
-            faults,
+            dict(survey.faults),
             self._strays,
             tuple(sorted(self._excluded)),
             restarts=self._restarts.histories,
             stopped=self._stopped,
             stopped_since=self._stopped_since,
+            unguarded=survey.unguarded,
         )
 
     def resume(self, memory: UnitsMemory) -> None:
         """Keep the previous run's findings until the first survey has ended."""
-        self._survey = Survey(memory.faults)
+        self._survey = Survey(memory.faults, unguarded=memory.unguarded)
         self._excluded = frozenset(memory.excluded)
         self._strays = memory.strays
         self._stopped = memory.stopped
@@ -168,6 +170,10 @@ class UnitWatch:
                     f"Run as root: systemctl stop {shlex.join(reversed(strays[:_STRAYS_NAMED]))}"
                 )
                 yield Alarm(AlarmCode.UNIT_STRAY, message, name, name, action)
+            unguarded = self._survey.unguarded if self._survey else ()
+            if mounts := [unit for unit in system.units if unit in unguarded]:
+                message = f"{name}: this host is to guard {few(mounts)}, but does not"
+                yield Alarm(AlarmCode.MOUNT_UNGUARDED, message, name, name)
         yield from self._restarts.alarms()
 
     def stray_points(self) -> Iterator[tuple[str, str]]:

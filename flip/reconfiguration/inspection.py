@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from ipaddress import ip_address
 from typing import Any, NamedTuple
 
@@ -128,17 +127,20 @@ def survey_units(host: HostAccess, systems: Sequence[System]) -> Survey:
 
 def unusable_units(host: HostAccess, before: Config, after: Config) -> list[str]:
     """Return why this host cannot run the units that a change gives to its node."""
+    old = with_units(before)
+    new = with_units(after)
+    old_units = {unit for system in old for unit in system.units}
+    new_units = {unit for system in new for unit in system.units}
+    has_lost_mount = any(unit.endswith(".mount") for unit in old_units - new_units)
+    if new_units <= old_units and not has_lost_mount:  # a guard refuses a mount that is not listed
+        return []
+    faults = survey_units(host, new).faults
     # An existing problem has its alarm, and must not block unrelated changes.
-    existing = {unit for system in with_units(before) for unit in system.units}
-    added = [
-        replace(system, units=units)
-        for system in with_units(after)
-        if (units := tuple(unit for unit in system.units if unit not in existing))
-    ]
-    survey = survey_units(host, added)
+    existing = survey_units(host, old).faults if old_units.intersection(faults) else {}
+    survey = Survey({unit: fault for unit, fault in faults.items() if unit not in existing})
     return [
         str(ValidationIssue(("cluster", "system", system.name, "units"), str(fault)).problem)
-        for system in added
+        for system in new
         for fault in survey.faults_of(system)
     ]
 

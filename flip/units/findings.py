@@ -53,11 +53,13 @@ class Survey(NamedTuple):
     :ivar faults: by unit, as the configuration names it.
     :ivar running: the units and instances that have not stopped; None if systemd did not answer.
     :ivar restarting: the units and instances that have `Restart=`.
+    :ivar unguarded: the mounts that the host is to guard, but does not.
     """
 
     faults: Mapping[str, UnitFault] = {}
     running: frozenset[str] | None = frozenset()
     restarting: Mapping[str, RestartingUnit] = {}
+    unguarded: frozenset[str] = frozenset()
 
     def faults_of(self, system: System) -> list[UnitFault]:
         """Return the distinct faults of a system's units."""

@@ -9,14 +9,17 @@ import math
 import re
 import shlex
 from collections.abc import Iterator, Sequence
+from itertools import filterfalse
 
 from flip.config import System
 from flip.config.sections.exclusive import hook_timeout_advice
 from flip.errors import SystemdUnavailable
+from flip.hooks.guarded_mounts import is_helper
 from flip.hooks.units import Unit
 from flip.unit_names import instance, is_template
 from flip.units.dependencies import BOOT as BOOT
 from flip.units.dependencies import STARTERS, STARTS, boot_starter, related
+from flip.units.mount_guard.coverage import guard_warnings
 from flip.units.mounts import INSTANCE_LIMIT, unlisted_mounts
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
@@ -62,11 +65,12 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
         yield from unlisted_mounts(systemd, system)
         yield from _persistent_timers(systemd, installed)
         yield from _unlisted_triggers(installed)
+    yield from guard_warnings(system)
     if system.exclusive and system.fence is None:
         # Without a fence, nothing ends a stop that outlasts the lease.
         # A release also waits for the job of a timer, and for the parts of a target.
         names = (name for unit in installed for name in (*unit.names("Triggers"), *unit.parts))
-        awaited = systemd.show(names, STOP_TIMEOUTS).values()
+        awaited = systemd.show(filterfalse(is_helper, names), STOP_TIMEOUTS).values()
         slowest = [_slowest_instance(systemd, system, unit) for unit in installed]
         yield from _slow_stops(system, [*slowest, *awaited])
 

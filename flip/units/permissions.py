@@ -2,7 +2,8 @@
 
 `flip allow` installs them: a polkit rule for the units that flip may control, drop-ins that order
 those units before flip and open its sandbox, and a udev rule for the watchdog device. They are also
-the only record of what is allowed, so `read` parses them.
+the only record of what is allowed, so `read` parses them. `guard_files` has the parts that
+guard mounts.
 """
 
 from __future__ import annotations
@@ -13,17 +14,20 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from flip.hooks.guarded_mounts import evictor_of, gate_of, is_helper
 from flip.unit_names import ORDERING_TARGET
+from flip.units.mount_guard import guard_files
 
 # Relative to the root directory. debian/flip-ha.postrm deletes the same files.
-SYSTEMD = Path("etc/systemd/system")
+SYSTEMD = guard_files.SYSTEMD
 POLKIT_RULE = Path("etc/polkit-1/rules.d/49-flip-allow.rules")
 UDEV_RULE = Path("etc/udev/rules.d/60-flip-allow.rules")
-DROP_IN = "50-flip-allow.conf"
+DROP_IN = guard_files.DROP_IN
 _SANDBOXED_SERVICE = "flip.service"
 SERVICES = (_SANDBOXED_SERVICE, "flip@.service")  # the template has no sandbox
 STARTER_SERVICE = "flip-units.service"
 HEADER = "Written by 'flip allow', which replaces this file."
+_ORDERING = f"Before={ORDERING_TARGET}"
 DEVICE = re.compile(r"/dev/[\w/.-]+", re.ASCII)
 
 # polkit's verbs. "ref" changes nothing, and lets a node test its permission.
@@ -110,11 +114,13 @@ class Permissions(NamedTuple):
     :ivar units: the allowed verbs, by unit or template.
     :ivar device: the path of the watchdog device, if it may be opened.
     :ivar script_users: whether programs may run as any user, without the sandbox.
+    :ivar guarded: the mounts that only flip may start, and whose users it may end.
     """
 
     units: Mapping[str, tuple[str, ...]]
     device: str | None = None
     script_users: bool = False
+    guarded: frozenset[str] = frozenset()
 
 
 def read(root: Path) -> Permissions:
@@ -124,13 +130,14 @@ def read(root: Path) -> Permissions:
     :raises ValueError: the polkit rule has been damaged.
     """
     units = re.search(r"var units = (\{.*?\});", _text(root / POLKIT_RULE), re.DOTALL)
-    drop_in = _text(root / SYSTEMD / f"{_SANDBOXED_SERVICE}.d" / DROP_IN)
+    drop_in = _text(root / _drop_in_of(_SANDBOXED_SERVICE))
     device = re.search(r"^(?:# )?DeviceAllow=(\S+)", drop_in, re.MULTILINE)
     verbs = json.loads(units[1]) if units else {}
     return Permissions(
-        units={name: tuple(verbs[name]) for name in verbs},
+        units={name: tuple(verbs[name]) for name in verbs if not is_helper(name)},
         device=device[1] if device else None,
         script_users="CAP_SETUID" in drop_in,  # only `SCRIPT_USERS` grants it
+        guarded=guard_files.guarded(root),
     )
 
 
@@ -150,28 +157,45 @@ def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dic
 
     :param unordered: the units that start after flip, so that ordering them would make a cycle.
     """
-    units, device, script_users = permissions
-    texts = _common_files(units, user) if units else {}
-    for name in units.keys() - unordered:
-        texts[SYSTEMD / f"{name}.d" / DROP_IN] = f"# {HEADER}\n[Unit]\nBefore={ORDERING_TARGET}\n"
+    units, device, script_users, guarded = permissions
+    texts = _common_files(permissions, user) if units else {}
+    for name in (units.keys() - unordered) | guarded:
+        text = _unit_drop_in(ordered=name not in unordered, guarded=name in guarded)
+        texts[_drop_in_of(name)] = text
     if device is not None:
         match = f'KERNEL=="{Path(device).name}", SUBSYSTEM=="misc|watchdog"'
         texts[UDEV_RULE] = f'# {HEADER}\n{match}, OWNER="{user}"\n'
     if units or device or script_users:
         for service in SERVICES:
             lines = _service_lines(permissions, sandboxed=service == _SANDBOXED_SERVICE)
-            texts[SYSTEMD / f"{service}.d" / DROP_IN] = "\n".join((f"# {HEADER}", *lines, ""))
+            texts[_drop_in_of(service)] = "\n".join((f"# {HEADER}", *lines, ""))
     return texts
 
 
-def _common_files(units: Mapping[str, tuple[str, ...]], user: str) -> dict[Path, str]:
-    """Return the files that all units share: the polkit rule, the target and its starter."""
+def _drop_in_of(unit: str) -> Path:
+    return SYSTEMD / f"{unit}.d" / DROP_IN
+
+
+def _unit_drop_in(*, ordered: bool, guarded: bool) -> str:
+    ordering = f"{_ORDERING}\n" if ordered else ""
+    guard = guard_files.guard_lines() if guarded else ""
+    return f"# {HEADER}\n[Unit]\n{ordering}{guard}"
+
+
+def _common_files(permissions: Permissions, user: str) -> dict[Path, str]:
+    """Return the files that all units share: the polkit rule, and flip's own units."""
+    units = dict(permissions.units)
+    for mount in permissions.guarded:  # never the templates, which would cover every mount
+        units[gate_of(mount)] = ("start", "stop")
+        units[evictor_of(mount)] = ("start",)
+    templates = guard_files.templates() if permissions.guarded else {}
     entries = (f"        {json.dumps(name)}: {json.dumps(units[name])}" for name in sorted(units))
     table = "{\n" + ",\n".join(entries) + "\n    }"
     return {
         POLKIT_RULE: RULE.format(header=HEADER, user=json.dumps(user), units=table),
         SYSTEMD / STARTER_SERVICE: STARTER,
         SYSTEMD / ORDERING_TARGET: TARGET,
+        **{path: f"# {HEADER}\n{text}" for path, text in templates.items()},
     }
 
 
@@ -194,15 +218,15 @@ def install(root: Path, wanted: Mapping[Path, str]) -> None:
 
     :raises OSError: a file cannot be written.
     """
-    paths = (POLKIT_RULE, UDEV_RULE, SYSTEMD / ORDERING_TARGET, SYSTEMD / STARTER_SERVICE)
-    fixed = (root / path for path in paths)
+    own_units = (SYSTEMD / ORDERING_TARGET, SYSTEMD / STARTER_SERVICE, *guard_files.templates())
+    fixed = (root / path for path in (POLKIT_RULE, UDEV_RULE, *own_units))
     present = {*filter(Path.exists, fixed), *(root / SYSTEMD).glob(f"*.d/{DROP_IN}")}
     obsolete = present - {root / path for path in wanted}
-    for path in obsolete:
+    _write(root, wanted)  # first, because a guard that is still installed needs its templates
+    for path in sorted(obsolete, key=lambda path: path.name != DROP_IN):
         path.unlink()
         if path.name == DROP_IN and not any(path.parent.iterdir()):
             path.parent.rmdir()
-    _write(root, wanted)
 
 
 def rewrite(root: Path) -> bool:
@@ -214,11 +238,15 @@ def rewrite(root: Path) -> bool:
     rule = _text(root / POLKIT_RULE)
     if not rule:
         return False
-    units = read(root).units
+    permissions = read(root)
     user = re.search(r'var user = (".*");', rule)
-    if user is None or not units:
+    if user is None or not permissions.units:
         raise ValueError("the polkit rule names no user or no units")
-    return _write(root, _common_files(units, json.loads(user[1])))
+    texts = _common_files(permissions, json.loads(user[1]))
+    for path in map(_drop_in_of, permissions.guarded):  # each names a file of the installation
+        is_ordered = _ORDERING in _text(root / path).splitlines()
+        texts[path] = _unit_drop_in(ordered=is_ordered, guarded=True)
+    return _write(root, texts)
 
 
 def _write(root: Path, wanted: Mapping[Path, str]) -> bool:

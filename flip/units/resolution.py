@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 
+from flip.hooks.guarded_mounts import is_helper
 from flip.hooks.units import STATE
 from flip.unit_names import ORDERING_TARGET, is_template
 from flip.units.permissions import CONTROL, STARTER_SERVICE, STOP
@@ -33,7 +34,7 @@ def resolve(systemd: Systemd, names: Iterable[str]) -> tuple[dict[str, tuple[str
     for name, unit in systemd.show(names, "LoadState,Triggers,Accept").items():
         if unit["LoadState"] == "not-found":
             problems.append(f"{name} is not installed; install it, and run 'flip allow {name}'")
-        elif unit["Id"].partition("@")[0] in OWN_UNITS:
+        elif unit["Id"].partition("@")[0] in OWN_UNITS or is_helper(unit["Id"]):
             problems.append(f'{name} is flip\'s own unit; remove it from "units"')
         else:
             verbs[_general(unit["Id"], name)] = CONTROL

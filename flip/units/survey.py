@@ -12,11 +12,15 @@ from flip.errors import SystemdUnavailable
 from flip.hooks.units import RESTART_RULES, STATE, Unit
 from flip.unit_names import instance, is_template
 from flip.units.findings import RestartingUnit, Survey, UnitFault
+from flip.units.mount_guard.coverage import blocked_units
 from flip.units.systemd import Systemd
 
 
 def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) -> Survey:
-    """Survey the units of some systems, with one query unless `permissions` are wanted too."""
+    """Survey the units of a node's systems, with one query unless `permissions` are wanted too.
+
+    :param permissions: whether to find what polkit or a mount's guard would refuse.
+    """
     names = [name for system in systems for name in system.units]
     try:
         units = systemd.show(names, f"{STATE},{RESTART_RULES},NRestarts", instances=True)
@@ -25,6 +29,7 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
             for system in systems:
                 faultless = [name for name in system.units if name not in faults]
                 faults |= _denials(systemd, system, faultless)
+            faults = dict(blocked_units(systemd, systems)) | faults
     except SystemdUnavailable as error:
         fault = UnitFault(f"systemd cannot be queried: {error.details}", str(Remedy.SYSTEMD))
         return Survey(dict.fromkeys(names, fault), running=None)

@@ -33,7 +33,6 @@ class AllowTests(UnitsCase):
 
     def setUp(self):
         super().setUp()
-        self.root = Path(self.mktemp()).absolute()
         self.patch(allow, "ROOT", self.root)
         self.systemd.install("flip.service", User="flip")
         self.systemd.install("a.service", "b.service", "w@.service", MOUNT)

@@ -24,8 +24,8 @@ MOUNT, POSTGRESQL = "srv-db.mount", "postgresql@15-main.service"
 LOG = "/var/log/postgresql/postgresql-15-main.log"
 RECOVERY = "automatic recovery in progress"  # in that log
 GUIDE = "guides/services.md"
-# The hosts share a directory instead of a disk.
-DISK = "What=/dev/disk/by-label/db", "What=/mnt/disk\nType=none\nOptions=bind"
+DISK = "What=/dev/disk/by-label/db"  # in the guide
+BIND_MOUNT = "What=/mnt/disk\nType=none\nOptions=bind"
 TRUST = f"sed -i '1i host all all {GATEWAY}/32 trust' /etc/postgresql/15/main/pg_hba.conf"
 DEVICES = "/dev/stand-in"  # below /dev, so that the sandbox hides it until flip may use it
 PARTITION = """table inet partition {
@@ -134,12 +134,14 @@ class Rows:
 class DatabaseCase(ClusterCase):
     """A test with three hosts that are set up by the commands of the guide."""
 
+    guarded = True  # whether the hosts keep the guard that `flip init` gives their mounts
+    more_packages = ()
+
     def set_up_database(self, *, fenced=True, trees=()):
         """Follow the recipe, and start the client. Any `trees` must have PostgreSQL."""
-        self.boot(3, [] if trees else ["postgresql"], trees)
-        (self.network.shared / "disk").mkdir()
+        self.boot(3, [] if trees else ["postgresql", *self.more_packages], trees)
         (script,) = guide("Prepare each host")
-        self.everywhere(f"cd /mnt\n{script.replace(*DISK).replace('_*.deb', '.deb')}{TRUST}")
+        self.prepare_hosts(script.replace(DISK, self.add_disk()) + TRUST)
         self.watchdogs = {host: self.add_watchdog(host) for host in self.hosts if fenced}
         self.observer = Observer(self)
         first, *others = self.hosts
@@ -149,6 +151,8 @@ class DatabaseCase(ClusterCase):
         (line,) = re.findall(r"^\s*(flip init .*)$", printed, re.M)
         for host in others:
             host.run(line)
+        if not self.guarded:
+            self.everywhere("flip allow --no-guard-mounts")
         self.everywhere(start)
         self.wait_until_healthy()
         configuration = self.configuration()
@@ -156,6 +160,15 @@ class DatabaseCase(ClusterCase):
         self.apply(configuration)
         self.wait_until_healthy()
         self.rows = Rows(self.network)
+
+    def add_disk(self):
+        """Let the hosts share a directory instead of a disk, and return the mount's settings."""
+        (self.network.shared / "disk").mkdir()
+        return BIND_MOUNT
+
+    def prepare_hosts(self, script):
+        """Run the guide's commands that install flip and define the units."""
+        self.everywhere(f"cd /mnt\n{script.replace('_*.deb', '.deb')}")
 
     def add_watchdog(self, host):
         """Give a host a stand-in for the watchdog device, which halts it when it expires."""

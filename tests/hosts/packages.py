@@ -33,6 +33,18 @@ def earlier(commit):
     return package
 
 
+def earlier_wheel(commit):
+    """Return the wheel of a commit, which is built on first use."""
+    directory = ROOT / "build" / f"wheel-{commit}"
+    if not directory.exists():
+        with TemporaryDirectory() as sources:
+            output("git", "clone", "--quiet", "--no-checkout", ROOT, sources)
+            output("git", "checkout", "--quiet", commit, cwd=sources)
+            output(sys.executable, "-m", "pip", "wheel", "--no-deps", "-w", directory, sources)
+    (wheel,) = directory.glob("*.whl")
+    return wheel
+
+
 def repack(target, defect=""):
     """Write the package with the version `LATER`, and optionally with a defect."""
     with TemporaryDirectory(dir=target.parent) as directory:

@@ -16,6 +16,7 @@ from hamcrest import (
     less_than,
 )
 
+from flip.hooks.guarded_mounts import gate_of
 from tests.hosts import packages
 from tests.hosts.cluster import report
 from tests.hosts.database import (
@@ -149,7 +150,12 @@ class ServiceCase(DatabaseCase):
 
     def fail_to_unmount(self):
         self.owner().run("systemd-run --unit=busy sh -c 'cd /srv/db; exec sleep infinity'")
-        self.fail_to_stop("busy mount", is_mounted, lambda host: host.run("systemctl stop busy"))
+        if self.guarded:
+            self.drain("drain with a busy mount")
+        else:
+            self.fail_to_stop(
+                "busy mount", is_mounted, lambda host: host.run("systemctl stop busy")
+            )
 
     def isolate(self):
         with self.disturbance("partition") as owner, self.partition(owner):
@@ -267,7 +273,7 @@ class FencedTests(ServiceCase):
     def test_second_mount_is_seen_by_the_observer_and_by_flip(self):
         """Without this test, a blind observer would let all others pass."""
         standby = self.standby()
-        standby.run(f"systemctl start {MOUNT}")
+        standby.run(f"systemctl start {gate_of(MOUNT) if self.guarded else ''} {MOUNT}")
         wait_until(lambda: self.observer.overlaps, "the observer sees two hosts")
         self.wait_for_alarm(standby, "unit-stray")
         standby.run("systemctl restart flip")
@@ -296,6 +302,12 @@ class FencedTests(ServiceCase):
         self.restart_flip("upgrade of flip", "dpkg --install /mnt/later.deb")
         self.restart_by_hand()
         self.run_timer()
+
+
+class UnguardedTests(FencedTests):
+    """The recipe on hosts that do not guard their mounts."""
+
+    guarded = False
 
 
 class UnfencedTests(ServiceCase):

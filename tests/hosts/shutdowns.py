@@ -110,3 +110,7 @@ class ShutdownTests(DatabaseCase):
         """Assert that PostgreSQL has never had to recover, and that systemd has not killed flip."""
         assert_that(self.count_logged(RECOVERY), equal_to(0))
         assert_that(self.everywhere(FAILURES), equal_to([""] * 3))
+
+
+class UnguardedShutdownTests(ShutdownTests):
+    guarded = False

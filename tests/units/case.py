@@ -1,8 +1,11 @@
 """The base class of tests of systemd units, and the files of an earlier installation."""
 
-from flip.config import load
+from pathlib import Path
+
+from flip.config import load, paths
 from flip.unit_names import ORDERING_TARGET
 from flip.units import permissions
+from flip.units.mount_guard import guard_files
 from flip.units.permissions import CONTROL, POLKIT_RULE, STARTER_SERVICE, STOP, SYSTEMD, Permissions
 from tests.cli.case import CommandCase
 from tests.units.fake import FakeSystemd
@@ -21,6 +24,9 @@ class UnitsCase(CommandCase):
     def setUp(self):
         super().setUp()
         self.systemd = FakeSystemd(self, self.UID)
+        self.root = Path(self.mktemp()).absolute()
+        self.patch(guard_files, "ROOT", self.root)
+        self.patch(paths, "SYSTEM_FILE", self.root / "etc/flip/flip.json")
 
     def configure(self, *units, data=("x",), **settings):
         """Write a file in which this host is web1, and return its systems."""

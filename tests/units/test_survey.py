@@ -5,6 +5,7 @@ import json
 from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, is_not
 
 from flip.units.hazards import hazards, seconds
+from flip.units.mount_guard import guard_files
 from flip.units.survey import survey
 from flip.units.systemd import Systemd
 from tests.units.case import UnitsCase
@@ -106,6 +107,7 @@ class HazardTests(UnitsCase):
     def test_slow_stop_matters_only_in_an_exclusive_system_without_a_fence(self):
         self.systemd.install("a.service", TimeoutStopUSec="1min 30s")
         self.systemd.install("a.mount", TimeoutUSec="infinity")
+        guard_files.remember(wanted=False)
         self.expect("a.service", "a.service (1min 30s) is longer", exclusive=True)
         self.expect("a.mount", '"fence": "watchdog"', exclusive=True)
         self.systemd.install("a.timer", Triggers="a.service")

@@ -1,4 +1,4 @@
-"""``flip allow``: let flip's service control units, open the watchdog and change users.
+"""``flip allow``: let flip's service control units, guard mounts, and more.
 
 The service runs as an unprivileged user in a sandbox. `flip.units.permissions` generates the
 polkit, udev and systemd files that grant it more; this command decides what they contain.
@@ -17,14 +17,16 @@ from typing import TYPE_CHECKING, Any
 
 from flip.cli.arguments import add_config, invalid, or_exit
 from flip.cli.help_text import add_command
-from flip.cli.installation import setup
+from flip.cli.installation import guard_choice, setup
+from flip.cli.installation.guard_choice import GuardRequest
 from flip.cli.installation.private_files import ACCOUNT
-from flip.config import Config
+from flip.config import Config, System
 from flip.config.locations import shown
 from flip.config.sections.units import NAME
-from flip.errors import NoExitStatus, NotAllowed
+from flip.errors import ConfigError, NoExitStatus, NotAllowed
 from flip.subprocesses import run_command
 from flip.unit_names import LONGEST_NAME, ORDERING_TARGET
+from flip.units.mount_guard import guard_files
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -57,8 +59,8 @@ def add(subparsers: Any) -> None:
         help="let the service control the configured systemd units",
         description="Let flip's service start and stop exactly the units that this host's node has"
         " in the file or in the committed configuration, and open the watchdog device if a system"
-        " is fenced. With UNIT, --watchdog or --script-users, change only these; do that before"
-        " the change that needs them. Run it as root on each host.",
+        " is fenced. With UNIT, --watchdog, --script-users or --guard-mounts, change only these;"
+        " do that before the change that needs them. Run it as root on each host.",
         notes=["exit status: 0 the permissions are in effect; 1 some are not; 2 invalid input"],
         examples=["flip allow", "flip allow srv-db.mount postgresql@15-main.service"],
     )
@@ -69,6 +71,12 @@ def add(subparsers: Any) -> None:
         "--script-users",
         action=argparse.BooleanOptionalAction,
         help=f"allow the setting 'user', or no longer. The service may {SCRIPT_USERS}",
+    )
+    option(
+        "--guard-mounts",
+        action=argparse.BooleanOptionalAction,
+        help="let only flip start the mounts of exclusive systems, and end the processes that"
+        " prevent their unmount, or no longer. The choice is remembered",
     )
     option("--dry-run", action="store_true", help="print the changes without making them")
     add_config(parser)
@@ -83,7 +91,8 @@ def run(args: argparse.Namespace) -> int:
     if os.geteuid() != 0:
         raise NotAllowed("Only root can change what the service may do; use sudo.")
     # With options, only these permissions change. Without, the configuration determines them all.
-    is_explicit = bool(args.units or args.watchdog) or args.script_users is not None
+    has_choice = args.script_users is not None or args.guard_mounts is not None
+    is_explicit = bool(args.units or args.watchdog) or has_choice
     revokes_users = args.script_users is False
     # The configuration also shows whether a system still needs the permission that is revoked.
     reads_config = not is_explicit or (revokes_users and os.path.exists(args.config))
@@ -99,7 +108,13 @@ def run(args: argparse.Namespace) -> int:
     units, needs_device = (args.units, args.watchdog) if is_explicit else _needed_by(configs)
     device = or_exit(lambda: device_of(args.config)) if needs_device else None
     after = allow(
-        units, device, print, keep=is_explicit, dry_run=args.dry_run, script_users=args.script_users
+        units,
+        device,
+        print,
+        keep=is_explicit,
+        dry_run=args.dry_run,
+        script_users=args.script_users,
+        guard=or_exit(lambda: _guard_request(args)),
     )
     if with_users and not after.script_users:  # a change of the configuration never grants it
         raise NotAllowed(
@@ -109,9 +124,32 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
+def _guard_request(args: argparse.Namespace) -> GuardRequest | None:
+    """Return which guards the command asks for; None to leave them as they are.
+
+    :raises ConfigError: the option needs the configuration, and that is invalid.
+    """
+    wanted = guard_files.choice() if args.guard_mounts is None else args.guard_mounts
+    if not wanted:
+        return GuardRequest(wanted, [])
+    if not os.path.exists(args.config):
+        return GuardRequest(wanted, None)
+    try:
+        configs = _local_configs(args.config, args.id, effective=True)
+    except ConfigError:
+        if args.guard_mounts:
+            raise
+        return None  # a named unit can be allowed whatever the file says
+    return GuardRequest(wanted, [system for config in configs for system in _systems_of(config)])
+
+
+def _systems_of(config: Config) -> list[System]:
+    return [config.systems[name] for name in config.me.systems]
+
+
 def _needed_by(configs: Iterable[Config]) -> tuple[list[str], bool]:
     """Return the units that these nodes control, and whether one needs the watchdog device."""
-    systems = [config.systems[name] for config in configs for name in config.me.systems]
+    systems = [system for config in configs for system in _systems_of(config)]
     units = [unit for system in systems for unit in system.units]
     return units, any(system.fence for system in systems)
 
@@ -140,11 +178,12 @@ def device_of(path: str) -> str:
     return str(settings.get("watchdog_device", DEFAULT_DEVICE))
 
 
-def _local_configs(path: str, id: str | None) -> list[Config]:
+def _local_configs(path: str, id: str | None, *, effective: bool = False) -> list[Config]:
     """Return the configurations of all nodes on this host, by the file and by their revisions.
 
     With `id`, the file contributes only that node.
 
+    :param effective: whether a node that has a revision contributes only that.
     :raises ConfigError: the file is invalid, or has no server for this host.
     """
     from flip.cli.committed import local_configs
@@ -155,7 +194,9 @@ def _local_configs(path: str, id: str | None) -> list[Config]:
     # For an ID of None, the loader identifies this host as usual, or reports that it cannot.
     ids: Iterable[str | None] = [id] if id or not local_ids else local_ids
     configs = [from_document(path, document, node, needs_socket=False) for node in ids]
-    return [*configs, *local_configs(path, document.value)]
+    committed = list(local_configs(path, document.value))
+    superseded = {config.id for config in committed if effective}
+    return [*(config for config in configs if config.id not in superseded), *committed]
 
 
 def _local_ids(path: str, document: Document, id: str | None) -> list[str]:
@@ -179,6 +220,7 @@ def allow(
     keep: bool = False,
     dry_run: bool = False,
     script_users: bool | None = None,
+    guard: GuardRequest | None = None,
 ) -> Permissions:
     """Install the permissions, report each change, and return them.
 
@@ -186,6 +228,7 @@ def allow(
     :param say: prints a line for the operator.
     :param keep: whether the existing permissions for units and the device remain.
     :param script_users: None leaves this permission as it is.
+    :param guard: None leaves the guards of the mounts that stay allowed as they are.
     :raises NotAllowed: some are not in effect; the others are.
     :raises SystemdUnavailable: systemd does not answer.
     """
@@ -208,12 +251,16 @@ def allow(
         if not permissions.DEVICE.fullmatch(device):
             problems.append(f"{shown(device)} is not below /dev; correct watchdog_device")
             device = None
+    guard = guard or GuardRequest(None, None)
+    guarded, obstacles = guard.mounts(systemd, verbs, before.guarded)
+    problems += obstacles
     after = permissions.Permissions(
         units=verbs,
         device=device or (before.device if keep else None),
         script_users=before.script_users if script_users is None else script_users,
+        guarded=guarded,
     )
-    changes = [*_changes(before, after)]
+    changes = [*guard.changes(), *_changes(before, after)]
     if former_user not in (None, user) and (after.units or after.device):
         changes.append(f"The permissions pass from the user {former_user} to {user}.")
     for line in changes or ["No permission changes."]:
@@ -222,7 +269,9 @@ def allow(
     for name in sorted(unordered):
         say(f"warning: {name} starts after flip, so a reboot stops it before its VIPs have moved")
     if not dry_run:
+        guard.remember()
         _install(before, after, user, unordered)
+        guard_choice.set_gates(systemd, before.guarded, after.guarded)
         problems += _ineffective(systemd, after)
         _advise_restart(systemd, before, after, say)
     if problems:
@@ -300,6 +349,8 @@ def _described(granted: Permissions) -> Iterator[tuple[str, str]]:
         yield granted.device, f"open {granted.device}, which can reset this host"
     if granted.script_users:
         yield "--script-users", SCRIPT_USERS
+    for mount in granted.guarded:
+        yield f"guard {mount}", f"guard {mount}: refuse other starts, and end what keeps it busy"
 
 
 def _install(before: Permissions, after: Permissions, user: str, unordered: frozenset[str]) -> None:
@@ -311,7 +362,9 @@ def _install(before: Permissions, after: Permissions, user: str, unordered: froz
 
     umask = os.umask(0o022)
     try:
+        guard_files.keep_from_boot(ROOT, after.guarded)
         permissions.install(ROOT, permissions.files(after, user, unordered))
+        guard_files.return_to_boot(ROOT, after.guarded)
         # udev applies its rule only when a device appears, so set the owners now. If both
         # devices are the same, the second entry replaces the first.
         for device, owner in {before.device: "root", after.device: user}.items():

@@ -200,6 +200,7 @@ def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each unit that the service may not control, or that is unsafe to use."""
     from flip.reconfiguration.inspection import with_units
     from flip.units.hazards import hazards
+    from flip.units.mount_guard.coverage import exclusive_mounts, installed
 
     systems = with_units(config)  # this node's systems that have units
     systemd = Systemd()  # permissions are tested as the service's user, if this is root
@@ -211,6 +212,10 @@ def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
     yield from (issue for issue, fault in faults if not fault.absent)
     for name, text in hazards(Systemd(), systems):  # as this user, not as the service's
         yield ValidationIssue(("cluster", "system", name, "units"), f"on {config.id}, {text}")
+    if is_local(config.me.ip) and not config.joining:
+        for mount in sorted(installed() - exclusive_mounts(systems)):
+            text = f"{mount} is guarded, but no exclusive system lists it; run 'flip allow'"
+            yield ValidationIssue(("cluster",), f"on {config.id}, {text}")
 
 
 def service_warnings(config: Config, reported: Collection[Problem]) -> Iterator[Problem]:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any
 
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
-from flip.cli.installation import invitation, open_port, private_files
+from flip.cli.installation import guard_choice, invitation, open_port, private_files
 from flip.cli.installation.keygen import new_key
 from flip.config import Config, paths
 from flip.config.identity import UnidentifiedHost, identify, is_local
@@ -143,7 +143,10 @@ def run(args: argparse.Namespace) -> int:
         for problem in error.problems:
             print(f"flip init: the configuration would be invalid: {problem}", file=sys.stderr)
         return BAD_CONFIGURATION
+    is_new = not os.path.lexists(file)  # a repeated command does not opt an existing host in
     write(config, {file: commented(settings, imported_comments), key_file: f"{key}\n"})
+    if is_new:
+        guard_choice.set_default(file, wanted=True)
     _report(config, key_file, remarks)
     others = [id for id in config.servers if id != config.id]
     if others and args.invitation is None:
@@ -240,6 +243,8 @@ def _allow_units(config: Config) -> None:
     :raises NotAllowed: some permissions are not in effect.
     """
     from flip.cli.installation import allow, check
+    from flip.units.mount_guard import guard_files
+    from flip.units.mount_guard.coverage import exclusive_mounts
 
     systems = [config.systems[name] for name in config.me.systems]
     units = [unit for system in systems for unit in system.units]
@@ -253,11 +258,14 @@ def _allow_units(config: Config) -> None:
         say("\nPermissions of flip.service:")
         fenced = any(system.fence for system in systems)
         watchdog_device = allow.device_of(str(config.path)) if fenced else None
-        allow.allow(units, watchdog_device, say, keep=True)
+        guard = guard_choice.GuardRequest(guard_files.choice(), systems)
+        allow.allow(units, watchdog_device, say, keep=True, guard=guard)
         for warning in check.unit_warnings(config):
             say(f"warning: {warning.problem}")
     else:
         say(f"\nOnce flip.service is installed, run as root: flip allow -c {config.path}")
+        if exclusive_mounts(systems) and guard_files.choice() is None:
+            say(f"To guard the mounts, then also run: flip allow -c {config.path} --guard-mounts")
 
 
 def start_advice(file: Path) -> str:

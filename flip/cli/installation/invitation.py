@@ -4,7 +4,8 @@ It must survive email, chat and terminals. It is therefore case-insensitive base
 characters in it are ignored, and it carries its own length and checksum.
 After `MARK` come the header (four bytes each of payload length and CRC-32) and the payload
 (compressed JSON), which are encoded separately. The payload may continue with the *extension*, a
-second compressed object with more members, which 0.2.0 and earlier ignore.
+second compressed object with more members, which 0.2.0 and earlier ignore. A third one, which 0.3.0
+ignores too, has the member `GUARD_MOUNTS`.
 """
 
 from __future__ import annotations
@@ -23,15 +24,20 @@ MARK = b"flipjoin"  # prefix of every invitation
 HEAD = 8  # header bytes (13 characters): payload length and checksum
 LONGEST = 100_000  # characters of input searched for an invitation
 MOST_INPUT = 4 * 1024 * 1024  # bytes read from a pipe or file, including those that are ignored
+GUARD_MOUNTS = "guard_mounts"  # the inviting host's choice, which is not a setting
 LETTERS = b"abcdefghijklmnopqrstuvwxyz234567"  # the base32 alphabet
 
 _IGNORED_BYTES = bytes(set(range(256)) - {*LETTERS})
 
 
-def write(content: Any, extension: dict[str, Any] | None = None) -> str:
+def write(
+    content: Any, extension: dict[str, Any] | None = None, *, guard_mounts: bool | None = None
+) -> str:
     """Encode a JSON value as an invitation."""
     packed = _compressed(content)
-    if extension:
+    if guard_mounts is not None:
+        packed += _compressed(extension or {}) + _compressed({GUARD_MOUNTS: guard_mounts})
+    elif extension:
         packed += _compressed(extension)
     head = len(packed).to_bytes(4) + zlib.crc32(packed).to_bytes(4)
     return (MARK + _to_base32(head) + _to_base32(packed)).decode()
@@ -100,8 +106,9 @@ def _decode_invitation(text: bytes) -> Any:
         raise ValueError("the invitation is corrupted; copy it again")
     stream = zlib.decompressobj()
     value = json.loads(stream.decompress(content))
-    if stream.unused_data:
-        value |= json.loads(zlib.decompress(stream.unused_data))
+    while rest := stream.unused_data:
+        stream = zlib.decompressobj()
+        value |= json.loads(stream.decompress(rest))
     return value
 
 

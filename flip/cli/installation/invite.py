@@ -7,6 +7,7 @@ import copy
 import sys
 import textwrap
 from contextlib import redirect_stdout, suppress
+from functools import partial
 from typing import Any
 
 from flip.cli.arguments import add_node, control_socket, invalid, or_exit
@@ -21,6 +22,7 @@ from flip.config.locations import shown
 from flip.config.values import Config
 from flip.control import client
 from flip.errors import ConfigError, FlipError
+from flip.units.mount_guard import guard_files
 
 MOST_SERVERS = 20  # peers listed in an invitation, which should fit into one line
 LONGEST_LINE = 4000  # characters; terminals limit a line of input to 4,095
@@ -83,9 +85,10 @@ def run(args: argparse.Namespace) -> int:
             " their owner, group and mode",
         )
     file["key"] = answer["file"]["key"]
+    write = partial(invitation.write, guard_mounts=guard_files.choice())
     if own is None:
         settings = _minimal_settings(args.server, file, node["witness"])
-        _print(args.server, invitation.write(settings), _omissions(node))
+        _print(args.server, write(settings), _omissions(node))
     else:
         inherited = InheritedSettings(*own, args.server, file["servers"][args.server]["ip"])
         # A server that is invited by its ID alone may be half of a pair whose third has not joined.
@@ -94,7 +97,7 @@ def run(args: argparse.Namespace) -> int:
         settings = _minimal_settings(args.server, file, witness=None)
         # An older `flip join` would write both `key` and `key_file`, which is invalid.
         extension = {"key_file": True} if answer.get("key_file") else None
-        line = invitation.write(settings | inherited.settings, extension)
+        line = write(settings | inherited.settings, extension)
         _print(args.server, line, inherited.notes)
     return 0
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
-from flip.cli.installation import invitation, open_port, private_files
+from flip.cli.installation import guard_choice, invitation, open_port, private_files
 from flip.cli.installation.init import start_advice
 from flip.config import paths
 from flip.config.loading import load
@@ -60,10 +60,12 @@ def run(args: argparse.Namespace) -> int:
         settings = invitation.read(invitation.from_stdin())
         if "id" not in settings:
             raise ValueError("this invitation is for a new cluster; use 'flip init --from -'")
+        guard_mounts = settings.pop(invitation.GUARD_MOUNTS, None)
         files = _files(path, settings)
     except ValueError as error:
         return invalid("join", error)
     try:
+        is_new = not os.path.lexists(path)
         private_files.create(files)
     except FileExistsError as error:
         quoted = shlex.quote(error.filename)
@@ -81,6 +83,8 @@ def run(args: argparse.Namespace) -> int:
         )
         return FAILED
     _set_aside_stale_state(path, settings)
+    if is_new and guard_mounts is not None:
+        guard_choice.set_default(path, wanted=bool(guard_mounts))
     print(f"{path} configures this host as node {settings['id']}.")
     if key_file.SETTING in settings:
         print(f"The cluster key is in {_key_path(path)}.")

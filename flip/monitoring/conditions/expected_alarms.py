@@ -36,7 +36,7 @@ def is_expected(node: NodeParts, alarm: Alarm) -> bool:
             return True
         case AlarmCode.NODE_REMOVED | AlarmCode.JOIN_POSTPONED | AlarmCode.SERVER_ADDRESS_OUTDATED:
             return is_recent
-        case AlarmCode.NO_WATCHDOG | AlarmCode.UNIT_UNUSABLE:
+        case AlarmCode.NO_WATCHDOG | AlarmCode.UNIT_UNUSABLE | AlarmCode.MOUNT_UNGUARDED:
             # On an invited host, `flip allow` can follow only once the node has joined.
             return node.invited and _uptime(node) < PLANNED_WORK
         case AlarmCode.JOIN_INCOMPLETE | AlarmCode.CONFIG_MISMATCH | AlarmCode.NODE_REJECTED:

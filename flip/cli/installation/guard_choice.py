@@ -1,0 +1,102 @@
+"""Applies an operator's choice of guarding mounts, for `flip allow`, `init` and `join`."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+from flip.config import System, paths
+from flip.container import in_container
+from flip.errors import NotAllowed
+from flip.hooks.guarded_mounts import gate_of
+from flip.units.mount_guard import guard_files
+
+if TYPE_CHECKING:
+    from flip.units.systemd import Systemd
+
+
+class GuardRequest(NamedTuple):
+    """What a run of `flip allow` is to guard.
+
+    :ivar wanted: the choice; None if none has been made, which leaves the guards as they are.
+    :ivar systems: those that this host's nodes serve; None if they are not known.
+    """
+
+    wanted: bool | None
+    systems: Sequence[System] | None
+
+    def mounts(
+        self, systemd: Systemd, verbs: Mapping[str, tuple[str, ...]], before: frozenset[str]
+    ) -> tuple[frozenset[str], list[str]]:
+        """Return the mounts to guard, and why others cannot be guarded.
+
+        :param verbs: what flip may do with each unit after this run.
+        :param before: the mounts that are guarded now.
+        """
+        from flip.units.mount_guard.coverage import exclusive_mounts, obstacle
+
+        startable = {name for name in verbs if "start" in verbs[name]}
+        if self.wanted is False:
+            return frozenset(), []
+        if self.wanted is None or self.systems is None:
+            return before & startable, []
+        guarded = set()
+        problems = []
+        for mount in sorted(exclusive_mounts(self.systems)):
+            if mount not in startable:
+                problems.append(f"{mount} is not guarded, as it is not allowed; run 'flip allow'")
+            elif reason := obstacle(systemd, mount):
+                problems.append(f"{mount} is not guarded: {reason}")
+            else:
+                guarded.add(mount)
+        return frozenset(guarded), problems
+
+    def changes(self) -> Iterator[str]:
+        """Yield a line if the choice differs from the remembered one."""
+        if self._is_new():
+            yield f"{'+' if self.wanted else '-'} guard the mounts that exclusive systems list"
+
+    def remember(self) -> None:
+        """Record the choice.
+
+        :raises NotAllowed: that has failed.
+        """
+        if self._is_new():
+            _remember(wanted=bool(self.wanted))
+
+    def _is_new(self) -> bool:
+        return self.wanted not in (None, guard_files.choice())
+
+
+def set_default(file: Path, *, wanted: bool) -> None:
+    """Choose for a host whose service has just got its configuration `file`, unless root has.
+
+    :raises NotAllowed: the choice cannot be recorded.
+    """
+    is_service = file.absolute() == paths.SYSTEM_FILE and not in_container()
+    if is_service and os.geteuid() == 0 and guard_files.choice() is None:
+        _remember(wanted=wanted)
+
+
+def _remember(*, wanted: bool) -> None:
+    try:
+        guard_files.remember(wanted=wanted)
+    except OSError as error:
+        option = "--guard-mounts" if wanted else "--no-guard-mounts"
+        raise NotAllowed(f"{error}. Correct this, and run 'flip allow {option}'.") from error
+
+
+def set_gates(systemd: Systemd, before: frozenset[str], after: frozenset[str]) -> None:
+    """Open the gate of each active mount that has got a guard, and close those of former guards.
+
+    :raises SystemdUnavailable: systemd has not done that.
+    """
+    for name, mount in systemd.show(sorted(after - before), "ActiveState").items():
+        if mount.active:  # or it could not be restarted by hand
+            systemd.control("start", gate_of(name))
+    former_gates = map(gate_of, sorted(before - after))
+    for name, gate in systemd.show(former_gates, "ActiveState").items():
+        if gate.active:  # or a later guard would find it open
+            systemd.control("stop", name)

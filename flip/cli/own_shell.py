@@ -1,0 +1,53 @@
+"""Warns an operator whose command may end their own shell, because that is in a guarded mount."""
+
+from __future__ import annotations
+
+import os
+import sys
+import time
+from contextlib import suppress
+
+from flip.escaping import escape_line
+from flip.unit_names import escape
+from flip.units.mount_guard import guard_files
+from flip.units.mount_guard.processes import MountEntry, Process, mounts
+
+DELAY = 5  # seconds in which an operator at a terminal can cancel
+
+
+def warn_if_in_guarded_mount(command: str) -> None:
+    """Print a warning if this process or one of its ancestors uses a guarded mount."""
+    path = None
+    with suppress(OSError):  # this user may not inspect the host
+        path = _used_mount_point()
+    if path is None:
+        return
+    warning = (
+        f"warning: this shell or command uses {path}. If 'flip {command}' makes this host unmount"
+        " that, flip ends them, and the change goes on. To avoid it, first run 'cd /', also in any"
+        " outer shell."
+    )
+    print(escape_line(warning), file=sys.stderr)
+    if os.isatty(0) and os.isatty(2):
+        print(f"Press Ctrl-C within {DELAY} s to cancel.", file=sys.stderr)
+        time.sleep(DELAY)
+
+
+def _used_mount_point() -> str | None:
+    guarded = guard_files.guarded(guard_files.ROOT)
+    if not guarded:
+        return None
+    active = [mount for mount in mounts() if _unit_of(mount) in guarded]
+    pid = os.getpid()
+    while active and pid > 1:
+        with Process(pid) as process:
+            for mount in active:
+                with suppress(PermissionError):  # it is a different user's, unlike its parent
+                    if process.uses(mount):
+                        return mount.path
+            pid = process.parent()
+    return None
+
+
+def _unit_of(mount: MountEntry) -> str:
+    return f"{escape(mount.path.lstrip('/'))}.mount"

@@ -1,0 +1,190 @@
+"""The files that guard a host's mounts, and the record of whether its operator wants that.
+
+The lines that guard a mount are in the same drop-in as its other permissions. If a version without
+the guard rewrites the polkit rule, and drops the right to open the gate, it thus drops them too.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Collection
+from contextlib import suppress
+from pathlib import Path
+
+from flip.config import paths
+from flip.hooks import guarded_mounts
+from flip.hooks.guarded_mounts import EVICTOR, GATE
+
+ROOT = Path("/")
+# Relative to the root directory. debian/flip-ha.postrm deletes the same files.
+SYSTEMD = Path("etc/systemd/system")
+DROP_IN = "50-flip-allow.conf"
+# A line in /etc/fstab without "noauto" makes one of these require the mount.
+FSTAB_TARGETS = ("local-fs.target", "remote-fs.target")
+MASK = Path("/dev/null")
+
+CHOICE = "guard-mounts"  # beside the configuration of the service
+PACKAGE = Path("/usr/lib/flip-ha")
+_ASSERTION = "AssertPathExists=|/run/flip-mount/%N"
+_CHOICES = {"yes": True, "no": False}
+
+# With a condition instead of an assertion, the units that need the mount would run without it.
+_GUARD = f"""\
+# "Assertion failed" means that flip has not started this mount here. A different host may have it.
+# If no system lists it any more, run: flip allow
+# Only if you are sure that no host has it: systemctl start {GATE}NAME.service NAME.mount
+After={GATE}%N.service
+Before={EVICTOR}%N.service
+{_ASSERTION}
+# The guard ends when this version of flip is removed or downgraded.
+{{lifting}}
+"""
+# PartOf= closes the gate with every stop job, and StopPropagatedFrom= also after a plain `umount`.
+_GATE = """\
+[Unit]
+Description=Permission for this host to mount %f
+DefaultDependencies=no
+StartLimitIntervalSec=0
+CollectMode=inactive-or-failed
+PartOf=%i.mount
+StopPropagatedFrom=%i.mount
+[Service]
+Type=oneshot
+Slice=system.slice
+RemainAfterExit=yes
+RuntimeDirectory=flip-mount/%i
+ExecStart=true
+"""
+# Nothing may pull this unit in: beside the stop of a database, it would end that too early. The
+# colon keeps a "$" in the path literal, and the extra field adds the output to flip's log.
+_EVICTOR = """\
+[Unit]
+Description=End the processes that keep %f busy
+DefaultDependencies=no
+StartLimitIntervalSec=0
+CollectMode=inactive-or-failed
+[Service]
+Type=oneshot
+Slice=system.slice
+TimeoutStartSec=15
+LimitNOFILE=65536
+SyslogIdentifier=flip
+SyslogLevel=warning
+LogExtraFields=OBJECT_SYSTEMD_UNIT=flip.service
+ExecStart=:"{python}" -IBm flip.units.mount_guard.evictor %f
+"""
+
+
+def _is_packaged() -> bool:
+    """Return whether this is the package, whose fixed paths always lead to its current runtime."""
+    return Path(__file__).is_relative_to(PACKAGE)
+
+
+def _literal(path: Path) -> str:
+    return str(path).replace("%", "%%")
+
+
+def _lifting_assertion() -> str:
+    hook = Path(guarded_mounts.__file__)
+    if _is_packaged():
+        hook = PACKAGE / "runtimes/library/flip/hooks" / hook.name
+    return f"AssertPathExists=|!{_literal(hook)}"
+
+
+def guard_lines() -> str:
+    """Return the lines that guard a mount, for the section [Unit] of its drop-in."""
+    return _GUARD.format(lifting=_lifting_assertion())
+
+
+def templates() -> dict[Path, str]:
+    """Return the text of the gates and of the evictors."""
+    python = PACKAGE / "bin/python3" if _is_packaged() else Path(sys.executable)
+    return {
+        SYSTEMD / f"{GATE}.service": _GATE,
+        SYSTEMD / f"{EVICTOR}.service": _EVICTOR.format(python=_literal(python)),
+    }
+
+
+def guarded(root: Path) -> frozenset[str]:
+    """Return the mounts whose drop-in has a guard.
+
+    :raises OSError: a drop-in cannot be read.
+    """
+    return _mounts_with(root, _ASSERTION)
+
+
+def intact(root: Path) -> frozenset[str]:
+    """Return the guarded mounts whose guard belongs to this installation, and is complete.
+
+    :raises OSError: a drop-in cannot be read.
+    """
+    own = _mounts_with(root, _lifting_assertion())
+    return frozenset(name for name in own if _is_kept_from_boot(root, name))
+
+
+def _mounts_with(root: Path, line: str) -> frozenset[str]:
+    return frozenset(
+        path.parent.name.removesuffix(".d")
+        for path in (root / SYSTEMD).glob(f"*.mount.d/{DROP_IN}")
+        if line in path.read_text(encoding="utf-8", errors="replace").splitlines()
+    )
+
+
+def _masks(root: Path, mount: str) -> list[Path]:
+    return [root / SYSTEMD / f"{target}.requires" / mount for target in FSTAB_TARGETS]
+
+
+def _is_mask(path: Path) -> bool:
+    return path.is_symlink() and path.readlink() == MASK
+
+
+def _is_kept_from_boot(root: Path, mount: str) -> bool:
+    return all(map(_is_mask, _masks(root, mount)))
+
+
+def keep_from_boot(root: Path, mounts: Collection[str]) -> None:
+    """Mask the requirements of `FSTAB_TARGETS`; a refused mount would end the boot otherwise.
+
+    :raises OSError: a link cannot be made.
+    """
+    for mount in mounts:
+        for link in _masks(root, mount):
+            if not _is_mask(link):
+                link.parent.mkdir(parents=True, exist_ok=True)
+                link.unlink(missing_ok=True)
+                link.symlink_to(MASK)
+
+
+def return_to_boot(root: Path, still_guarded: Collection[str]) -> None:
+    """Undo `keep_from_boot` for all other mounts. A single mask is the administrator's, and stays.
+
+    :raises OSError: a link cannot be deleted.
+    """
+    masked = {link.name for link in (root / SYSTEMD).glob("*.requires/*.mount")}
+    for mount in masked.difference(still_guarded):
+        if _is_kept_from_boot(root, mount):
+            for link in _masks(root, mount):
+                link.unlink()
+                if not any(link.parent.iterdir()):
+                    link.parent.rmdir()
+
+
+def choice() -> bool | None:
+    """Return whether this host is to guard its mounts; None if no choice is known."""
+    with suppress(OSError, ValueError):
+        text = paths.SYSTEM_FILE.with_name(CHOICE).read_text(encoding="utf-8")
+        return _CHOICES.get(text.strip())
+    return None
+
+
+def remember(*, wanted: bool) -> None:
+    """Record the choice, where flip's user can read it.
+
+    :raises OSError: the file cannot be written.
+    """
+    path = paths.SYSTEM_FILE.with_name(CHOICE)
+    path.parent.mkdir(parents=True, exist_ok=True)
+    new = path.with_name(f".{path.name}.new")
+    new.write_text("yes\n" if wanted else "no\n", encoding="utf-8")
+    new.chmod(0o644)
+    new.replace(path)

@@ -1,0 +1,98 @@
+"""The guide's fenced PostgreSQL on a real file system, with flip from the package or from pip."""
+
+import os
+import shutil
+import stat
+
+from hamcrest import assert_that, contains_string, is_not
+
+from flip.hooks.guarded_mounts import gate_of
+from tests.end_to_end.releases import LAST_RELEASE
+from tests.hosts import packages, pip_install
+from tests.hosts.database import MOUNT
+from tests.hosts.machines import output
+from tests.hosts.services import ServiceCase
+
+GATE = gate_of(MOUNT)
+DISK_SIZE = 400 * 2**20  # bytes
+UNITS = "/etc/systemd/system"
+BACKUP = """\
+[Service]
+Type=oneshot
+WorkingDirectory=/srv/db
+ExecStart=tar -cf /var/tmp/db.tar main/PG_VERSION
+[Install]
+WantedBy=multi-user.target
+"""
+# As cron starts a job, which then outlives a stop of cron.
+STUBBORN_JOB = (
+    "systemd-run -p KillMode=process sh -c"
+    """ '(trap "" TERM HUP; cd /srv/db; exec sleep 3000) & exec sleep 3001'"""
+)
+
+
+class GuardedCase(ServiceCase):
+    """The hosts mount ext4 from one loop device. Subclasses say how flip is installed."""
+
+    more_packages = ("openssh-server", "python3-venv")
+
+    def setUp(self):
+        self.set_up_database()
+        for host in self.hosts:
+            host.write(f"{UNITS}/backup.service", BACKUP)
+
+    def add_disk(self):
+        image = self.network.directory / "disk.img"
+        with image.open("wb") as file:
+            file.truncate(DISK_SIZE)
+        output("mkfs.ext4", "-q", image)
+        device = output("losetup", "--find", "--show", image)
+        self.addCleanup(output, "losetup", "--detach", device)  # it waits for the last unmount
+        os.mknod(self.network.shared / "disk", stat.S_IFBLK | 0o600, os.stat(device).st_rdev)
+        return "What=/mnt/disk\nType=ext4"
+
+    def is_active(self, host, unit):
+        return host.attempt(f"systemctl is-active '{unit}'").returncode == 0
+
+    def assert_refused(self, host, unit=MOUNT):
+        """Assert that a unit fails to start, because systemd does not mount the disk."""
+        result = host.attempt(f"systemctl start {unit}")
+        assert_that(result.returncode, is_not(0))
+        assert_that(result.stdout, contains_string("Assertion" if unit == MOUNT else "dependency"))
+
+
+class WithPackage:
+    """Changes the installation of a host that has the package."""
+
+    def downgrade(self, host):
+        shutil.copy(packages.earlier(LAST_RELEASE), self.network.shared / "earlier.deb")
+        host.run("dpkg --install /mnt/earlier.deb")
+
+    def upgrade(self, host):
+        host.run("dpkg --install /mnt/flip-ha.deb")
+
+    def remove(self, host):
+        host.run("dpkg --remove flip-ha")
+
+
+class WithPip:
+    """Installs flip with pip, and changes that installation."""
+
+    def prepare_hosts(self, script):
+        pip_install.install(self.hosts)
+        self.everywhere(script.replace("./flip-ha_*.deb", ""))
+
+    def downgrade(self, host):
+        wheel = packages.earlier_wheel(LAST_RELEASE)
+        shutil.copy(wheel, self.network.shared)
+        self._replace(host, f"/mnt/{wheel.name}")
+
+    def upgrade(self, host):
+        self._replace(host, "/mnt/checkout/wheels/flip-*.whl")
+
+    def remove(self, host):
+        host.run("systemctl stop flip; /opt/flip/bin/pip uninstall --yes flip")
+
+    def _replace(self, host, wheel):
+        host.run(f"/opt/flip/bin/pip install --no-index --no-deps {wheel}")
+        host.run(f"{pip_install.SETUP}; flip restart")
