@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from flip.config import load, paths
+from flip.config import load
 from flip.unit_names import ORDERING_TARGET
 from flip.units import permissions
 from flip.units.mount_guard import guard_files
@@ -26,7 +26,6 @@ class UnitsCase(CommandCase):
         self.systemd = FakeSystemd(self, self.UID)
         self.root = Path(self.mktemp()).absolute()
         self.patch(guard_files, "ROOT", self.root)
-        self.patch(paths, "SYSTEM_FILE", self.root / "etc/flip/flip.json")
 
     def configure(self, *units, data=("x",), **settings):
         """Write a file in which this host is web1, and return its systems."""

@@ -77,8 +77,6 @@ def blocked_units(systemd: Systemd, systems: Sequence[System]) -> Iterator[tuple
 
 def obstacle(systemd: Systemd, mount: str) -> str | None:
     """Return why a guard would do harm or could not work, with the remedy; None if it can."""
-    if mount == "-.mount":
-        return 'it is the root file system; remove it from "units"'
     if len(evictor_of(mount)) > LONGEST_NAME:
         return "its name is too long; choose a shorter mount point"
     if requirer := _boot_requirer(systemd, mount):

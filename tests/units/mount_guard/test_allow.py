@@ -1,0 +1,156 @@
+"""Which mounts `flip allow` guards, and the files with which it does."""
+
+import json
+import os
+import subprocess
+from pathlib import Path
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not, none
+
+from flip.cli import committed
+from flip.config import load
+from flip.hooks import guarded_mounts
+from flip.units import permissions
+from flip.units.mount_guard import guard_files
+from flip.units.permissions import CONTROL, DROP_IN, POLKIT_RULE, SYSTEMD
+from tests.units.mount_guard.case import EVICTOR, GATE, MOUNT, SERVICE, GuardCase
+
+POSTRM = Path(__file__).resolve().parents[3] / "debian/flip-ha.postrm"
+
+
+class ChoiceTests(GuardCase):
+    def test_existing_host_opts_in_and_the_choice_is_remembered(self):
+        self.allow()
+        self.allow("--guard-mounts", "--dry-run")
+        assert_that((self.guarded(), guard_files.choice()), equal_to(([], None)))
+        assert_that(self.allow("--guard-mounts"), contains_string(f"+ guard {MOUNT}"))
+        assert_that(self.allow(), equal_to("No permission changes.\n"))
+        self.configure(SERVICE)
+        self.allow()
+        self.configure("other.mount", exclusive=True)
+        self.allow()
+        assert_that(self.guarded(), equal_to(["other.mount"]))
+
+    def test_opting_out_restores_the_former_files_and_is_remembered(self):
+        self.allow()
+        before = self.paths()
+        self.guard()
+        assert_that(self.allow("--no-guard-mounts"), contains_string(f"- guard {MOUNT}"))
+        self.allow()
+        assert_that((self.paths(), self.guarded()), equal_to((before, [])))
+
+    def test_choice_can_precede_the_configuration(self):
+        self.path.unlink()
+        self.allow("--guard-mounts", MOUNT)
+        assert_that((self.guarded(), guard_files.choice()), equal_to(([], True)))
+
+    def test_invalid_file_fails_the_option_but_leaves_the_guards_otherwise(self):
+        self.guard()
+        self.path.write_text("{")
+        self.allow("--guard-mounts", status=2)
+        self.allow("other.mount")
+        assert_that(self.guarded(), equal_to([MOUNT]))
+
+
+class CoverageTests(GuardCase):
+    def test_only_mounts_that_an_exclusive_system_lists_are_guarded(self):
+        self.guard()
+        self.allow("other.mount")
+        assert_that(self.guarded(), equal_to([MOUNT]))
+        self.configure(MOUNT, SERVICE)
+        self.allow()
+        assert_that(self.guarded(), empty())
+
+    def test_committed_configuration_takes_precedence_over_the_file(self):
+        self.configure(SERVICE, exclusive=True)
+        revision = load(self.path)
+        self.patch(committed, "local_configs", lambda path, file: [revision])
+        self.configure(MOUNT, SERVICE, exclusive=True)
+        self.guard()
+        assert_that(self.guarded(), empty())
+
+    def test_mount_that_is_not_allowed_is_a_failure(self):
+        assert_that(self.allow("--guard-mounts", status=1), contains_string("not allowed"))
+        assert_that(self.guarded(), empty())
+
+    def test_mount_that_the_boot_needs_through_a_different_unit_is_not_guarded(self):
+        self.systemd.set(MOUNT, RequiredBy=f"local-fs.target {SERVICE}")
+        self.guard()
+        self.systemd.set(SERVICE, BoundBy="other.mount")
+        self.systemd.set("other.mount", RequiredBy=f"local-fs.target {SERVICE}")
+        assert_that(self.allow(status=1), contains_string(f"because of {SERVICE}"))
+        assert_that(self.guarded(), empty())
+
+    def test_mount_whose_helpers_could_not_be_named_is_not_guarded(self):
+        self.guard()
+        name = f"{'x' * 238}.mount"
+        self.systemd.install(name)
+        self.configure(name, exclusive=True)
+        assert_that(self.allow(status=1), contains_string(f"{name} is not guarded"))
+
+    def test_helpers_cannot_be_allowed_as_units(self):
+        for name in ("flip-unmount@.service", "flip-unmount@var.service", GATE):
+            self.systemd.install(name)
+            assert_that(self.allow(name, status=1), contains_string("flip's own unit"))
+
+
+class FileTests(GuardCase):
+    def drop_in(self):
+        return (self.root / SYSTEMD / f"{MOUNT}.d" / DROP_IN).read_text().splitlines()
+
+    def test_rule_has_exactly_the_helpers_of_the_guarded_mount(self):
+        self.guard()
+        table = (self.root / POLKIT_RULE).read_text().partition("var units = ")[2].partition(";")[0]
+        expected = {GATE: ["start", "stop"], EVICTOR: ["start"]}
+        assert_that(
+            json.loads(table), equal_to(expected | {MOUNT: [*CONTROL], SERVICE: [*CONTROL]})
+        )
+
+    def test_start_needs_the_gate_while_this_hook_is_installed(self):
+        self.guard()
+        assertions = [line for line in self.drop_in() if line.startswith(("Assert", "Condition"))]
+        gate = "AssertPathExists=|/run/flip-mount/%N"
+        assert_that(assertions, equal_to([gate, f"AssertPathExists=|!{guarded_mounts.__file__}"]))
+
+    def test_mount_that_starts_after_flip_is_guarded_without_a_cycle(self):
+        self.systemd.set(MOUNT, After="flip.service")
+        self.guard()
+        permissions.rewrite(self.root)
+        assert_that(self.guarded(), equal_to([MOUNT]))
+        assert_that(self.drop_in(), is_not(has_item("Before=flip-units.target")))
+
+    def test_fstab_cannot_make_the_boot_require_the_mount(self):
+        self.guard()
+        for target in ("local-fs", "remote-fs"):
+            link = self.root / SYSTEMD / f"{target}.target.requires" / MOUNT
+            assert_that(os.readlink(link), equal_to("/dev/null"))
+
+    def test_gate_opens_for_an_active_mount_only_and_closes_with_the_guard(self):
+        for state, opens in (("inactive", False), ("active", True)):
+            self.systemd.set(MOUNT, ActiveState=state)
+            self.guard()
+            assert_that(f"start {GATE}" in self.systemd.jobs(), equal_to(opens))
+            self.allow("--no-guard-mounts")
+            assert_that(f"stop {GATE}" in self.systemd.jobs(), equal_to(opens))
+
+    def test_upgrade_keeps_the_guard_and_follows_a_moved_installation(self):
+        self.guard()
+        assert_that(permissions.rewrite(self.root), equal_to(False))
+        self.patch(guarded_mounts, "__file__", "/opt/new/guarded_mounts.py")
+        assert_that(guard_files.intact(self.root), empty())
+        assert_that(permissions.rewrite(self.root), equal_to(True))
+        assert_that(guard_files.intact(self.root), equal_to({MOUNT}))
+
+    def test_purge_and_opting_out_leave_only_the_administrators_mask(self):
+        def purge():
+            environ = os.environ | {"DPKG_ROOT": str(self.root)}
+            subprocess.run(["sh", POSTRM, "purge"], env=environ, check=True)
+
+        own = self.root / SYSTEMD / "local-fs.target.requires/other.mount"
+        own.parent.mkdir(parents=True)
+        own.symlink_to("/dev/null")
+        for remove in (lambda: self.allow("--no-guard-mounts"), purge):
+            self.guard()
+            remove()
+            assert_that([path for path in self.paths() if path.is_symlink()], equal_to([own]))
+        assert_that(next(filter(Path.is_file, self.paths()), None), none())

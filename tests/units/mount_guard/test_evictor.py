@@ -1,0 +1,190 @@
+"""The evictor and the warning about an operator's own shell, with real mounts and processes.
+
+Each script is process 1 of its own namespaces, so nothing outside them can be signalled.
+"""
+
+import os
+import subprocess
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+from hamcrest import assert_that, contains_string, equal_to, is_not, none
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+import flip
+from flip.units.mount_guard import evictor
+from tests.required import require
+
+ROOT = Path(flip.__file__).parent.parent
+# `user NAME COMMAND` runs a shell command, which prints a line when it is ready, and then sleeps.
+PRELUDE = """
+top=$PWD
+disk="$top/my disk"
+mkdir "$disk" "$disk"2 other root
+mount --bind "$top" "$top"
+mount --make-rshared "$top"
+user() {
+    mkfifo "$top/$1.ready"
+    sh -c "$2" > "$top/$1.ready" &
+    echo $! > "$top/$1.pid"
+    read -r _ < "$top/$1.ready"
+}
+evict() { (cd /; "$PYTHON" -m flip.units.mount_guard.evictor "$disk") || echo "status $?"; }
+survivors() {
+    for file in "$top"/*.pid; do
+        ! grep -qs '^State:.[^Z]' "/proc/$(cat "$file")/status" ||
+            echo "alive $(basename "$file" .pid)"
+    done
+}
+export disk
+"""
+MOUNT = 'mount -t tmpfs none "$disk"; mkdir "$disk/data"'
+SLEEP = "echo; exec sleep 600"
+IN_DISK = f"""user shell 'cd "$disk"; {SLEEP}'"""
+BIND_SOCKET = (
+    "import os, socket, time; held = socket.socket(socket.AF_UNIX);"
+    " held.bind(os.environ['disk'] + '/s'); print(flush=True); time.sleep(600)"
+)
+WARN = (
+    "from pathlib import Path; from flip.cli import main;"
+    " from flip.units.mount_guard import guard_files;"
+    " from flip.unit_names import escape; import os, sys;"
+    " guard_files.guarded = lambda root: {escape(os.environ['guarded'][1:]) + '.mount'};"
+    " main([*sys.argv[1:], '--socket=/nonexistent'])"
+)
+
+
+class NamespaceCase(SynchronousTestCase):
+    def run_script(self, script):
+        """Return what a script prints."""
+        require("unshare")
+        as_root = ["--map-root-user"] if os.geteuid() else []
+        unshare = [
+            "unshare",
+            *as_root,
+            "--mount",
+            "--pid",
+            "--fork",
+            "--kill-child",
+            "--mount-proc",
+        ]
+        if subprocess.run([*unshare, "true"], capture_output=True).returncode:
+            raise SkipTest("this user cannot create namespaces")
+        # The path of a Unix socket must be short.
+        start = "mount -t tmpfs none /mnt; cd /mnt"
+        programs = {"PYTHON": sys.executable, "BIND_SOCKET": BIND_SOCKET, "WARN": WARN}
+        result = subprocess.run(
+            [*unshare, "sh", "-ec", f"{start}\n{PRELUDE}\n{script}"],
+            env=os.environ | programs | {"PYTHONPATH": str(ROOT)},
+            stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            timeout=120,
+        )
+        assert_that(result.returncode, equal_to(0), result.stdout)
+        return result.stdout
+
+    def survivors(self, output):
+        return {line.split()[1] for line in output.splitlines() if line.startswith("alive ")}
+
+
+class EvictionTests(NamespaceCase):
+    def test_every_kind_of_user_is_named_and_ended_and_nobody_else(self):
+        output = self.run_script(f"""
+            user covered 'cd "$disk"; {SLEEP}'
+            {MOUNT}; cp /bin/sh "$disk/shell"; touch "$disk/file"
+            mount --bind "$disk/data" other
+            user stubborn 'trap "" TERM HUP; cd "$disk/data"; {SLEEP}'
+            user reader 'exec < "$disk/file"; {SLEEP}'
+            user program 'exec "$disk/shell" -c "echo; kill -STOP \\$\\$"'
+            user socket 'exec "$PYTHON" -c "$BIND_SOCKET"'
+            user sandboxed 'exec unshare -m --propagation slave sh -c "cd \\"$disk\\"; {SLEEP}"'
+            user private 'exec unshare -m sh -c "cd \\"$disk\\"; {SLEEP}"'
+            user bound 'cd other; {SLEEP}'
+            user prefix 'cd "$disk"2; {SLEEP}'
+            evict; survivors; umount "$disk"
+        """)
+        assert_that(self.survivors(output), equal_to({"covered", "private", "bound", "prefix"}))
+        assert_that(output.count(", which keeps /mnt/my disk busy"), equal_to(5), output)
+        assert_that(output, contains_string("(shell)"))
+
+    def test_user_has_time_to_clean_up(self):
+        output = self.run_script(f"""
+            {MOUNT}; mkfifo idle
+            user job 'cd "$disk"; trap "" HUP; trap "sleep 0.2; echo clean >&2; exit" TERM
+                echo; read -r _ <> /mnt/idle'
+            evict
+        """)
+        assert_that(output, contains_string("clean\n"))
+
+    def test_nobody_is_signalled_unless_that_frees_the_mount(self):
+        for situation, reason in {
+            f'{MOUNT}; {IN_DISK}; cd "$disk"': "process 1 (sh)",
+            f'{MOUNT}; {IN_DISK}; mount -t tmpfs none "$disk/data"': "data is still mounted",
+            IN_DISK: "",  # it is not mounted
+        }.items():
+            output = self.run_script(f"{situation}; evict; survivors")
+            assert_that(self.survivors(output), equal_to({"shell"}), output)
+            assert_that(output, contains_string(reason))
+            assert_that("status 1" in output, equal_to(bool(reason)))
+
+
+class SparedTests(SynchronousTestCase):
+    def reason(self, group, name="sh", parent=7, arguments=()):
+        process = SimpleNamespace(
+            pid=99,
+            control_group=lambda: group,
+            name=lambda: name,
+            parent=lambda: parent,
+            arguments=lambda: arguments,
+        )
+        return evictor._reason_to_spare(process, {"db.service", "worker@.service"})
+
+    def test_what_flip_and_the_host_depend_on_is_spared(self):
+        services = ("flip", "system-flip.slice/flip@a", "dbus", "dbus-broker", "polkit")
+        groups = [f"/system.slice/{name}.service" for name in (*services, "systemd-logind")]
+        groups += ["/init.scope", "/system.slice/systemd-udevd.service/udev"]
+        groups += ["/user.slice/user-0.slice/user@0.service/init.scope"]
+        for group in groups:
+            assert_that(self.reason(group), equal_to("is never ended"), group)
+        for details in (
+            {"name": "sshd", "parent": 1},
+            {"name": "flip-guard"},
+            {"arguments": ["python3", "/opt/flip/bin/twistd", "-n", "flip"]},
+        ):
+            assert_that(self.reason("/", **details), equal_to("is never ended"))
+
+    def test_unit_that_flip_stops_by_itself_is_spared(self):
+        for unit in ("db.service", "worker@x.service"):
+            assert_that(self.reason(f"/system.slice/{unit}"), contains_string(f"stopped {unit}"))
+
+    def test_similar_processes_are_not_spared(self):
+        for group in (
+            "/system.slice/flipper.service",
+            "/user.slice/user-5.slice/user@5.service/session.slice/dbus.service",
+            "/machine.slice/systemd-nspawn@a.service/payload/init.scope",
+        ):
+            assert_that(self.reason(group), none(), group)
+        assert_that(self.reason("/system.slice/ssh.service", "sshd"), none())  # a session
+
+
+class OwnShellTests(NamespaceCase):
+    def printed(self, shell, words, guarded='"$disk"'):
+        command = f'(cd /; guarded={guarded} "$PYTHON" -c "$WARN" {words})'
+        return self.run_script(f"{MOUNT}; (cd {shell}; {command}; true)")
+
+    def test_command_warns_first_if_an_outer_shell_is_in_the_mount(self):
+        first_line = self.printed('"$disk/data"', "drain").splitlines()[0]
+        assert_that(first_line, contains_string("uses /mnt/my disk. If 'flip drain'"))
+
+    def test_no_warning_otherwise(self):
+        for output in (
+            self.printed("/", "drain"),
+            self.printed('"$disk"', "drain", guarded="/srv"),
+            self.printed('"$disk"', "status"),
+            self.printed('"$disk"', "revert --dry-run"),
+        ):
+            assert_that(output, is_not(contains_string("warning")))
+            assert_that(output, contains_string("/nonexistent"))

@@ -1,0 +1,111 @@
+"""What `flip check`, the review of a change and a node say about the guards of a host."""
+
+from hamcrest import (
+    assert_that,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_key,
+    is_not,
+)
+
+from flip.config import load
+from flip.consensus.host import LocalHost
+from flip.reconfiguration.inspection import unusable_units
+from flip.simulation.host import SimulatedHost
+from flip.units.findings import Survey
+from flip.units.hazards import hazards
+from flip.units.permissions import SYSTEMD
+from flip.units.systemd import Systemd
+from tests.cluster.unit_watch_case import UNIT, UnitWatchCase
+from tests.units.mount_guard.case import GATE, MOUNT, SERVICE, GuardCase
+
+BLOCKED = f'{SERVICE} starts {MOUNT}, which is guarded, but not in "units"'
+
+
+class CheckTests(GuardCase):
+    def check(self):
+        return self.command("check", "--json")
+
+    def test_guard_is_suggested_until_a_choice_is_made(self):
+        self.allow()
+        assert_that(self.check(), contains_string("flip allow --guard-mounts"))
+        for option in ("--no-guard-mounts", "--guard-mounts"):
+            self.allow(option)
+            assert_that(self.check(), is_not(contains_string(f"{MOUNT} ")))
+
+    def test_guards_that_do_not_match_the_configuration_are_named(self):
+        self.guard()
+        self.configure("other.mount", exclusive=True)
+        assert_that(self.check(), contains_string("other.mount is not guarded yet"))
+        assert_that(self.check(), contains_string(f"{MOUNT} is guarded, but no exclusive system"))
+
+    def test_gate_does_not_count_as_a_slow_stop(self):
+        self.guard()
+        self.systemd.set(MOUNT, ConsistsOf=GATE)
+        self.systemd.set(GATE, TimeoutStopUSec="1min 30s")
+        assert_that(hazards(Systemd(), self.configure(MOUNT, exclusive=True)), empty())
+
+
+class NodeTests(GuardCase):
+    def survey(self, *units):
+        return LocalHost(str(self.path)).units(self.configure(*units, exclusive=True), True)
+
+    def objections(self, before, after):
+        configs = []
+        for units in (before, after):
+            self.configure(*units, exclusive=True)
+            configs.append(load(self.path))
+        return unusable_units(LocalHost(str(self.path)), *configs)
+
+    def test_change_that_leaves_a_guarded_mount_required_but_unlisted_is_refused(self):
+        assert_that(self.objections([MOUNT, SERVICE], [SERVICE]), empty())
+        self.configure(MOUNT, SERVICE, exclusive=True)
+        self.guard()
+        for before in ([MOUNT, SERVICE], ["other.mount"]):
+            assert_that(
+                self.objections(before, [SERVICE]), contains_exactly(contains_string(BLOCKED))
+            )
+
+    def test_other_changes_are_accepted(self):
+        self.guard()
+        for before, after in (
+            ([MOUNT], [MOUNT, SERVICE]),
+            ([MOUNT, SERVICE], ["other.mount"]),
+            ([SERVICE], [SERVICE, "other.mount"]),  # the fault is not new
+        ):
+            assert_that(self.objections(before, after), empty())
+
+    def test_node_that_has_missed_the_review_finds_the_fault(self):
+        self.guard()
+        assert_that(self.survey(SERVICE).faults[SERVICE].message, equal_to(BLOCKED))
+
+    def test_survey_names_the_guards_that_are_wanted_but_missing_or_incomplete(self):
+        assert_that(self.survey(MOUNT).unguarded, empty())
+        self.guard()
+        assert_that(self.survey(MOUNT, "other.mount").unguarded, equal_to({"other.mount"}))
+        (self.root / SYSTEMD / "local-fs.target.requires" / MOUNT).unlink()
+        assert_that(self.survey(MOUNT).unguarded, equal_to({MOUNT}))
+
+
+class AlarmTests(UnitWatchCase):
+    def test_missing_guard_raises_an_alarm_and_moves_nothing(self):
+        unguarded = {UNIT}
+        real = SimulatedHost.units
+
+        def units(host, *arguments):
+            return real(host, *arguments)._replace(unguarded=frozenset(unguarded))
+
+        self.patch(SimulatedHost, "units", units)
+        world = self.serving()
+        world.run_until(lambda: "mount-unguarded" in self.alarms("n0"), 30)
+        watch = self.node("n0").parts.units
+        memory = watch.memory()
+        watch._survey = Survey()
+        watch.resume(memory)
+        assert_that([alarm.code for alarm in watch.alarms()], equal_to(["mount-unguarded"]))
+        unguarded.clear()
+        world.run(30)
+        assert_that(self.alarms("n0"), is_not(has_key("mount-unguarded")))
+        assert_that(self.owners(), equal_to(["n0"]))

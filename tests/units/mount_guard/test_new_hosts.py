@@ -1,0 +1,92 @@
+"""The guard on the hosts of `flip init` and `flip join`."""
+
+import io
+import json
+import os
+import subprocess
+import sys
+
+from hamcrest import assert_that, contains_string, equal_to, none
+
+from flip.cli.installation import init, invitation, private_files
+from flip.config import paths
+from flip.hooks import units
+from flip.units.mount_guard import guard_files
+from tests.cli.invite_case import InviteCase
+from tests.end_to_end.releases import LAST_RELEASE, installed_release
+from tests.units.mount_guard.case import MOUNT, GuardCase
+
+NODES = ["--node=a=127.0.0.1", "--node=b=127.0.0.2", "--node=c=127.0.0.3"]
+JOINING = {"id": "a", "key": "0123456789abcdefghij", "servers": {"a": {"ip": "127.0.0.1"}}}
+
+
+class NewHostTests(GuardCase):
+    def setUp(self):
+        super().setUp()
+        self.patch(units, "BOOTED", os.curdir)
+        self.patch(private_files, "service_group", os.getegid)
+        self.patch(paths.Paths, "_state_dir", lambda _: self.root / "state")
+        self.patch(init, "identify", lambda servers: "a")
+        self.choice = paths.SYSTEM_FILE.with_name(guard_files.CHOICE)
+
+    def init(self, *words):
+        status = self.flip("init", *NODES, f"--unit={MOUNT}", *words)
+        assert_that(status, equal_to(0), self.err.getvalue())
+
+    def join(self, guard_mounts):
+        line = invitation.write(JOINING, guard_mounts=guard_mounts)
+        self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(line.encode())))
+        assert_that(self.flip("join"), equal_to(0), self.err.getvalue())
+        assert_that(json.loads(paths.SYSTEM_FILE.read_text()), equal_to(JOINING))
+
+    def test_new_cluster_is_guarded(self):
+        self.init()
+        assert_that((self.guarded(), guard_files.choice()), equal_to(([MOUNT], True)))
+
+    def test_init_keeps_an_earlier_choice(self):
+        guard_files.remember(wanted=False)
+        self.init()
+        assert_that((self.guarded(), guard_files.choice()), equal_to(([], False)))
+
+    def test_repeated_command_does_not_opt_an_existing_host_in(self):
+        for command in (self.init, lambda: self.join(True)):
+            command()
+            self.choice.unlink()
+            command()
+            assert_that(guard_files.choice(), none())
+            paths.SYSTEM_FILE.unlink()
+
+    def test_init_in_a_different_directory_only_gives_advice(self):
+        self.init(f"--directory={self.mktemp()}")
+        assert_that(guard_files.choice(), none())
+        assert_that(self.err.getvalue(), contains_string("--guard-mounts"))
+
+    def test_joining_host_gets_the_choice_of_the_inviting_one(self):
+        for choice in (None, True, False):
+            self.join(choice)
+            assert_that(guard_files.choice(), equal_to(choice))
+            paths.SYSTEM_FILE.unlink()
+            self.choice.unlink(missing_ok=True)
+
+
+class InvitationTests(InviteCase):
+    def test_invitation_has_the_choice(self):
+        self.write()
+        guard_files.remember(wanted=True)
+        for options in ((), ("--local-settings",)):
+            assert_that(self.invite("flip1", *options), equal_to(0), self.err.getvalue())
+            assert_that(self.invited()[invitation.GUARD_MOUNTS], equal_to(True))
+
+    def test_last_release_ignores_the_choice(self):
+        script = (
+            "import json, sys; from flip.cli.installation import invitation;"
+            " print(json.dumps(invitation.read(sys.stdin.buffer)))"
+        )
+        for extension in ({}, {"key_file": True}):
+            printed = subprocess.check_output(
+                [sys.executable, "-P", "-c", script],
+                input=invitation.write(JOINING, extension, guard_mounts=True),
+                env={"PYTHONPATH": str(installed_release(LAST_RELEASE))},
+                text=True,
+            )
+            assert_that(json.loads(printed), equal_to(JOINING | extension))
