@@ -41,6 +41,7 @@ from flip.reconciler.changes.lease_barriers import LeaseBarriers
 from flip.reconciler.changes.orphaned import OrphanedResources
 from flip.reconciler.changes.outgoing_systems import interim, outlives
 from flip.reconciler.changes.overlap import Overlap
+from flip.reconciler.changes.shared_services import SharedServices
 from flip.reconciler.changes.succession import Succession
 from flip.reconciler.cluster.cluster_view import (
     SERVING,
@@ -169,6 +170,8 @@ class Reconciler:
         self.cluster_view.add_obstacle(
             self.former_holders.obstacle, self.former_holders.concerns, always=True
         )
+        self._shared = SharedServices(self.systems, self.orphaned)
+        self.cluster_view.add_obstacle(self._shared.obstacle, self._shared.concerns, always=True)
         self.mismatch = MismatchWatch(config, clock, self.cluster_view, journal, self._mark_all)
         self.config_mismatch = ConfigMismatchAlarm(
             config, clock, self.cluster_view, journal, watch=self.mismatch
@@ -258,6 +261,7 @@ class Reconciler:
         self.pauses.switch({system.name: system for system in listed})
         self.roles.switch(config)
         self._overlap.switch(hooks)
+        self._shared.switch()
         self._succession.switch(config)
         self.relay_watch.switch(config)
         self._reannouncer.switch(config)
@@ -296,6 +300,7 @@ class Reconciler:
                 adopt = ticket is not None and name not in ticket.unsure
                 system.remember(recorded[name], complete=self._journal.clean, adopt=adopt)
         # These parts start from the restored claims and records.
+        self._shared.switch()
         self.roles.switch(self._config)
         self.failback.start(ticket.eligible if ticket else ())
         for name, system in self.systems.items():
@@ -323,6 +328,7 @@ class Reconciler:
             "pauses": self.pauses,
             "roles": self.roles,
             "former holders": self.former_holders,
+            "shared services": self._shared,
             **{f"quarantine {name}": system.quarantine for name, system in self.systems.items()},
             **{f"starts {name}": system.starts for name, system in self.systems.items()},
         }
@@ -599,6 +605,7 @@ class Reconciler:
             system.update(self.readiness, self.eligibility.state(name), giving_way)
         self._reannouncer.announce_conflicts()
         self._overlap.mark()
+        self._shared.update()
         if self.readiness.open:
             self._succession.mark()
             if self.cluster_view.ranks.planning():  # no present peer has a newer configuration

@@ -90,6 +90,7 @@ FIRST_TIER = (
     "tests.cluster.test_quorum_outages",
     "tests.cluster.test_reload",
     "tests.cluster.test_restart",
+    "tests.cluster.test_shared_services",
     "tests.cluster.test_shutdown",
     "tests.cluster.test_standby_reports",
     "tests.cluster.test_state_hooks",

@@ -160,6 +160,7 @@ class OrphanedResources:
         self.hook_began = None
         if self._left:
             self._timers.start(pause(self._rounds), self.act)
+            self._scheduler.ask()  # a failure ends the waits of `SharedServices`
 
     def _try_release(self, held: Held) -> Deferred[None]:
         """Run `_release`, and count an unexpected exception as a failure of this data point.

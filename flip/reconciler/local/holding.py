@@ -354,7 +354,7 @@ class Holding:
         self.misses = 0
 
     def need_repair(self, repair: ServiceRepair) -> None:
-        """Record the remedy for a failed verification."""
+        """Record the remedy for a service that has failed, or may have been stopped."""
         self.repair = repair
 
     def lose(self, reason: str) -> None:

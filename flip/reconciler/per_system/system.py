@@ -51,7 +51,7 @@ from flip.reconciler.local.hook_queue import (
     stuck_after,
 )
 from flip.reconciler.local.point_changes import ended_by_barrier
-from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.resource_table import Holding, ResourceTable, ServiceRepair
 from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.per_system.attempts import Attempts, RunTimes
 from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck
@@ -336,6 +336,25 @@ class SystemReconciler:
             if holding is not None and (holding.phase is Phase.HELD or holding.running == "alive"):
                 holding.announce_again()
                 self.mark((datum,))
+
+    def expect_stop(self, expected: bool) -> None:
+        """Note whether the `down` of a former data point may be stopping the service."""
+        self._verifier.expects_stop = expected
+
+    def start_service(self, datum: str) -> bool:
+        """Run the whole `alive` of a claimed data point again; return False if that must wait.
+
+        It waits for the end of a pause, and for any other `alive`: one that is running would clear
+        the request, and one that is due must not be delayed, because it may restore the VIPs.
+        """
+        holding = self.holdings[datum]
+        has_other_alive = holding.again or holding.running == "alive"
+        if has_other_alive or self._resource_table.paused:
+            return False
+        self._verifier.end(datum)
+        holding.need_repair(ServiceRepair.START)
+        self.announce((datum,))
+        return True
 
     def voted_down(self) -> None:
         """Note that peers have taken this node for down, and may have acquired its VIPs."""

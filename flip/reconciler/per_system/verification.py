@@ -83,6 +83,7 @@ class Verification:
 
     :param runner: runs the hook, even in exclusive systems, because it has no lease deadline.
     :param unit_query: queries systemd; without it, a hook checks the units of each data point.
+    :ivar expects_stop: a change may be stopping the service, so a loss begins no quarantine.
     """
 
     def __init__(
@@ -97,6 +98,7 @@ class Verification:
         unit_query: UnitQuery | None = None,
     ) -> None:
         self.starts = Starts(resource_table, clock, scheduler)
+        self.expects_stop = False
         self._resource_table = resource_table
         self._clock = clock
         self._scheduler = scheduler
@@ -297,7 +299,8 @@ class Verification:
         """Verify a held data point, and schedule `alive` if it is missing."""
         if await self._verify(datum, holding) is False:
             holding.found_missing()
-            self._quarantine.lost(datum, self._failing_for(datum, holding))
+            if not self.expects_stop:
+                self._quarantine.lost(datum, self._failing_for(datum, holding))
 
     def _failing_for(self, datum: str, holding: Holding) -> float:
         """Return the seconds for which a missing data point has failed every verification."""
