@@ -22,7 +22,7 @@ FILES_UNITS = {
     FILES: "[Mount]\nWhat=/srv/source\nWhere=/srv/my $files-1\nOptions=bind\n",
     "files.service": f"[Unit]\nRequires={FILES}\nAfter={FILES}\n[Service]\nExecStart=sleep 3000\n",
 }
-SSHD_IN_MOUNT = "[Service]\nExecStart=\nExecStart=sh -c 'cd /srv/db; exec /usr/sbin/sshd -D'\n"
+SSHD_IN_MOUNT = "[Service]\nExecStart=\nExecStart=/usr/sbin/sshd -D -E /srv/db/sshd.log\n"
 PYTHON = "python3 -c 'import ctypes, os, socket, time; {}; time.sleep(3000)'"
 # What `systemd-run` starts as each unit.
 USERS = {
@@ -65,8 +65,12 @@ class Scenarios:
             owner.run("systemctl unmask --runtime flip; systemctl start flip")
         with self.disturbance("a start by hand"):
             self.start_by_hand(standby)
-        standby.run("rm -r /run/flip; systemctl restart flip")
-        self.move("flip move after the loss of /run/flip", standby)
+        with self.disturbance("flip move after the loss of /run/flip") as owner:
+            standby = self.standby()
+            standby.run("rm -r /run/flip")
+            owner.run(f"flip move service {standby}")
+            assert_that(self.owner(), equal_to(standby))
+            standby.run("systemctl restart flip")  # which restores its control socket
 
     def start_by_hand(self, host):
         start, stop = manual.blocks("guides/services.md", "Start the service by hand")
