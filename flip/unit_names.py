@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 LONGEST_NAME = 255  # bytes; systemd's limit
-# An argument of `flip.hooks.units`: before the unit names, it makes `alive` stop them first.
+# An argument of `flip.hooks.units`: it makes `alive` first stop the units that follow it.
 RESTART = "--restart"
 BETWEEN_RUNS = 3  # the exit status of a check whose unit has not failed, but is not active either
 ORDERING_TARGET = "flip-units.target"  # starts after the units and before flip; see `flip allow`

@@ -218,11 +218,13 @@ def handle(event: str, datum: str, arguments: list[str]) -> Steps[None]:
     """Handle `alive`, `down` or `check`; raise `HookError` on failure.
 
     :param datum: the data point, which becomes the instance name of each template.
-    :param arguments: the units in start order. If `RESTART` is among them, they are stopped first.
+    :param arguments: the units in start order. Those after `RESTART` are stopped first.
     """
     names = [instance(unit, datum) for unit in arguments if unit != RESTART]
-    if event == "down" or RESTART in arguments:
+    if event == "down":
         yield from stop(names)
+    elif RESTART in arguments:
+        yield from stop(names[arguments.index(RESTART) :])
     if event == "alive":
         yield from start(names)
     elif event != "down":  # "check"

@@ -44,6 +44,8 @@ class CommandLineCase(ConsensusCase, CommandCase):
         further = {"move": node.move_command.commit, "move-progress": node.move_command.progress}
         further |= {"apply": node.config_commands.apply, "config": node.config_commands.config}
         further["drop-key"] = node.config_commands.drop_key
+        further["set-disabled"] = node.disable_command.commit
+        further["disabled-progress"] = node.disable_command.progress
         further["plan"] = node.config_commands.plan
         known = commands(node, node.file_watch.reload, further)
         maybeDeferred(known[command], request).addBoth(results.append)

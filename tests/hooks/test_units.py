@@ -43,6 +43,11 @@ class HookTests(SynchronousTestCase):
         self.activate()
         assert_that(self.hook("alive", RESTART, *STACK), equal_to((0, STOPS + STARTS)))
 
+    def test_restart_spares_the_units_before_the_option(self):
+        self.activate()
+        jobs = [*STOPS[:2], *STARTS[1:]]
+        assert_that(self.hook("alive", STACK[0], RESTART, *STACK[1:]), equal_to((0, jobs)))
+
     def test_start_cancels_the_restart_delay_but_joins_a_running_start(self):
         for job, jobs in (("", ["stop c.service"]), (7, [])):
             self.activate()

@@ -98,6 +98,7 @@ FIRST_TIER = (
     "tests.cluster.test_unit_watch",
     "tests.cluster.test_verdict.ServiceTests",
     "tests.cluster.test_vip_first",
+    "tests.cluster.test_way_back",
     "tests.monitoring.test_status_types",
     "tests.reconfiguration.test_edits",
     # The invariants notice planted faults.

@@ -108,6 +108,10 @@ class Holding:
 
     :ivar intact: this run has seen the service start, or stop for a restart, and has neither found
         a fault nor begun to start or stop it since.
+    :ivar half_stopped: a release of the intact service has begun, and no start has since. Whatever
+        that release has left running had its VIPs when it started.
+    :ivar first_start: a start began while it was fresh, and none has succeeded. Unlike `fresh`,
+        this outlasts a failed attempt.
     """
 
     # Programs pass these by position, so new fields go last.
@@ -141,6 +145,8 @@ class Holding:
     lost: bool = False
     relapse: str | None = None
     intact: bool = False
+    half_stopped: bool = False
+    first_start: bool = False
 
     @property
     def published(self) -> Phase | None:
@@ -215,6 +221,7 @@ class Holding:
     def announced(self) -> None:
         """Record that `alive` has left nothing to adopt or to repair."""
         self.intact = True
+        self.first_start = False
         self.unadopted = None
         self.repair = ServiceRepair.NONE
         self.adopted = False
@@ -291,7 +298,16 @@ class Holding:
         self.repair = ServiceRepair.NONE
 
     def disturb_service(self) -> None:
-        """Record that a hook is about to start or stop the service."""
+        """Record that a hook is about to start the service."""
+        self.intact = False
+        self.half_stopped = False
+        if self.fresh:
+            self.first_start = True
+
+    def begin_service_stop(self) -> None:
+        """Record that a release is about to stop the service, or to try that again."""
+        if self.intact:
+            self.half_stopped = True
         self.intact = False
 
     def service_stopped(self) -> None:

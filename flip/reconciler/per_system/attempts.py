@@ -232,11 +232,15 @@ def _needed(alive: HookCall, holding: Holding) -> HookCall | None:
     return alive
 
 
-def restarting(hook: Hook) -> Hook:
-    """Return an `alive` hook that restarts its units instead of starting them."""
+def restarting(hook: Hook, spared: int = 0) -> Hook:
+    """Return an `alive` hook that restarts its units instead of starting them.
+
+    :param spared: the number of units at the beginning that it only starts.
+    """
     if RESTART in hook.units:
         return hook
-    program = hook.program._replace(arguments=(RESTART, *hook.units))
+    arguments = (*hook.units[:spared], RESTART, *hook.units[spared:])
+    program = hook.program._replace(arguments=arguments)
     if hook.provided:
         return hook._replace(service=program)  # the provider still maintains the VIPs
     return program

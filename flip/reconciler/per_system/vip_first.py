@@ -4,6 +4,9 @@ A start adds the VIPs, which first arms a fence, and then starts the service. It
 the VIPs were present throughout, and removes them otherwise. A service that may be running without
 its VIPs is restarted. Their absence is the only record of that, so it also survives a crash.
 
+That restart must not need what a release has just failed to do, or an operator could not take the
+release back. So it spares mounts, which stay busy for as long as any process uses them.
+
 Only a planned stop (`flip.reconciler.per_system.planned_stops`) removes the VIPs last. Every other
 release has the default order (`flip.programs.services`), so the journal need not know of the
 setting.
@@ -11,8 +14,9 @@ setting.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 
 from twisted.internet.defer import CancelledError, Deferred
 
@@ -22,6 +26,8 @@ from flip.programs.runner import Runner
 from flip.reconciler.local.resource_table import Holding, ResourceTable
 from flip.reconciler.per_system.attempts import StartService, VipsLost, attempt, restarting
 from flip.wire.claims import Phase
+
+MOUNT_TYPES = (".mount", ".automount")
 
 _Result = HookResult | HookFailed
 
@@ -72,7 +78,7 @@ class VipFirst:
         """Run a `down` as a `Runner` does; the VIPs go last if it is a planned stop."""
         holding = self.table.holdings[call.datum]
         was_intact = holding.intact
-        holding.disturb_service()
+        holding.begin_service_stop()
         if was_intact and self.applies(call) and self.is_planned(call.datum):
             return Deferred.fromCoroutine(self._stop(call, holding))
         return self.runner.run(call)
@@ -101,7 +107,8 @@ class VipFirst:
         if in_doubt and await self._check(call, "check") is not None:
             if not call.hook.units:
                 return await self._stop_for_restart(call.datum, holding)
-            call = call._replace(hook=restarting(call.hook))
+            spared = _count_spared(call.hook.units, holding)
+            call = call._replace(hook=restarting(call.hook, spared))
         # If a change of `alive` is the only reason to run it, its failure must cause no outage.
         is_serving = holding.phase is Phase.HELD and not holding.missing
         holding.disturb_service()
@@ -119,10 +126,13 @@ class VipFirst:
     async def _stop_for_restart(self, datum: str, holding: Holding) -> HookFailed:
         """Stop a service that has hooks, and return the failure.
 
-        :raises CancelledError: it has stopped, which may have outlasted the decision to start it.
+        If a release is being taken back, its `down` may well fail again. `alive` then runs anyway,
+        as it does without `vip_first`.
+
+        :raises CancelledError: `alive` may run, but the stop may have outlasted that decision.
         """
         stopped = await attempt(self.runner, self.table.down(datum, holding).partial_stop)
-        if isinstance(stopped, HookFailed):
+        if isinstance(stopped, HookFailed) and not holding.half_stopped:
             return HookFailed(f"cannot stop the service for a restart: {stopped.details}")
         holding.service_stopped()
         raise CancelledError()
@@ -165,3 +175,18 @@ class VipFirst:
 
     def _remove_vips(self, datum: str, holding: Holding) -> Deferred[_Result]:
         return attempt(self.provider, self.table.down(datum, holding).without_service)
+
+
+def _count_spared(units: Sequence[str], holding: Holding) -> int:
+    """Return how many units at the beginning need no restart, although the VIPs were absent."""
+    if holding.fresh or holding.first_start:
+        return 0  # a mount that flip has not started may have missed the last owner's writes
+    if holding.half_stopped:
+        # What lies below a mount, such as a volume, cannot stop before it.
+        mounts = (count for count, unit in enumerate(units, start=1) if _is_mount(unit))
+        return max(mounts, default=0)
+    return len(list(takewhile(_is_mount, units)))
+
+
+def _is_mount(unit: str) -> bool:
+    return unit.endswith(MOUNT_TYPES)
