@@ -1,4 +1,4 @@
-"""Finds out what this host still runs of some systems, for ``flip disable`` and ``flip enable``.
+"""Finds out what this host still runs of some systems, for ``flip disable``, ``enable`` and ``move``.
 
 Gossip does not suffice: it lacks hooks without a claim, and shows a stray unit only after two
 periodic surveys.
@@ -44,7 +44,7 @@ async def local_activity(
             unreleased=len(data),
             awaited=next(_awaited(parts, name), ""),
             failure=next(_failures(parts, name), ""),
-            strays=_strays(systems[name], survey, data) if name in systems else (),
+            strays=_strays(parts, systems[name], survey, data) if name in systems else (),
             unmanaged=tuple(sorted(datum for system, datum in unmanaged if system == name)),
         )
         for name, data in unreleased.items()
@@ -92,9 +92,14 @@ def _failures(parts: NodeParts, name: str) -> Iterator[str]:
             yield alarm.message
 
 
-def _strays(system: System, survey: Survey, unreleased: set[str]) -> tuple[str, ...] | None:
+def _strays(
+    parts: NodeParts, system: System, survey: Survey, unreleased: set[str]
+) -> tuple[str, ...] | None:
+    """Return the running units that no node on this host accounts for; None if unknown."""
     if survey.running is None:
         return None
     released = (datum for datum in system.data if datum not in unreleased)
-    units = (instance(unit, datum) for datum in released for unit in system.units)
+    cohosts = parts.reconciler.cluster_view.cohosts
+    unclaimed = (datum for datum in released if not cohosts.serve(system.name, datum))
+    units = (instance(unit, datum) for datum in unclaimed for unit in system.units)
     return tuple(unit for unit in units if unit in survey.running)

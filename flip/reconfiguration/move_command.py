@@ -1,7 +1,8 @@
 """The node's side of ``flip move``: commits a move, and reports its progress.
 
 A move is a change of the configuration (`move_edit.py`) that is reviewed and committed like any
-other. The command then polls `progress` until the target serves the data points.
+other. The command then polls `progress` until the target serves the data points, and no other host
+runs their units.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 
 from flip.abbreviation import few
 from flip.config.build import layout
@@ -39,6 +40,7 @@ from flip.reconfiguration.config_commands import (
     ConfigCommands,
 )
 from flip.reconfiguration.move_edit import Selection, edit, owners, select
+from flip.reconfiguration.move_strays import find_strays
 from flip.wire.claims import Phase
 from flip.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause, is_silent
 from flip.wire.messages import MANUAL_FAILBACK, Record, active_revision
@@ -176,10 +178,11 @@ class MoveCommand:
                 " 'flip status' there."
             )
 
-    def progress(self, request: Mapping[str, Any]) -> Answer:
+    def progress(self, request: Mapping[str, Any]) -> Deferred[Answer]:
         """Return the `flip.cli.progress.Progress` of the move of `data` in `system` to `target`.
 
         The request's `revision` is the one that has committed the move, `waited` seconds ago.
+        If the move fails only because other hosts run its units, the result also has `strays`.
         """
         data = request.get("data")
         revision = request.get("revision")
@@ -196,12 +199,22 @@ class MoveCommand:
         since = node.clock.seconds() - waited if "waited" in request else -math.inf
         state, text = progress(node, selection, target, revision, waited, since)
         system = node.config.systems.get(selection.system)
-        return {
+        answer = {
             "state": state,
             "text": text,
             "steps": _handover(node, selection, target, since=-math.inf).steps,
             "allowance": 0.0 if system is None else step_allowance(system),
         }
+        if state != SERVED or system is None or not system.units:
+            return succeed(answer)
+        return Deferred.fromCoroutine(self._unless_strays(answer, selection, target))
+
+    async def _unless_strays(self, served: Answer, selection: Selection, target: str) -> Answer:
+        """Return the progress of a move whose target serves; a failure if it is not alone."""
+        strays = await find_strays(self._node.parts, self._changes.consensus, selection, target)
+        if strays.units:
+            return served | {"state": FAILED, "text": strays.describe(), "strays": strays.units}
+        return served | {"text": served["text"] + strays.caveat}
 
 
 def _selected(current: Revision, name: str, within: str | None) -> Selection:

@@ -20,6 +20,13 @@ class FailedStopCase(CommandLineCase):
         self.service(settings)
         self.fault(f"fail-stop n0/{MOUNT}", 0)
 
+    def on(self, id, line):
+        """Run a command, and forget the output of earlier ones."""
+        for stream in (self.out, self.err):
+            stream.seek(0)
+            stream.truncate()
+        return super().on(id, line)
+
     def serving(self):
         return [
             id

@@ -27,6 +27,7 @@ FIRST_TIER = (
     "tests.cluster.test_hold_changes",
     "tests.cluster.test_lost_voters",
     "tests.cluster.test_move_failback",
+    "tests.cluster.test_move_strays",
     "tests.cluster.test_network.OneWayTests",
     "tests.cluster.test_network.PartitionTests",
     "tests.cluster.test_one_change_at_a_time.WaitingTests",

@@ -34,7 +34,8 @@ def add(subparsers: Any) -> None:
         " Interrupting the wait does not cancel the move.",
         notes=[
             "exit status: 0 served by NODE, 1 refused or not committed, 3 outcome unknown, 4"
-            " conflict with a concurrent change, 5 committed but not served by NODE"
+            " conflict with a concurrent change, 5 committed but not served by NODE, or a different"
+            " host runs one of its units too"
         ],
         examples=["flip move 192.0.2.10 web2", "flip move db db2 --dry-run"],
     )
@@ -107,16 +108,21 @@ def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
         print(escape_line(line), flush=True)
 
 
-def _wait(args: argparse.Namespace, path: Path, answer: dict[str, Any]) -> dict[str, str]:
-    """Print the progress until the move has ended; return its last `state` and `text`."""
+def _wait(args: argparse.Namespace, path: Path, answer: dict[str, Any]) -> dict[str, Any]:
+    """Print the progress until the move has ended; return its `state`, `text` and `strays`."""
     request = {key: answer[key] for key in ("system", "data", "revision")}
+    request["timeout"] = REQUEST_TIMEOUT  # the last request queries systemd on every host
     ask = partial(client.request, path, "move-progress", target=args.target, **request)
     end = follow(args.name, lambda waited: ask(waited=waited), quiet=args.json)
     if end["state"] == "unknown":
         text = f"flip move: the move is committed, but its result is unknown: {end['text']}"
         print(escape_line(text), file=sys.stderr)
+    elif end.get("strays"):
+        text = f"flip move: {args.target} serves {args.name}, but not alone. {end['text']}"
+        print(escape_line(text), file=sys.stderr)
+        print("Then run this command again to repeat the check.", file=sys.stderr)
     elif end["state"] == "failed":
         text = f"flip move: {args.name} is not served by {args.target}. {end['text']}"
         print(escape_line(text), file=sys.stderr)
         print("The move was committed, and this command has not undone it.", file=sys.stderr)
-    return {"state": end["state"], "text": end["text"]}
+    return {"state": end["state"], "text": end["text"], "strays": end.get("strays", {})}
