@@ -430,7 +430,7 @@ class Reconciler:
             )
         else:
             reconciler.force_release(datum)
-        text = f"{name}: the claim was dropped by force although the down hook has not succeeded"
+        text = f"{name}: the claim was dropped by force although the release has not succeeded"
         _log.warn("{text}", text=text)
         self._journal.note_event("forsaken", text, EventDetails(system, (datum,)))
         self._scheduler.ask()

@@ -1,4 +1,4 @@
-"""Finds out what this host still runs of some systems, for ``flip disable``, ``enable`` and ``move``.
+"""Finds out what this host still runs of some systems, for the commands that move or stop them.
 
 Gossip does not suffice: it lacks hooks without a claim, and shows a stray unit only after two
 periodic surveys.

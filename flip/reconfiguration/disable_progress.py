@@ -14,6 +14,7 @@ from flip.abbreviation import few
 from flip.config import System
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import Roster
+from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import step_allowance
 from flip.monitoring.progress.handover_progress import HandoverProgress, data_of, judge_handover
@@ -52,7 +53,7 @@ def judge_stop(
     stops = {id: _unanswered(parts.membership.roster, id) for id in servers}
     for id, activity in answers.items():
         if id in servers or activity.unreleased:  # a former server may not have released it
-            stops[id] = _answered(system.name, activity, revision, waited)
+            stops[id] = _answered(system, id, activity, revision, waited)
     state = min((stop.state for stop in stops.values()), key=PRECEDENCE.index)
     texts = [
         f"{id}: {stop.text}" for id, stop in stops.items() if stop.text and stop.state == state
@@ -81,7 +82,9 @@ def _unanswered(roster: Roster, id: str) -> _NodeStop:
     return _NodeStop(UNVERIFIED, f"{condition}, or run 'flip confirm-down {id}' if the host is off")
 
 
-def _answered(name: str, activity: SystemActivity, revision: int, waited: float) -> _NodeStop:
+def _answered(
+    system: System, id: str, activity: SystemActivity, revision: int, waited: float
+) -> _NodeStop:
     if activity.revision < revision:
         if waited <= ROLLOUT:
             return _NodeStop(MOVING, "activating the revision")
@@ -89,7 +92,9 @@ def _answered(name: str, activity: SystemActivity, revision: int, waited: float)
         text = f"it runs an outdated configuration{effect}. 'flip status' there has the reason"
         return _NodeStop(FAILED if activity.unreleased else UNVERIFIED, text)
     if activity.failure:
-        remedy = f"Repair it, and run 'flip retry {name}' there"
+        remedy = f"Repair it, and run 'flip retry {system.name}' there"
+        if system.units and activity.unreleased:  # otherwise a state hook or script has failed
+            remedy = stop_remedy(system, id, datum=None, record=None, error=activity.failure)
         return _NodeStop(FAILED, f"the stop has failed ({activity.failure}). {remedy}")
     if activity.unreleased:
         return _NodeStop(MOVING, "stopping")

@@ -17,6 +17,7 @@ from flip.consensus.revision import Revision, Values
 from flip.consensus.service import ConsensusService
 from flip.errors import CannotAgree
 from flip.membership.roster import Roster
+from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.wire.activity import SystemActivity
 
 STRAYS_NAMED = 32  # units that the command in a remedy lists
@@ -85,10 +86,7 @@ async def start_refusals(
 def _doubt(system: System, id: str, activity: SystemActivity | None) -> str | None:
     """Return why a system may run on a host that has reported no stray."""
     if activity is not None and activity.unreleased and activity.failure:
-        return (
-            f"the stop has failed on {id} ({activity.failure}); repair it, and run"
-            f" 'flip retry {system.name}' there"
-        )
+        return _describe_failed_stop(system, id, activity.failure)
     if activity is not None and activity.unmanaged:
         return f"{id} has {few(activity.unmanaged)}, which flip did not add; remove it there"
     if not system.units:
@@ -103,6 +101,16 @@ def _doubt(system: System, id: str, activity: SystemActivity | None) -> str | No
     if activity.unreleased:
         return f"{id} has not stopped it yet; wait for that, or see 'flip status' there"
     return None
+
+
+def _describe_failed_stop(system: System, id: str, error: str) -> str:
+    text = f"the stop has failed on {id} ({error})"
+    if system.units:
+        return f"{text}. {stop_remedy(system, id, datum=None, record=None, error=error)}"
+    return (
+        f"{text}; repair it, and run 'flip retry {system.name}' there, or start it again with"
+        f" 'flip enable {system.name} --force'"
+    )
 
 
 async def ask_activity(

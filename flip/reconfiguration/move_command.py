@@ -21,6 +21,7 @@ from flip.config.values import ManualFailback
 from flip.consensus.proposer import Outcome
 from flip.consensus.revision import Revision
 from flip.errors import BadRequest, CannotMove
+from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.monitoring.parts import NodeParts, RunningNode
 from flip.monitoring.progress.arrivals import step_allowance
 from flip.monitoring.progress.handover_progress import (
@@ -383,8 +384,7 @@ def _describe_stage(
     """Return the state and the description for the stage that a handover has reached."""
     match handover.stage:
         case HandoverStage.RELEASE_FAILING:
-            former = next(iter(handover.failing_releases))
-            return FAILED, f"The release is failing on {former}; see 'flip status' there."
+            return FAILED, _describe_failing_release(node, handover)
         case HandoverStage.RELEASING:
             return MOVING, f"waiting for {next(iter(handover.unreleased))} to release it"
         case HandoverStage.CONFLICT:
@@ -401,6 +401,17 @@ def _describe_stage(
             return MOVING, f"waiting for {handover.pending.awaited_confirmation}"
         case HandoverStage.SERVED:
             return SERVED, f"served by {target}{pause_caveat(node, [target])}"
+
+
+def _describe_failing_release(node: NodeParts, handover: HandoverProgress) -> str:
+    """Name the first node whose release fails, and the remedy."""
+    former, points = next(iter(handover.failing_releases.items()))
+    name, datum = points[0]
+    system = node.config.systems[name]
+    if not system.units:
+        return f"The release is failing on {former}; see 'flip status' there."
+    remedy = stop_remedy(system, former, datum, node.membership.roster[former].record)
+    return f"The release is failing on {former}. {remedy}."
 
 
 def _describe_conflict(handover: HandoverProgress, target: str, waited: float) -> tuple[str, str]:

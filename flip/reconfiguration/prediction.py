@@ -199,7 +199,7 @@ def _stuck_releases(forecasts: Forecasts, releases: Iterable[PredictedRelease]) 
             grouped.setdefault((release.system, release.node), []).append(release.datum)
     for (name, id), data in grouped.items():
         yield (
-            f"{name}: the down hook is failing on {id}, so {few(data, LISTED)} may be unserved"
+            f"{name}: the release is failing on {id}, so {few(data, LISTED)} may be unserved"
             " until it succeeds; repair it first"
         )
 

@@ -42,7 +42,7 @@ def _explain(barrier: Barrier, membership: Membership, config: Config) -> StopIn
     if failing := [id for id in stopping if _has_failed(roster[id], name, claims[id])]:
         details = (
             f"The stop of {name} has failed or timed out; see 'flip status' on {few(failing)}."
-            " Repair the service, its down hook or its timeout, and run 'flip retry' there; or"
+            " Fix the cause or raise the timeout, and run 'flip retry' there; or"
             " reboot that host. Repeat this command once the resource has stopped."
         )
         return error(details, f"{few(failing)} to stop {name}", patience=0)

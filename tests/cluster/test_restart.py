@@ -377,7 +377,7 @@ class RefusalTests(RestartTestCase):
     def test_restart_is_refused_if_a_release_fails(self):
         world = self.begin(exclusive=True)
         world["flip1"].failing.add(("down", TWO))
-        self.refused(self.prepare("flip1"), "down hook", 12)
+        self.refused(self.prepare("flip1"), "It has to release", 12)
         world.run_until(lambda: world["flip1"].running_node.parts.reconciler.ownership.held, 5)
         world["flip1"].failing.clear()
         self.await_holdings(world, ALL_ACTIVE)

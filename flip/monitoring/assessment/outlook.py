@@ -260,7 +260,11 @@ class ClusterOutlook:
             defects = host.impairments.defects
             if data_in(system, defects.missing):
                 found.append(f"{id} has found it inactive")
-            if data_in(system, defects.failing):
+            failing = data_in(system, defects.failing)
+            claims = host.claims.get(system.name, {})
+            if any(claims.get(datum) is Phase.RELEASING for datum in failing):
+                found.append(f"the stop has failed on {id}")
+            elif failing:
                 found.append(f"a start or stop has failed on {id}")
         found += self._unable(system, omitted)
         if system.exclusive:

@@ -474,10 +474,24 @@ def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
     )
     text = with_shortages(f"{name}: {'; '.join(parts)}", system)
     alarm = Alarm(AlarmCode.UNSERVED, text, name, name)
-    action = _unserved_remedy(blocked=list(blocked), hindered=list(held), starting=list(starting))
+    action = _stop_remedy(status, name, system)
+    action = action or _unserved_remedy(
+        blocked=list(blocked), hindered=list(held), starting=list(starting)
+    )
     action = action or _barrier_remedy(status, system) or _unready_remedy(status, name)
     action = action or _stopped_voters_remedy(status, name)
     return alarm if action is None else alarm._replace(action=action)
+
+
+def _stop_remedy(status: NodeStatus, name: str, system: DataStatus) -> str | None:
+    """Return the remedy for a failed stop; this node's own alarm knows the error."""
+    if not system.get("failed_stops"):
+        return None
+    subjects = {f"{name}/{datum}" for datum in system["failed_stops"].get(status["id"], ())}
+    for alarm in _active(status):
+        if alarm["code"] == AlarmCode.RELEASE_FAILED and alarm["subject"] in subjects:
+            return alarm["remedy"]
+    return system.get("stop_remedy")
 
 
 def _stopped_voters_remedy(status: NodeStatus, system: str) -> str | None:
@@ -539,7 +553,7 @@ def _split_brain(name: str, twice: list[str], unreleased: dict[str, list[str]]) 
     nodes = few(sorted(unreleased), NAMED)
     text = (
         f"{name}: possible split brain: {few(twice, NAMED)} may still be active on {nodes}, where"
-        " the down hook has not succeeded yet"
+        " the release has not succeeded yet"
     )
     return Alarm(AlarmCode.SPLIT_BRAIN, text, name, name, f"See 'flip status' on {nodes}")
 

@@ -250,6 +250,8 @@ class DataStatus(TypedDict):
     behind_barrier: NotRequired[list[str]]  # unserved until a lease from before a change has ended
     disabled: NotRequired[bool]  # it must run nowhere, so no data point counts as `unserved`
     stopping: NotRequired[dict[str, list[str]]]  # by node: what it still claims while `disabled`
+    failed_stops: NotRequired[dict[str, list[str]]]  # by node: `unserved` until its stop succeeds
+    stop_remedy: NotRequired[str]  # what to do about the first of those; empty if there is none
 
 
 class TroubleFields(TypedDict):

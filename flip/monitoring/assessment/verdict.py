@@ -25,6 +25,7 @@ from flip.alarms import Alarm, AlarmCode
 from flip.allocation.topology import TOPOLOGIES
 from flip.config import Config, System
 from flip.config.build import Layout
+from flip.monitoring.assessment.failed_stops import failed_stops, peer_remedy
 from flip.monitoring.assessment.outlook import ADD_VOTE as ADD_VOTE
 from flip.monitoring.assessment.outlook import NAMED, ClusterOutlook, data_in, exclusion_of
 from flip.monitoring.assessment.outlook import ServerView as ServerView
@@ -177,7 +178,7 @@ def _reported_failures(config: Config, id: str, reported: Impairments) -> Iterat
         text = f"{id} is paused, and does not react to a failure of its service"
         yield Alarm(AlarmCode.PAUSED, text, id)
     if reported.failed_program:
-        text = f"a hook or notify script has failed on {id}"
+        text = f"a unit, hook or notify script has failed on {id}"
         yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)
 
 
@@ -190,13 +191,15 @@ def _stuck_releases(
 ) -> Iterator[Alarm]:
     """Yield an alarm for each system in which a peer's release is late, or its cleanup fails."""
     defects = host.impairments.defects
-    action = f"See 'flip status' on {id}"
     failing_cleanups = defects.failing & defects.leftover
     for name, changes in transitions.items():
         claims = host.claims.get(name, {})
         late = changes.overdue.union(data_in(config.systems[name], failing_cleanups))
         if stuck := sorted(datum for datum in late if claims.get(datum) is Phase.RELEASING):
             text = f"{name}: {id} has not managed to release {few(stuck, NAMED)}"
+            action = f"See 'flip status' on {id}"
+            if (name, stuck[0]) in defects.failing:  # otherwise it is only slow
+                action = peer_remedy(config.systems[name], id, stuck[0], host.record)
             yield Alarm(AlarmCode.RELEASE_FAILED, text, f"{name}/{id}", name, action)
 
 
@@ -249,6 +252,10 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         moving.update(*failing.values())
         failing = _failing(cluster, system, served, counts_starts=False)
         moving.difference_update(*failing.values())
+    stops = _blocking_stops(cluster, system, unserved)
+    # The next owner claims these too, but it only waits.
+    awaited = {datum for data in stops.values() for datum in data}
+    startable = [datum for datum in unserved if datum not in awaited]
     return {
         "points": len(system.data),
         "unserved": unserved,
@@ -258,13 +265,32 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         "incomplete": incomplete,
         "hindered": _hindered(hindered, held, gaps),
         "blocked": _blocked(cluster, system, anywhere),
-        "starting": _starting_by_node(cluster, system, unserved),
+        "starting": _starting_by_node(cluster, system, startable),
         "failing": failing,
         "shortages": _shortages(cluster, system, unserved, [*failing]),
         "behind_barrier": [datum for datum in unserved if datum in system.fenced],
         "disabled": False,
         "stopping": {},
+        "failed_stops": stops,
+        "stop_remedy": _first_remedy(cluster, system, stops),
     }
+
+
+def _first_remedy(cluster: ClusterOutlook, system: System, stops: Mapping[str, list[str]]) -> str:
+    """Return the remedy for the first of some failed stops; empty if there is none."""
+    if not stops:
+        return ""
+    id = min(stops)
+    return peer_remedy(system, id, stops[id][0], cluster.hosts[id].record)
+
+
+def _blocking_stops(
+    cluster: ClusterOutlook, system: System, unserved: list[str]
+) -> dict[str, list[str]]:
+    """Return, by node, the unserved data points that its failed stop keeps from all others."""
+    if not unserved or not TOPOLOGIES[system.type].single_owner:
+        return {}
+    return failed_stops(cluster.hosts, system, unserved)
 
 
 def _disabled(cluster: ClusterOutlook, system: System, transitions: Transitions) -> DataStatus:
@@ -287,6 +313,8 @@ def _disabled(cluster: ClusterOutlook, system: System, transitions: Transitions)
         "behind_barrier": [],
         "disabled": True,
         "stopping": {id: list(data) for id, data in claims.items() if data},
+        "failed_stops": {},
+        "stop_remedy": "",
     }
 
 

@@ -10,8 +10,10 @@ from msgspec.structs import replace
 
 from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
+from flip.config import System
 from flip.consensus.older_nodes import outdated
 from flip.consensus.stopping import obstructing
+from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.monitoring.conditions import disabled_systems, quorum_outages, service_alarms
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status, lease_status
@@ -150,7 +152,8 @@ def _releases(node: NodeParts) -> Iterator[Alarm]:
         yield Alarm(AlarmCode.SHUTDOWN_UNCLEAN, message)
     for (name, datum), error in node.reconciler.orphaned.errors.items():
         cause = f"left over from an earlier configuration; {error}"
-        yield _release_failed(name, datum, cause, STILL_ACTIVE)
+        action = f"Fix the cause, or stop the resource and run {_force(name, datum)}"
+        yield _release_failed(name, datum, cause, STILL_ACTIVE, action)
     for name, reconciler in node.reconciler.systems.items():
         permit = node.lease_client.permits.get(name)  # None unless the system needs leases
         # A lease leaves no time to retry, so there the error is enough, also after `flip retry`.
@@ -166,19 +169,26 @@ def _releases(node: NodeParts) -> Iterator[Alarm]:
             if permit is not None and permit.lapsed(datum) and reconciler.system.fence is None:
                 yield _lease_expired(name, datum, holding.error)
             elif holding.phase is Phase.RELEASING:
-                yield _release_failed(name, datum, holding.error, consequence)
+                action = _release_remedy(node, reconciler.system, datum, holding.error)
+                yield _release_failed(name, datum, holding.error, consequence, action)
 
 
-def _release_failed(system: str, datum: str, error: str | None, consequence: str) -> Alarm:
+def _release_remedy(node: NodeParts, system: System, datum: str, error: str) -> str:
+    if not system.units:
+        return f"Fix the down hook, or stop the resource and run {_force(system.name, datum)}"
+    id = node.config.id
+    return stop_remedy(system, id, datum, node.membership.roster[id].record, error)
+
+
+def _release_failed(system: str, datum: str, error: str, consequence: str, action: str) -> Alarm:
     message = f"{system}: {datum} cannot be released, so {consequence} ({error})"
-    action = f"Fix the down hook, or stop the resource and run {_force(system, datum)}"
     return Alarm(AlarmCode.RELEASE_FAILED, message, f"{system}/{datum}", system, action)
 
 
 def _lease_expired(system: str, datum: str, error: str | None) -> Alarm:
     # Released clients recognize this alarm as critical by the words "may be served TWICE".
     message = (
-        f"{system}: {datum} may be served TWICE: its lease was not renewed, and its down hook has"
+        f"{system}: {datum} may be served TWICE: its lease was not renewed, and its release has"
         f" not succeeded on this node ({error})"
     )
     action = f"{AlarmCode.LEASE_EXPIRED.remedy}, then run {_force(system, datum)}"

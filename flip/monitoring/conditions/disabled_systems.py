@@ -12,6 +12,7 @@ from flip.abbreviation import few
 from flip.alarms import Alarm, AlarmCode
 from flip.config import Config, System
 from flip.membership.roster import NO_CLAIMS, Member, State
+from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.monitoring.assessment.outlook import NAMED, ServerView, data_in
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import server_view
@@ -78,6 +79,9 @@ def _still_active(node: NodeParts, system: System, id: str, view: ServerView) ->
         action += ", or stop flip there"
     elif failed := sorted(datum for datum in failing if claims.get(datum) is Phase.RELEASING):
         text = f"{id} has failed to stop {few(failed, NAMED)}"
+        if system.units:
+            remedy = stop_remedy(system, id, failed[0], view.record)
+            action = f"Do not work on its data yet. {remedy}"
     elif is_raised or node.moves.handovers.is_stop_overdue(system, id):
         text = f"{id} has not stopped {data} in time"
     else:

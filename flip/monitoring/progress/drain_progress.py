@@ -15,6 +15,7 @@ from typing import Literal, NamedTuple
 
 from flip.abbreviation import few
 from flip.config.declarations import ONE_OWNER
+from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.monitoring.assessment.problems import NAMED, describe_drained
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import step_allowance
@@ -182,11 +183,22 @@ def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterat
         yield f"this node keeps serving {name} while {reason}"
     for failing_system, datum in handover.failing_releases.get(node.config.id, ()):
         if failing_system == name:
-            error = str(system.holdings[datum].error).removesuffix(".")
-            yield f"{name}: the release of {datum} is failing: {error}"
+            yield _describe_failing_release(node, name, datum)
     # A mismatch is no obstacle during a rollout, or while a new placement waits for its `delay`.
     if reconciler.cluster_view.ranks.mismatch_persists and not system.placement.waiting:
         yield from _outdated(node, name)
+
+
+def _describe_failing_release(node: NodeParts, name: str, datum: str) -> str:
+    """Describe a release that fails on this node; for units, add the remedy."""
+    reconciler = node.reconciler.systems[name]
+    error = str(reconciler.holdings[datum].error).removesuffix(".")
+    text = f"{name}: the release of {datum} is failing: {error}"
+    if not reconciler.system.units:
+        return text
+    id = node.config.id
+    record = node.membership.roster[id].record
+    return f"{text}. {stop_remedy(reconciler.system, id, datum, record, error)}"
 
 
 def _last_resort(node: NodeParts, name: str) -> Iterator[str]:

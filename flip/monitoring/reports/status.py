@@ -527,7 +527,10 @@ def _waits_for_hook(reconciler: SystemReconciler, holding: Holding) -> str | Non
     if holding.running is not None:
         return f"its {holding.running} hook is running"
     if holding.retry is not None:
-        if holding.phase is Phase.RELEASING and not reconciler.system.disabled:
+        blocks_peers = holding.phase is Phase.RELEASING and not reconciler.system.disabled
+        if blocks_peers and reconciler.system.units:
+            return "its stop failed: no other node can acquire it until its units have stopped"
+        if blocks_peers:
             return "its down hook failed: no other node can acquire it until the hook succeeds"
         return "a hook failed and will be retried shortly"
     return None

@@ -580,7 +580,7 @@ class GracefulRestart:
         if ahead or releasing:
             self._give_up_at = max(self._give_up_at, now + AFTER_RELEASE)
         if not releasing and (stuck := self._conditions.stuck(self._vacated)):
-            raise CannotRestart(f"It has to release {stuck}. Fix the down hook first.")
+            raise CannotRestart(f"It has to release {stuck}. Fix that first.")
         if ahead:
             self.awaited = f"{few(ahead)} to restart first"
         elif (verdict := self._verdict_in_turn(now)) is not None:

@@ -73,12 +73,14 @@ class Release(NamedTuple):
 
     :ivar event: the hook that is running or due.
     :ivar error: the last failure of `down`, or None.
+    :ivar has_units: whether the event starts or stops units, and is no hook of the operator.
     """
 
     system: str
     datum: str
     event: str
     error: str | None
+    has_units: bool = False
 
 
 def awaited_releases(
@@ -102,7 +104,8 @@ def awaited_releases(
             if may_give_up and failed and not _retry_fits(holding, window, now):
                 continue
             event = "alive" if holding.running == "alive" else "down"
-            yield Release(name, datum, event, holding.error if failed else None)
+            error = holding.error if failed else None
+            yield Release(name, datum, event, error, has_units=bool(system.units))
     yield from _orphans(reconciler, policy, began, now)
 
 
@@ -168,7 +171,10 @@ def describe(releases: Iterable[Release]) -> list[str]:
     phrases = []
     for (_, system, event), group in sorted(alike.items()):
         data = [release.datum for release in group]
-        phrase = f"the {event} hook of {system}: {few(data, NAMED)}"
+        action = f"{event} hook"
+        if group[0].has_units:
+            action = "start" if event == "alive" else "stop"
+        phrase = f"the {action} of {system}: {few(data, NAMED)}"
         if (error := group[0].error) is not None:
             phrase += f", which fails ({error.removeprefix('down: ')})"
         phrases.append(phrase)
