@@ -2,10 +2,11 @@
 
 from hamcrest import all_of, assert_that, contains_string, equal_to, not_
 
+from flip.wire.claims import Phase
 from tests.cluster.case import CHECK
 from tests.cluster.command_line_case import NOT_SERVED
 from tests.cluster.failed_stop_case import FENCED, FailedStopCase
-from tests.cluster.service_case import DB, PROVIDER, UNITS
+from tests.cluster.service_case import DB, POINT, PROVIDER, UNITS
 
 FUSER = contains_string("'fuser -vm /srv'")
 NO_HOOK = not_(contains_string("hook"))
@@ -29,6 +30,14 @@ class ReportTests(FailedStopCase):
             for seconds in (5, 300):
                 self.world.run(seconds)
                 self.expect_health(BUSY_ON_N0, NOT_THE_TARGET, way_back)
+
+    def test_target_that_has_claimed_early_is_not_blamed(self):
+        self.busy(FENCED)
+        self.fault(f"slow-stop n0/{DB}:2s", 0)
+        self.on("n1", "move ip n1")
+        self.world.run(5)
+        assert_that(self.world["n1"].beliefs.claim(POINT), equal_to(Phase.TAKING))
+        self.expect_health(BUSY_ON_N0, NOT_THE_TARGET)
 
     def test_status_mentions_no_hook_and_no_forced_release(self):
         self.busy(FENCED)

@@ -85,6 +85,7 @@ class RestartTests(FailedStopCase):
         self.busy(STACKED)
         self.on("n0", "drain")
         self.world.run(5)
+        self.fault(f"start-unit n0/{MOUNT}", 0.1)  # a real mount stays active after a failed stop
         self.fault(f"start-unit n0/{DB}", 0.1)
         self.steps.seen.clear()
         self.on("n0", "undrain")
