@@ -17,7 +17,7 @@ from flip.consensus.revision import Revision, Values
 from flip.consensus.service import ConsensusService
 from flip.errors import CannotAgree
 from flip.membership.roster import Roster
-from flip.monitoring.assessment.failed_stops import stop_remedy
+from flip.monitoring.assessment.failed_stops import blames_mount, stop_remedy
 from flip.wire.activity import SystemActivity
 
 STRAYS_NAMED = 32  # units that the command in a remedy lists
@@ -85,8 +85,10 @@ async def start_refusals(
 
 def _doubt(system: System, id: str, activity: SystemActivity | None) -> str | None:
     """Return why a system may run on a host that has reported no stray."""
-    if activity is not None and activity.unreleased and activity.failure:
-        return _describe_failed_stop(system, id, activity.failure)
+    failure = activity.failure if activity is not None and activity.unreleased else ""
+    # After a failed unmount, the service has stopped, and the host's claim keeps the others away.
+    if failure and not blames_mount(system, failure):
+        return _describe_failed_stop(system, id, failure)
     if activity is not None and activity.unmanaged:
         return f"{id} has {few(activity.unmanaged)}, which flip did not add; remove it there"
     if not system.units:
@@ -98,7 +100,7 @@ def _doubt(system: System, id: str, activity: SystemActivity | None) -> str | No
         )
     if activity.strays is None:
         return f"systemd does not answer on {id}, so a unit may run there; see 'flip status' there"
-    if activity.unreleased:
+    if activity.unreleased and not failure:
         return f"{id} has not stopped it yet; wait for that, or see 'flip status' there"
     return None
 

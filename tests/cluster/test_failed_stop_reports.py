@@ -57,13 +57,18 @@ class ReportTests(FailedStopCase):
 
     def test_failed_disable(self):
         self.busy(FENCED)
-        way_back = contains_string("'flip enable ip --force'")
+        way_back = contains_string("'flip enable ip'")
         assert_that(self.on("n2", "disable ip --yes"), equal_to(NOT_SERVED))
         assert_that(self.printed(), all_of(BUSY_ON_N0, way_back))
         self.world.run(5)
         self.expect_health(BUSY_ON_N0, way_back)
+
+    def test_enable_is_refused_if_the_service_itself_has_not_stopped(self):
+        self.service(FENCED)
+        self.fault(f"fail-stop n0/{DB}", 0)
+        self.on("n2", "disable ip --yes")
         assert_that(self.on("n2", "enable ip --yes"), equal_to(1))
-        assert_that(self.printed(), all_of(BUSY_ON_N0, way_back))
+        assert_that(self.printed(), contains_string(f"On n0, fix what keeps {DB} from stopping"))
 
     def test_owner_does_not_blame_the_mount_for_a_service(self):
         self.service(FENCED)

@@ -45,7 +45,7 @@ class WayBackTests(FailedStopCase):
         for settings in ALL:
             self.busy(settings)
             self.on("n2", "disable ip --yes")
-            self.expect_return("n2", "enable ip --yes --force")
+            self.expect_return("n2", "enable ip --yes")
 
     def test_enable_restores_an_owner_that_has_taken_over(self):
         self.service({**VIP_FIRST, "failback": "manual"})
@@ -55,7 +55,7 @@ class WayBackTests(FailedStopCase):
         self.world.run(30)
         self.fault(f"fail-stop n1/{MOUNT}")
         self.on("n2", "disable ip --yes")
-        self.expect_return("n2", "enable ip --yes --force", owner="n1")
+        self.expect_return("n2", "enable ip --yes", owner="n1")
 
     def test_undrain_after_a_failed_down_hook(self):
         for settings in (HOOKS, {**HOOKS, "exclusive": True, "fence": "watchdog"}):

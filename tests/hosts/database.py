@@ -174,8 +174,9 @@ class DatabaseCase(ClusterCase):
         """Give a host a stand-in for the watchdog device, which halts it when it expires."""
         device = stand_in.StandIn(self.network.shared / host.name, host.halt)
         self.addCleanup(device.close)
-        host.environment = stand_in.environment(DEVICES)
-        lines = (f"Environment={name}={value}" for name, value in host.environment.items())
+        environment = stand_in.environment(DEVICES)
+        host.environment |= environment
+        lines = (f"Environment={name}={value}" for name, value in environment.items())
         settings = ["[Service]", f"ReadWritePaths=/mnt/{host}", *lines]
         host.write("/etc/tmpfiles.d/stand-in.conf", f"L {DEVICES} - - - - /mnt/{host}\n")
         host.write("/etc/systemd/system/flip.service.d/stand-in.conf", "\n".join(settings))

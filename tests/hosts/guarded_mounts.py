@@ -216,5 +216,42 @@ class PackageTests(Scenarios, WithPackage, GuardedCase):
         self.assert_refused(host)
 
 
+class WayBackTests(WithPackage, GuardedCase):
+    """A busy mount on hosts without the guard."""
+
+    guarded = False
+
+    def test_failed_stop_is_reported_and_can_be_taken_back(self):
+        for vip_first in (False, True):
+            configuration = self.configuration()
+            configuration["cluster"]["system"]["service"]["vip_first"] = vip_first
+            self.apply(configuration)
+            owner, standby = self.owner(), self.standby()
+            owner.run(f"systemd-run --unit=directory {USERS['directory']}")
+            for command, undo in {
+                f"move service {standby}": "revert --yes",
+                "disable service --yes": "enable service --yes",
+                "drain --wait": "undrain",
+            }.items():
+                with self.disturbance(f"{command}, then {undo}; vip_first is {vip_first}"):
+                    failed = owner.attempt(f"flip {command}")
+                    assert_that(failed.returncode, is_not(0))
+                    assert_that(failed.stdout, contains_string(f"On {owner}, "))
+                    assert_that(failed.stdout, contains_string("fuser -vm /srv/db"))
+                    owner.run(f"flip {undo}")
+                assert_that(self.owner(), equal_to(owner))
+            owner.run("systemctl stop directory")
+
+    def test_move_fails_while_a_third_host_has_the_mount(self):
+        owner, target = self.owner(), self.standby()
+        (third,) = set(self.hosts) - {owner, target}
+        third.run("systemctl start backup.service")
+        result = owner.attempt(f"flip move service {target}")
+        assert_that(result.returncode, equal_to(5))
+        assert_that(result.stdout, contains_string(f"{third}: "))
+        third.run(f"systemctl stop {MOUNT}")
+        owner.run(f"flip move service {target}")
+
+
 class PipTests(Scenarios, WithPip, GuardedCase):
     pass

@@ -74,11 +74,16 @@ def stop_remedy(
     return remedy
 
 
+def blames_mount(system: System, error: str) -> bool:
+    """Return whether a stop has failed at a mount, so that the units after that have stopped."""
+    return any(unit.endswith(_MOUNT) and unit in error for unit in system.units)
+
+
 def _way_back(system: System, id: str, datum: str | None, record: Record | None) -> str | None:
     """Return how to make a node serve what it has failed to stop; None if no command does that."""
     name = system.name
     if system.disabled:
-        return f"start it again with 'flip enable {name} --force'"
+        return f"start it again with 'flip enable {name}'"
     if record is None or record.status is not Status.ACTIVE:
         return None
     if is_drained(record, name):

@@ -43,7 +43,7 @@ def evict(path: str, managed: Collection[str]) -> None:
     :raises Refusal: users remain.
     """
     mount = mount_at(path)
-    if mount is None or path == "/":
+    if mount is None:
         return
     if nested := [other.path for other in mounts() if other.parent == mount.id]:
         raise Refusal(f'{nested[0]} is still mounted; list it in "units", after {path}')
@@ -93,7 +93,8 @@ def _reason_to_spare(process: Process, managed: Collection[str]) -> str | None:
         return "is never ended"
     # SIGKILL would cost a database its clean stop.
     for unit in group.split("/"):
-        if unit in managed or re.sub(r"@.*\.", "@.", unit) in managed:
+        template = re.sub(r"@.*\.", "@.", unit)
+        if unit in managed or template in managed:
             return f'flip has not stopped {unit}; list that in the same "units", after the mount'
     return None
 

@@ -8,11 +8,12 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not, none
 
 from flip.cli import committed
-from flip.config import load
+from flip.config import load, paths
 from flip.hooks import guarded_mounts
 from flip.units import permissions
 from flip.units.mount_guard import guard_files
 from flip.units.permissions import CONTROL, DROP_IN, POLKIT_RULE, SYSTEMD
+from tests.matchers import has_items
 from tests.units.mount_guard.case import EVICTOR, GATE, MOUNT, SERVICE, GuardCase
 
 POSTRM = Path(__file__).resolve().parents[3] / "debian/flip-ha.postrm"
@@ -69,6 +70,13 @@ class CoverageTests(GuardCase):
         self.guard()
         assert_that(self.guarded(), empty())
 
+    def test_guard_goes_with_the_permission_even_if_the_choice_is_lost(self):
+        self.guard()
+        paths.SYSTEM_FILE.with_name(guard_files.CHOICE).unlink()
+        self.configure("other.mount")
+        self.allow()
+        assert_that(self.guarded(), empty())
+
     def test_mount_that_is_not_allowed_is_a_failure(self):
         assert_that(self.allow("--guard-mounts", status=1), contains_string("not allowed"))
         assert_that(self.guarded(), empty())
@@ -111,6 +119,19 @@ class FileTests(GuardCase):
         assertions = [line for line in self.drop_in() if line.startswith(("Assert", "Condition"))]
         gate = "AssertPathExists=|/run/flip-mount/%N"
         assert_that(assertions, equal_to([gate, f"AssertPathExists=|!{guarded_mounts.__file__}"]))
+
+    def test_gate_starts_before_the_mount_and_ends_with_it(self):
+        self.guard()
+        ordering = ("After=flip-mount@%N.service", "Before=flip-unmount@%N.service")
+        assert_that(self.drop_in(), has_items(*ordering))
+        gate = (self.root / SYSTEMD / "flip-mount@.service").read_text().splitlines()
+        assert_that(gate, has_items("PartOf=%i.mount", "StopPropagatedFrom=%i.mount"))
+
+    def test_guard_of_the_package_follows_its_current_runtime(self):
+        self.patch(guard_files, "__file__", "/usr/lib/flip-ha/runtimes/abc/flip/guard_files.py")
+        self.guard()
+        hook = "/usr/lib/flip-ha/runtimes/library/flip/hooks/guarded_mounts.py"
+        assert_that(self.drop_in(), has_item(f"AssertPathExists=|!{hook}"))
 
     def test_mount_that_starts_after_flip_is_guarded_without_a_cycle(self):
         self.systemd.set(MOUNT, After="flip.service")

@@ -3,17 +3,25 @@
 Each script is process 1 of its own namespaces, so nothing outside them can be signalled.
 """
 
+import io
+import math
 import os
 import subprocess
 import sys
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
-from hamcrest import assert_that, contains_string, equal_to, is_not, none
+from hamcrest import assert_that, contains_string, equal_to, has_item, is_not, none
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 import flip
+from flip.cli import own_shell
+from flip.units import permissions
 from flip.units.mount_guard import evictor
+from flip.units.mount_guard.processes import MountEntry, Process
+from flip.units.permissions import STOP, Permissions
 from tests.required import require
 
 ROOT = Path(flip.__file__).parent.parent
@@ -110,6 +118,25 @@ class EvictionTests(NamespaceCase):
         assert_that(output.count(", which keeps /mnt/my disk busy"), equal_to(5), output)
         assert_that(output, contains_string("(shell)"))
 
+    def test_interactive_shell_needs_no_sigkill_and_its_name_is_escaped(self):
+        output = self.run_script(f"""
+            {MOUNT}; mkfifo idle
+            user shell 'cd "$disk"; trap "" TERM; trap "echo hangup >&2; exit" HUP
+                printf "a\\033b" > /proc/$$/comm; echo; read -r _ <> /mnt/idle'
+            evict
+        """)
+        assert_that(output, contains_string("hangup"))
+        assert_that(output, contains_string(r"(a\x1bb)"))
+
+    def test_socket_of_a_different_process_makes_no_user(self):
+        output = self.run_script(f"""
+            {MOUNT}; mkdir other/data
+            user socket 'exec "$PYTHON" -c "$BIND_SOCKET"'
+            user elsewhere 'disk=other exec "$PYTHON" -c "$BIND_SOCKET"'
+            evict; survivors
+        """)
+        assert_that(self.survivors(output), equal_to({"elsewhere"}))
+
     def test_user_has_time_to_clean_up(self):
         output = self.run_script(f"""
             {MOUNT}; mkfifo idle
@@ -131,6 +158,49 @@ class EvictionTests(NamespaceCase):
             assert_that("status 1" in output, equal_to(bool(reason)))
 
 
+class MappingTests(SynchronousTestCase):
+    def test_mapped_files_are_inspected(self):
+        """Only root may open them, which the tests on real hosts do."""
+        with Process(os.getpid()) as process:
+            assert_that([link.parent.name for link in process._links()], has_item("map_files"))
+
+
+class RoundTests(SynchronousTestCase):
+    """One user that survives every signal, on virtual time."""
+
+    def setUp(self):
+        self.clock = Clock()
+        self.user = MagicMock(pid=99)
+        self.mount = MountEntry(b"7", b"1", (b"8:1", b"/"), "/srv", is_private=False)
+        self.unmounted_at = math.inf
+        self.managed = None
+        self.patch(sys, "stdout", io.StringIO())
+        self.patch(sys, "stderr", io.StringIO())
+        timing = SimpleNamespace(monotonic=self.clock.seconds, sleep=self.clock.advance)
+        self.patch(evictor, "time", timing)
+        self.patch(evictor, "mounts", list)
+        self.patch(evictor, "mount_at", self.mount_at)
+        self.patch(evictor, "_users", self.users)
+        self.patch(permissions, "read", lambda root: Permissions({"db.service": STOP}))
+
+    def mount_at(self, path):
+        return self.mount if self.clock.seconds() < self.unmounted_at else None
+
+    def users(self, mount, managed):
+        assert self.clock.seconds() < 60
+        self.managed = [*managed]
+        yield self.user, "process 99"
+
+    def test_process_that_cannot_be_ended_is_a_failure(self):
+        assert_that(evictor.main("/srv"), equal_to(1))
+        assert_that(sys.stderr.getvalue(), contains_string("cannot end process 99"))
+        assert_that(self.managed, equal_to(["db.service"]))
+
+    def test_signals_end_with_the_mount(self):
+        self.unmounted_at = 1
+        assert_that(evictor.main("/srv"), equal_to(0))
+
+
 class SparedTests(SynchronousTestCase):
     def reason(self, group, name="sh", parent=7, arguments=()):
         process = SimpleNamespace(
@@ -140,7 +210,7 @@ class SparedTests(SynchronousTestCase):
             parent=lambda: parent,
             arguments=lambda: arguments,
         )
-        return evictor._reason_to_spare(process, {"db.service", "worker@.service"})
+        return evictor._reason_to_spare(process, {"pg@15.service", "worker@.service"})
 
     def test_what_flip_and_the_host_depend_on_is_spared(self):
         services = ("flip", "system-flip.slice/flip@a", "dbus", "dbus-broker", "polkit")
@@ -157,7 +227,7 @@ class SparedTests(SynchronousTestCase):
             assert_that(self.reason("/", **details), equal_to("is never ended"))
 
     def test_unit_that_flip_stops_by_itself_is_spared(self):
-        for unit in ("db.service", "worker@x.service"):
+        for unit in ("pg@15.service", "worker@x.service"):
             assert_that(self.reason(f"/system.slice/{unit}"), contains_string(f"stopped {unit}"))
 
     def test_similar_processes_are_not_spared(self):
@@ -178,6 +248,18 @@ class OwnShellTests(NamespaceCase):
     def test_command_warns_first_if_an_outer_shell_is_in_the_mount(self):
         first_line = self.printed('"$disk/data"', "drain").splitlines()[0]
         assert_that(first_line, contains_string("uses /mnt/my disk. If 'flip drain'"))
+
+    def test_only_an_operator_at_a_terminal_gets_time_to_cancel(self):
+        waits = []
+        self.patch(sys, "stderr", io.StringIO())
+        self.patch(own_shell, "_used_mount_point", lambda: "/srv")
+        self.patch(own_shell, "time", SimpleNamespace(sleep=waits.append))
+        for is_terminal in (False, True):
+            self.patch(
+                own_shell, "os", SimpleNamespace(isatty=lambda _, answer=is_terminal: answer)
+            )
+            own_shell.warn_if_in_guarded_mount("drain")
+        assert_that(waits, equal_to([own_shell.DELAY]))
 
     def test_no_warning_otherwise(self):
         for output in (
