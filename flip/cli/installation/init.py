@@ -145,7 +145,7 @@ def run(args: argparse.Namespace) -> int:
         return BAD_CONFIGURATION
     is_new = not os.path.lexists(file)  # a repeated command does not opt an existing host in
     write(config, {file: commented(settings, imported_comments), key_file: f"{key}\n"})
-    if is_new:
+    if is_new and not is_imported:  # all hosts of an import get the files of the first one
         guard_choice.set_default(file, wanted=True)
     _report(config, key_file, remarks)
     others = [id for id in config.servers if id != config.id]
