@@ -8,9 +8,8 @@ import time
 from contextlib import suppress
 
 from flip.escaping import escape_line
-from flip.unit_names import escape
 from flip.units.mount_guard import guard_files
-from flip.units.mount_guard.processes import MountEntry, Process, mounts
+from flip.units.mount_guard.processes import Process, mounts, unit_of
 
 DELAY = 5  # seconds in which an operator at a terminal can cancel
 
@@ -37,7 +36,7 @@ def _used_mount_point() -> str | None:
     guarded = guard_files.guarded(guard_files.ROOT)
     if not guarded:
         return None
-    active = [mount for mount in mounts() if _unit_of(mount) in guarded]
+    active = [mount for mount in mounts() if unit_of(mount.path) in guarded]
     pid = os.getpid()
     while active and pid > 1:
         with Process(pid) as process:
@@ -47,7 +46,3 @@ def _used_mount_point() -> str | None:
                         return mount.path
             pid = process.parent()
     return None
-
-
-def _unit_of(mount: MountEntry) -> str:
-    return f"{escape(mount.path.lstrip('/'))}.mount"

@@ -1,7 +1,7 @@
 """The helper units of a guarded mount, as the units hook knows them.
 
 systemd starts a guarded mount only while its *gate* is active. Its *evictor* ends the processes
-that keep it busy. Both are instances of templates that `flip allow` installs.
+that keep it busy, or keep a copy of it. Both are instances of templates that `flip allow` installs.
 
 Do not move this file. The guard applies only while it exists, because a flip without it opens no
 gate.

@@ -5,8 +5,9 @@ it is 0 if processes are left over, and not 0 for a unit that does not exist.
 
 Functions that return `Steps` are generators that run no command themselves: `status, output = yield
 "start", "--", name` asks the caller to run that systemctl command. `run` does so on this host, and
-the simulator on a simulated one. They read only two things directly from this host's file system:
-whether systemd runs (`stop`), and the control group of a unit with uncounted tasks (`populated`).
+the simulator on a simulated one. They read only three things directly from this host's file system:
+whether systemd runs (`stop`), the control group of a unit with uncounted tasks (`populated`), and
+the copies of a guarded mount (`_remove_copies`).
 
 - A *trigger* is a socket, timer, path or target that may start other units at any time.
 - A unit's *parts* are the units that systemd stops with it (PartOf=, BindsTo=).
@@ -20,6 +21,7 @@ import os
 import sys
 import time
 
+from flip.hooks import hidden_mounts
 from flip.hooks.failure import FAILED, HookError
 from flip.hooks.guarded_mounts import evictor_of, gate_of
 from flip.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, instance
@@ -304,6 +306,21 @@ def stop(names: list[str]) -> Steps[None]:
     for unit in final_states:
         if not unit.stopped:
             raise HookError(f"{unit.name} was started again; see journalctl -u '{unit.name}'")
+    yield from _remove_copies([unit.name for unit in final_states if unit.guarded])
+
+
+def _remove_copies(mounts: list[str]) -> Steps[None]:
+    """End the processes whose own namespace keeps the disk of a stopped, guarded mount in use."""
+    for mount in mounts:
+        if not hidden_mounts.may_exist():
+            return
+        evictor = evictor_of(mount)
+        status, _ = yield "start", ALONE, "--", evictor
+        if status:
+            raise HookError(
+                f"cannot stop {mount}: a sandbox or container may still have it mounted;"
+                f" see journalctl -u '{evictor}'"
+            )
 
 
 def _stop_triggers(triggers: list[Unit]) -> Steps[None]:

@@ -1,6 +1,8 @@
 """``python -m flip.units.mount_guard.evictor PATH``: ends the processes that keep a mount busy.
 
-flip-unmount@.service runs it as root, and the units hook starts that after an unmount has failed.
+flip-unmount@.service runs it as root, and the units hook starts that after an unmount has failed,
+or has left a copy of the mount in a different namespace.
+
 It signals nobody unless it may end all users, because one is enough to keep the mount busy.
 """
 
@@ -9,19 +11,32 @@ from __future__ import annotations
 import os
 import re
 import signal
+import subprocess
 import sys
 import time
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
+from typing import NamedTuple
 
 from flip.escaping import escape_line
+from flip.hooks.hidden_mounts import disks_of_host
+from flip.hooks.units import first_line, systemctl
 from flip.units import permissions
 from flip.units.mount_guard import guard_files
-from flip.units.mount_guard.processes import PROCESSES, MountEntry, Process, mount_at, mounts
+from flip.units.mount_guard.processes import (
+    PROCESSES,
+    MountEntry,
+    Process,
+    mount_at,
+    mounts,
+    unit_of,
+)
 
 GRACE = 3.0  # seconds between SIGTERM and SIGKILL
 LIMIT = 5.0  # seconds after which a remaining process is a failure
 POLL = 0.1
+EXIT_POLL = 0.005  # far below the 0.1 s after which systemd restarts a service by default
+DEVICE_TAG = re.compile(r"(UUID|LABEL|PARTUUID|PARTLABEL)=(.*)")
 # An interactive shell ignores SIGTERM, and a stopped process handles no signal.
 REQUESTS = (signal.SIGTERM, signal.SIGHUP, signal.SIGCONT)
 # The control groups of systemd's managers, and of the services that flip and the host depend on.
@@ -36,52 +51,123 @@ class Refusal(Exception):
     """The mount cannot be freed; the message says why."""
 
 
+class Hold(NamedTuple):
+    """A way in which processes keep a disk from being unmounted.
+
+    :ivar effect: what such a process does, for the log.
+    :ivar is_held_by: returns whether a process is one of them.
+    :ivar release: tries what they prevent, and returns whether nothing is left to do.
+    """
+
+    effect: str
+    is_held_by: Callable[[Process], bool]
+    release: Callable[[], bool]
+
+
 def evict(path: str, managed: Collection[str]) -> None:
-    """End the users of the mount at `path`, and print the name of each.
+    """End the users of the mount at `path`, or of its remaining copies, and print each name.
 
     :param managed: the units and templates that flip stops by itself.
     :raises Refusal: users remain.
     """
     mount = mount_at(path)
-    if mount is None:
-        return
+    _end_users(_copies_of(path) if mount is None else _uses_of(mount), managed)
+
+
+def _uses_of(mount: MountEntry) -> Hold:
     if nested := [other.path for other in mounts() if other.parent == mount.id]:
-        raise Refusal(f'{nested[0]} is still mounted; list it in "units", after {path}')
+        raise Refusal(f'{nested[0]} is still mounted; list it in "units", after {mount.path}')
+
+    def is_mounted() -> bool:
+        return mount_at(mount.path) == mount  # the kernel reuses the ID of a mount that has gone
+
+    def unmount() -> bool:
+        # A supervisor would restart a user before the hook could ask systemd for this.
+        if is_mounted():
+            subprocess.run(["umount", "--", mount.path], capture_output=True, check=False)
+        return not is_mounted()
+
+    def is_used_by(process: Process) -> bool:
+        return process.uses(mount) and is_mounted()
+
+    return Hold(f"keeps {mount.path} busy", is_used_by, unmount)
+
+
+def _copies_of(path: str) -> Hold:
+    disk = _disk_of(path)
+
+    def has_copy(process: Process) -> bool:
+        # If the host itself has the disk, as by a bind mount, no signal would unmount it.
+        return process.has_mounted(disk, ignored_devices=disks_of_host())
+
+    return Hold(f"keeps {path} mounted in its own namespace", has_copy, lambda: False)
+
+
+def _disk_of(path: str) -> str:
+    """Return the real path of the device that the mount unit of a mount point names."""
+    unit = unit_of(path)
+    status, output = systemctl("show", "--property=What", "--value", "--", unit)
+    if status:
+        raise Refusal(f"cannot read the device of {unit}: {first_line(output)}")
+    what = output.removesuffix("\n")
+    if tag := DEVICE_TAG.fullmatch(what):
+        what = f"/dev/disk/by-{tag[1].lower()}/{tag[2]}"
+    return os.path.realpath(what)
+
+
+def _end_users(hold: Hold, managed: Collection[str]) -> None:
     began = time.monotonic()
     asked: set[int] = set()
-    while mount_at(path) == mount:  # the kernel reuses the ID of a mount that has gone
+    killed: set[int] = set()
+    while True:
         with ExitStack() as descriptors:
-            users = {descriptors.enter_context(user): name for user, name in _users(mount, managed)}
+            users = {descriptors.enter_context(user): name for user, name in _users(hold, managed)}
             waited = time.monotonic() - began
             if not users:
                 return
             if asked and waited > LIMIT:
-                raise Refusal(f"cannot end {', '.join(users.values())}")
+                raise Refusal(_failure(users, killed))
             for user, name in users.items():
                 with suppress(ProcessLookupError, FileNotFoundError):
                     if user.pid not in asked:
                         asked.add(user.pid)
-                        print(escape_line(f"ending {name}, which keeps {path} busy"), flush=True)
+                        print(escape_line(f"ending {name}, which {hold.effect}"), flush=True)
                         for number in REQUESTS:
                             user.send(number)
                     elif waited > GRACE:
+                        killed.add(user.pid)
                         user.send(signal.SIGKILL)
+            _await_exits(users)
+        if hold.release():
+            return
         time.sleep(POLL)
 
 
-def _users(mount: MountEntry, managed: Collection[str]) -> Iterator[tuple[Process, str]]:
-    """Yield each user of a mount with its description. The caller must close it.
+def _await_exits(users: Collection[Process]) -> None:
+    deadline = time.monotonic() + POLL
+    while time.monotonic() < deadline and not all(user.has_exited() for user in users):
+        time.sleep(EXIT_POLL)
 
-    :raises Refusal: a user must not be ended.
+
+def _failure(users: Mapping[Process, str], killed: Collection[int]) -> str:
+    if survivors := [name for user, name in users.items() if user.pid in killed]:
+        return f"cannot end {', '.join(survivors)}"
+    return f"new users keep appearing, such as {min(users.values())}; stop what starts them"
+
+
+def _users(hold: Hold, managed: Collection[str]) -> Iterator[tuple[Process, str]]:
+    """Yield each process that has a hold, with its description. The caller must close it.
+
+    :raises Refusal: one of them must not be ended.
     """
     for entry in PROCESSES.glob("[0-9]*"):
         with suppress(OSError), ExitStack() as unless_it_uses:
             process = unless_it_uses.enter_context(Process(int(entry.name)))
-            if not process.uses(mount):
+            if not hold.is_held_by(process):
                 continue
             name = f"process {process.pid} ({process.name()}) in {process.control_group()}"
             if reason := _reason_to_spare(process, managed):
-                raise Refusal(f"{name} keeps {mount.path} busy, and {reason}")
+                raise Refusal(f"{name} {hold.effect}, and {reason}")
             unless_it_uses.pop_all()
             yield process, name
 

@@ -15,6 +15,9 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from flip.hooks.hidden_mounts import writable_disks
+from flip.unit_names import escape
+
 PROCESSES = Path("/proc")
 
 
@@ -41,9 +44,12 @@ def mounts(process: Path = PROCESSES / "self") -> list[MountEntry]:
     found = []
     for line in (process / "mountinfo").read_bytes().split(b"\n")[:-1]:
         id, parent, device, root, path, _options, propagation, *_ = line.split(b" ")
-        path = re.sub(rb"\\([0-7]{3})", lambda match: bytes([int(match[1], 8)]), path)
-        found.append(MountEntry(id, parent, (device, root), os.fsdecode(path), propagation == b"-"))
+        found.append(MountEntry(id, parent, (device, root), _unescape(path), propagation == b"-"))
     return found
+
+
+def _unescape(path: bytes) -> str:
+    return os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda match: bytes([int(match[1], 8)]), path))
 
 
 def mount_at(path: str) -> MountEntry | None:
@@ -51,10 +57,15 @@ def mount_at(path: str) -> MountEntry | None:
     return next((mount for mount in reversed(mounts()) if mount.path == path), None)
 
 
+def unit_of(path: str) -> str:
+    """Return the name of the unit for a mount point."""
+    return f"{escape(path.lstrip('/'))}.mount"
+
+
 class Process:
     """A process, held by a descriptor, so that one which inherits its ID is never taken for it.
 
-    Its methods raise `OSError` once it has exited.
+    Its methods, except for `has_exited`, raise `OSError` once it has exited.
     """
 
     def __init__(self, pid: int) -> None:
@@ -80,6 +91,14 @@ class Process:
         """Return the ID of the parent, or 0."""
         _state, parent, *_ = self._read("stat").rpartition(")")[2].split()
         return int(parent)
+
+    def has_exited(self) -> bool:
+        """Return whether it holds nothing any more, although its parent may not know that yet."""
+        try:
+            state, *_ = self._read("stat").rpartition(")")[2].split()
+        except OSError:
+            return True
+        return state == "Z"
 
     def control_group(self) -> str:
         """Return the path of the control group that systemd has put the process into."""
@@ -110,6 +129,13 @@ class Process:
             if (copy.source, copy.path) == (mount.source, mount.path) and not copy.is_private:
                 ids.add(copy.id)
         return any(_is_on(link, ids) for link in links)
+
+    def has_mounted(self, disk: str, ignored_devices: Collection[bytes]) -> bool:
+        """Return whether its namespace has a disk, given by its real path, mounted for writing."""
+        return any(
+            device not in ignored_devices and os.path.realpath(_unescape(source)) == disk
+            for device, source in writable_disks(str(self._directory)).items()
+        )
 
     def _links(self) -> Iterator[Path]:
         """Yield the links to its directories, its program, and its open and mapped files."""

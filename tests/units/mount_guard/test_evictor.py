@@ -18,6 +18,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 import flip
 from flip.cli import own_shell
+from flip.hooks import hidden_mounts
 from flip.units import permissions
 from flip.units.mount_guard import evictor
 from flip.units.mount_guard.processes import MountEntry, Process
@@ -45,7 +46,8 @@ survivors() {
             echo "alive $(basename "$file" .pid)"
     done
 }
-export disk
+mkdir bin; printf '#!/bin/sh\\necho /mnt/link\\n' > bin/systemctl; chmod +x bin/systemctl
+export disk PATH="$top/bin:$PATH"
 """
 MOUNT = 'mount -t tmpfs none "$disk"; mkdir "$disk/data"'
 SLEEP = "echo; exec sleep 600"
@@ -54,6 +56,7 @@ BIND_SOCKET = (
     "import os, socket, time; held = socket.socket(socket.AF_UNIX);"
     " held.bind(os.environ['disk'] + '/s'); print(flush=True); time.sleep(600)"
 )
+PRINT_HIDDEN = "from flip.hooks.hidden_mounts import may_exist; print(may_exist())"
 WARN = (
     "from pathlib import Path; from flip.cli import main;"
     " from flip.units.mount_guard import guard_files;"
@@ -112,7 +115,7 @@ class EvictionTests(NamespaceCase):
             user private 'exec unshare -m sh -c "cd \\"$disk\\"; {SLEEP}"'
             user bound 'cd other; {SLEEP}'
             user prefix 'cd "$disk"2; {SLEEP}'
-            evict; survivors; umount "$disk"
+            evict; survivors; test ! -e "$disk/file"
         """)
         assert_that(self.survivors(output), equal_to({"covered", "private", "bound", "prefix"}))
         assert_that(output.count(", which keeps /mnt/my disk busy"), equal_to(5), output)
@@ -158,6 +161,72 @@ class EvictionTests(NamespaceCase):
             assert_that("status 1" in output, equal_to(bool(reason)))
 
 
+class RestartTests(NamespaceCase):
+    def test_disk_is_unmounted_before_a_supervisor_restarts_its_user(self):
+        output = self.run_script(f"""
+            {MOUNT}; mkfifo idle
+            user supervisor 'sh -c "cd \\"$disk\\"; {SLEEP}"; read -r _ <> idle'
+            evict; survivors; test ! -e "$disk/data"
+        """)
+        assert_that(self.survivors(output), equal_to({"supervisor"}))
+
+
+class CopyTests(NamespaceCase):
+    """The unit's device is /mnt/link, which leads to the source of the mount."""
+
+    def run_with_disk(self, script):
+        return self.run_script(f"""
+            touch "my device"; ln -s "my device" link
+            mount -t tmpfs "$top/my device" "$disk"; mkdir "$disk/data"
+            hidden() {{ "$PYTHON" -c "{PRINT_HIDDEN}"; }}
+            {script}
+        """)
+
+    def test_namespaces_that_outlast_the_unmount_are_ended_and_no_others(self):
+        output = self.run_with_disk(f"""
+            slave='exec unshare -m --propagation slave sh -c'
+            user private 'exec unshare -m sh -c "{SLEEP}"'
+            user hardened "$slave 'cd \\"$disk\\"; mount --bind data data; cd /; {SLEEP}'"
+            user sandboxed "$slave '{SLEEP}'"
+            hidden; umount "$disk"; hidden
+            user unrelated 'exec unshare -m sh -c "mount -t tmpfs /mnt/b \\"$disk\\"; {SLEEP}"'
+            evict; survivors
+        """)
+        assert_that(output.splitlines()[:2], equal_to(["False", "True"]), output)
+        assert_that(self.survivors(output), equal_to({"sandboxed", "unrelated"}))
+        assert_that(output.count("keeps /mnt/my disk mounted in its own namespace"), equal_to(2))
+
+    def test_copy_is_harmless_if_read_only_and_unavoidable_if_the_host_has_one(self):
+        for preparation in ('mount -o remount,ro "$disk"', 'mount --bind "$disk/data" root'):
+            output = self.run_with_disk(f"""
+                {preparation}; user private 'exec unshare -m sh -c "{SLEEP}"'
+                umount "$disk"; hidden; evict; survivors
+            """)
+            assert_that(output, equal_to("False\nalive private\n"))
+
+    def test_copy_of_a_vital_process_is_a_failure(self):
+        output = self.run_with_disk("""
+            user daemon 'exec unshare -m sh -c "echo; sleep 600; true" twistd flip'
+            umount "$disk"; evict; survivors
+        """)
+        assert_that(output, contains_string("own namespace, and is never ended\nstatus 1\n"))
+        assert_that(self.survivors(output), equal_to({"daemon"}))
+
+
+class DeviceTests(SynchronousTestCase):
+    def test_tag_names_a_link(self):
+        self.patch(evictor, "systemctl", lambda *_: (0, "LABEL=no-such-disk\n"))
+        assert_that(evictor._disk_of("/srv"), equal_to("/dev/disk/by-label/no-such-disk"))
+
+    def test_unknown_device_is_a_failure(self):
+        self.patch(evictor, "systemctl", lambda *_: (1, "no bus\n"))
+        self.assertRaises(evictor.Refusal, evictor._disk_of, "/srv")
+
+    def test_copies_are_suspected_if_proc_hides_the_processes_of_others(self):
+        self.patch(hidden_mounts, "PROCESSES", self.mktemp())
+        assert hidden_mounts.may_exist()
+
+
 class MappingTests(SynchronousTestCase):
     def test_mapped_files_are_inspected(self):
         """Only root may open them, which the tests on real hosts do."""
@@ -166,11 +235,13 @@ class MappingTests(SynchronousTestCase):
 
 
 class RoundTests(SynchronousTestCase):
-    """One user that survives every signal, on virtual time."""
+    """A mount with one user, on virtual time."""
 
     def setUp(self):
         self.clock = Clock()
-        self.user = MagicMock(pid=99)
+        self.user = MagicMock(pid=99, **{"has_exited.return_value": False})
+        self.user.__enter__.return_value = self.user
+        self.unmounts = []
         self.mount = MountEntry(b"7", b"1", (b"8:1", b"/"), "/srv", is_private=False)
         self.unmounted_at = math.inf
         self.managed = None
@@ -178,6 +249,7 @@ class RoundTests(SynchronousTestCase):
         self.patch(sys, "stderr", io.StringIO())
         timing = SimpleNamespace(monotonic=self.clock.seconds, sleep=self.clock.advance)
         self.patch(evictor, "time", timing)
+        self.patch(evictor, "subprocess", SimpleNamespace(run=self.unmount))
         self.patch(evictor, "mounts", list)
         self.patch(evictor, "mount_at", self.mount_at)
         self.patch(evictor, "_users", self.users)
@@ -186,7 +258,10 @@ class RoundTests(SynchronousTestCase):
     def mount_at(self, path):
         return self.mount if self.clock.seconds() < self.unmounted_at else None
 
-    def users(self, mount, managed):
+    def unmount(self, command, **_):
+        self.unmounts.append(self.clock.seconds())
+
+    def users(self, hold, managed):
         assert self.clock.seconds() < 60
         self.managed = [*managed]
         yield self.user, "process 99"
@@ -199,6 +274,20 @@ class RoundTests(SynchronousTestCase):
     def test_signals_end_with_the_mount(self):
         self.unmounted_at = 1
         assert_that(evictor.main("/srv"), equal_to(0))
+        assert max(self.unmounts) < self.unmounted_at
+
+    def test_unmount_follows_the_exit_at_once(self):
+        self.user.has_exited = lambda: self.clock.seconds() > 0.02
+        evictor.main("/srv")
+        assert 0.02 < self.unmounts[0] < 0.03
+
+    def test_users_that_keep_returning_are_not_called_unkillable(self):
+        def replace(_signal):
+            self.user.pid += 1
+
+        self.user.send = replace
+        assert_that(evictor.main("/srv"), equal_to(1))
+        assert_that(sys.stderr.getvalue(), contains_string("stop what starts them"))
 
 
 class SparedTests(SynchronousTestCase):

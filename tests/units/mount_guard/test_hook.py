@@ -6,7 +6,7 @@ import sys
 from hamcrest import assert_that, contains_string, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.hooks import units
+from flip.hooks import hidden_mounts, units
 from tests.units.fake import FakeSystemd
 
 MOUNT, GATE, EVICTOR = "a.mount", "flip-mount@a.service", "flip-unmount@a.service"
@@ -18,6 +18,7 @@ class HookTests(SynchronousTestCase):
         self.systemd.install("b.service", GATE, EVICTOR)
         self.systemd.install(MOUNT, Before=EVICTOR, Result="success")
         self.patch(sys, "stderr", io.StringIO())
+        self.patch(hidden_mounts, "may_exist", lambda: False)
 
     def hook(self, event, *names):
         """Return the exit status and the jobs."""
@@ -64,3 +65,15 @@ class HookTests(SynchronousTestCase):
         for after_stop in ({"Result": "success"}, {"Fails": 1}, {"Before": ""}):
             self.make_busy(**after_stop)
             assert_that(self.hook("down"), equal_to((1, [f"stop {MOUNT}"])), str(after_stop))
+
+    def test_release_fails_until_no_namespace_has_a_copy_of_the_mount(self):
+        self.patch(hidden_mounts, "may_exist", lambda: True)
+        self.systemd.set(MOUNT, ActiveState="active")
+        self.systemd.set("b.service", ActiveState="active")
+        expected = [f"stop {MOUNT}", "stop b.service", f"start {EVICTOR}"]
+        assert_that(self.hook("down", "b.service", MOUNT), equal_to((0, expected)))
+        self.systemd.on("overtake", EVICTOR, Fails=1)
+        assert_that(self.hook("down"), equal_to((1, [f"start {EVICTOR}"])))
+        assert_that(sys.stderr.getvalue(), contains_string(f"cannot stop {MOUNT}: a sandbox"))
+        self.systemd.set(MOUNT, Before="")
+        assert_that(self.hook("down"), equal_to((0, [])))
