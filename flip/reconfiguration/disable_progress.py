@@ -133,7 +133,8 @@ def judge_start(parts: NodeParts, system: System, waited: float) -> dict[str, An
         replicas = parts.reconciler.cluster_view.candidates(name).servers
         starts = (judge_handover(parts, points, (), [id], since) for id in sorted(replicas))
         start = next((replica for replica in starts if replica.steps), start)
-    if awaited := _awaited_start(parts, name, start):
+    release = judge_handover(parts, points, former_owners=claimants, owners=(), since=since)
+    if awaited := _awaited_start(parts, name, start, [*release.failing_releases]):
         limits = {"steps": start.steps, "allowance": step_allowance(system)}
         return {"state": MOVING, "text": f"waiting for {awaited}", **limits}
     if not points:
@@ -159,11 +160,15 @@ def _dead_end(
     return reasons
 
 
-def _awaited_start(parts: NodeParts, name: str, start: HandoverProgress) -> str | None:
+def _awaited_start(
+    parts: NodeParts, name: str, start: HandoverProgress, failing_to_stop: list[str]
+) -> str | None:
     """Return the words that follow "waiting for", or None if the system is served."""
     if start.pending.vacant:
         text = f"the start of {few(data_of(start.pending.vacant))}"
-        if start.failing_starts:
+        if failing_to_stop:
+            text += f", after a failed stop on {few(failing_to_stop)}; see 'flip health' there"
+        elif start.failing_starts:
             text += f", which has failed on {few([*start.failing_starts])}"
         return text
     if start.pending.unconfirmed:

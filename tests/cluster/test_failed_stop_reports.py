@@ -63,6 +63,13 @@ class ReportTests(FailedStopCase):
         self.world.run(5)
         self.expect_health(BUSY_ON_N0, way_back)
 
+    def test_enable_for_a_different_owner_blames_the_stop(self):
+        self.busy(FENCED)
+        self.on("n2", "move ip n1")
+        self.on("n2", "disable ip --yes")
+        assert_that(self.on("n2", "enable ip --yes"), not_(0))
+        assert_that(self.printed(), contains_string("after a failed stop on n0"))
+
     def test_enable_is_refused_if_the_service_itself_has_not_stopped(self):
         self.service(FENCED)
         self.fault(f"fail-stop n0/{DB}", 0)
