@@ -298,8 +298,7 @@ class UnitWatch:
         if survey.running and not self._reconciler.holds_outdated:
             for system in self._systems:
                 for datum in system.data:
-                    units = (instance(unit, datum) for unit in system.units)
-                    running = [unit for unit in units if unit in survey.running]
+                    running = survey.running_units(system, datum)
                     if running and not self._is_claimed_here(system.name, datum):
                         unclaimed.setdefault(system.name, []).extend(running)
         self._strays = {

@@ -17,7 +17,6 @@ from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.draining_status import draining_status
 from flip.monitoring.reports.impairments import PROGRAM_ALARMS
 from flip.reconfiguration.inspection import with_units
-from flip.unit_names import instance
 from flip.units.findings import Survey
 from flip.wire.activity import SystemActivity
 
@@ -101,5 +100,4 @@ def _strays(
     released = (datum for datum in system.data if datum not in unreleased)
     cohosts = parts.reconciler.cluster_view.cohosts
     unclaimed = (datum for datum in released if not cohosts.serve(system.name, datum))
-    units = (instance(unit, datum) for datum in unclaimed for unit in system.units)
-    return tuple(unit for unit in units if unit in survey.running)
+    return tuple(unit for datum in unclaimed for unit in survey.running_units(system, datum))

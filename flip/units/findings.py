@@ -7,6 +7,7 @@ from typing import NamedTuple, Protocol
 
 from flip.alarms import with_remedy
 from flip.config import System
+from flip.hooks.guarded_mounts import gate_of
 from flip.unit_names import instance
 
 
@@ -51,7 +52,8 @@ class Survey(NamedTuple):
     """The units of some systems on one host.
 
     :ivar faults: by unit, as the configuration names it.
-    :ivar running: the units and instances that have not stopped; None if systemd did not answer.
+    :ivar running: the units, instances and gates that have not stopped; None if systemd did not
+        answer.
     :ivar restarting: the units and instances that have `Restart=`.
     :ivar unguarded: the mounts that the host is to guard, but does not.
     """
@@ -65,6 +67,16 @@ class Survey(NamedTuple):
         """Return the distinct faults of a system's units."""
         faults = (self.faults[unit] for unit in system.units if unit in self.faults)
         return list(dict.fromkeys(faults))
+
+    def running_units(self, system: System, datum: str) -> list[str]:
+        """Return what is known to run for a data point, in start order.
+
+        An open gate stands in for its stopped mount, because any unit could then start that.
+        """
+        running = self.running or ()
+        names = (instance(unit, datum) for unit in system.units)
+        gated = (name if name in running else gate_of(name) for name in names)
+        return [name for name in gated if name in running]
 
     def runs(self, system: System, datum: str) -> bool:
         """Return False if a unit of a data point is known to have stopped."""

@@ -19,7 +19,7 @@ from flip.hooks.units import Unit
 from flip.unit_names import instance, is_template
 from flip.units.dependencies import BOOT as BOOT
 from flip.units.dependencies import STARTERS, STARTS, boot_starter, related
-from flip.units.mount_guard.coverage import guard_warnings
+from flip.units.mount_guard import coverage
 from flip.units.mounts import INSTANCE_LIMIT, unlisted_mounts
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
@@ -65,7 +65,7 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
         yield from unlisted_mounts(systemd, system)
         yield from _persistent_timers(systemd, installed)
         yield from _unlisted_triggers(installed)
-    yield from guard_warnings(system)
+    yield from coverage.guard_warnings(system)
     if system.exclusive and system.fence is None:
         # Without a fence, nothing ends a stop that outlasts the lease.
         # A release also waits for the job of a timer, and for the parts of a target.
@@ -106,6 +106,8 @@ def _at_boot(systemd: Systemd, unit: Unit) -> str | None:
         remedy = "add noauto to its options in /etc/fstab, and run: systemctl daemon-reload"
     else:
         remedy = f"keep {starter} from starting it"
+    if unit.name in coverage.installed():
+        return f"{starter} needs {unit.name} at boot, when the guard refuses to start it; {remedy}"
     return f"{unit.name} starts at boot, even while a different host runs it; {remedy}"
 
 

@@ -9,10 +9,11 @@ from collections.abc import Iterator, Sequence
 from flip.config import System
 from flip.container import Remedy
 from flip.errors import SystemdUnavailable
+from flip.hooks.guarded_mounts import gate_of
 from flip.hooks.units import RESTART_RULES, STATE, Unit
 from flip.unit_names import instance, is_template
 from flip.units.findings import RestartingUnit, Survey, UnitFault
-from flip.units.mount_guard.coverage import blocked_units
+from flip.units.mount_guard.coverage import blocked_units, installed
 from flip.units.systemd import Systemd
 
 
@@ -22,8 +23,9 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
     :param permissions: whether to find what polkit or a mount's guard would refuse.
     """
     names = [name for system in systems for name in system.units]
+    gates = map(gate_of, sorted(installed().intersection(names)))
     try:
-        units = systemd.show(names, f"{STATE},{RESTART_RULES},NRestarts", instances=True)
+        units = systemd.show([*names, *gates], f"{STATE},{RESTART_RULES},NRestarts", instances=True)
         faults = {name: fault for name in names if (fault := _load_fault(units[name]))}
         if permissions:
             for system in systems:

@@ -33,6 +33,12 @@ USERS = {
     "socket": PYTHON.format('s = socket.socket(socket.AF_UNIX); s.bind("/srv/db/socket")'),
     "sandboxed": "-p ProtectSystem=strict -p PrivateTmp=yes sh -c 'cd /srv/db; exec sleep 3000'",
 }
+# These do not keep the mount busy. They keep a copy of it.
+HOLDERS = {
+    "hardened": "-p ProtectSystem=strict -p ReadWritePaths=/srv/db/main sleep 3000",
+    "private": "unshare --mount sleep 3000",
+}
+SUPERVISED = "-p Restart=always -p StartLimitIntervalSec=0 tail -F /srv/db/main/PG_VERSION"
 BYSTANDERS = {
     "device": "sh -c 'exec sleep 3000 < /mnt/disk'",
     "bound": "sh -c 'cd /srv/bound; exec sleep 3000'",
@@ -47,6 +53,7 @@ class Scenarios:
             self.assert_refused(standby)
             self.assert_refused(standby, "backup.service")
             standby.run(f"systemctl enable backup.service; {FSTAB}")
+            standby.run(f"systemctl disable {MOUNT}")  # must leave the guard whole
             standby.shut_down("reboot")
             self.revive(standby)  # not into emergency mode
             assert_that(standby.run("journalctl --boot"), contains_string("Assertion failed"))
@@ -82,6 +89,11 @@ class Scenarios:
         host.run(f"systemctl start {GATE} {MOUNT}; umount /srv/db")
         wait_until(lambda: not self.is_active(host, GATE), "a plain umount closes the gate")
         host.run("mount /srv/db; umount /srv/db")  # the stated limit
+        host.run(f"systemctl start {GATE}")  # as after a start that has failed
+        self.wait_for_alarm(host, "unit-stray")
+        refusal = host.attempt("flip enable service --yes")
+        assert_that(refusal.stdout, contains_string(f"systemctl stop {GATE}"))
+        host.run(stop)
         host.run("flip enable service --yes")
 
     def test_busy_mount_is_freed_of_its_users_only(self):
@@ -113,6 +125,23 @@ class Scenarios:
         owner.run(STUBBORN_JOB)
         self.reboot()
         assert_that(self.count_logged(RECOVERY), equal_to(0))
+
+    def test_sandboxes_and_restarted_users_do_not_keep_the_disk(self):
+        with self.disturbance("flip move with copies of the mount") as owner:
+            for name, command in HOLDERS.items():
+                owner.run(f"systemd-run --unit={name} -p Type=exec {command}")
+            owner.run("systemd-run --unit=plain -p Type=exec -p ProtectSystem=strict sleep 3000")
+            standby = self.standby()
+            owner.run(f"flip move service {standby}")
+            assert_that(owner.attempt("grep -ls /srv/db /proc/*/mountinfo").stdout, empty())
+            assert self.is_active(owner, "plain")
+        with self.disturbance("flip move with a user that systemd restarts"):
+            standby.run(f"systemd-run --unit=supervised -p Type=exec {SUPERVISED}")
+            wait_until(lambda: standby.run("journalctl -qu supervised -t tail"), "an open file")
+            standby.run(f"flip move service {owner}")
+            assert_that(
+                standby.run("systemctl --failed --no-legend"), is_not(contains_string(MOUNT))
+            )
 
     def test_nobody_is_signalled_if_that_could_not_help(self):
         def assert_spared(reason):

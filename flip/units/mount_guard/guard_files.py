@@ -21,7 +21,6 @@ SYSTEMD = Path("etc/systemd/system")
 DROP_IN = "50-flip-allow.conf"
 # A line in /etc/fstab without "noauto" makes one of these require the mount.
 FSTAB_TARGETS = ("local-fs.target", "remote-fs.target")
-MASK = Path("/dev/null")
 
 CHOICE = "guard-mounts"  # beside the configuration of the service
 PACKAGE = Path("/usr/lib/flip-ha")
@@ -135,7 +134,8 @@ def _masks(root: Path, mount: str) -> list[Path]:
 
 
 def _is_mask(path: Path) -> bool:
-    return path.is_symlink() and path.readlink() == MASK
+    """Recognize an empty file. Unlike a link to /dev/null, `systemctl disable` leaves it alone."""
+    return not path.is_symlink() and path.is_file() and path.stat().st_size == 0
 
 
 def _is_kept_from_boot(root: Path, mount: str) -> bool:
@@ -145,28 +145,28 @@ def _is_kept_from_boot(root: Path, mount: str) -> bool:
 def keep_from_boot(root: Path, mounts: Collection[str]) -> None:
     """Mask the requirements of `FSTAB_TARGETS`; a refused mount would end the boot otherwise.
 
-    :raises OSError: a link cannot be made.
+    :raises OSError: a file cannot be made.
     """
     for mount in mounts:
-        for link in _masks(root, mount):
-            if not _is_mask(link):
-                link.parent.mkdir(parents=True, exist_ok=True)
-                link.unlink(missing_ok=True)
-                link.symlink_to(MASK)
+        for mask in _masks(root, mount):
+            if not _is_mask(mask):
+                mask.parent.mkdir(parents=True, exist_ok=True)
+                mask.unlink(missing_ok=True)
+                mask.touch()
 
 
 def return_to_boot(root: Path, still_guarded: Collection[str]) -> None:
     """Undo `keep_from_boot` for all other mounts. A single mask is the administrator's, and stays.
 
-    :raises OSError: a link cannot be deleted.
+    :raises OSError: a file cannot be deleted.
     """
-    masked = {link.name for link in (root / SYSTEMD).glob("*.requires/*.mount")}
+    masked = {mask.name for mask in (root / SYSTEMD).glob("*.requires/*.mount")}
     for mount in masked.difference(still_guarded):
         if _is_kept_from_boot(root, mount):
-            for link in _masks(root, mount):
-                link.unlink()
-                if not any(link.parent.iterdir()):
-                    link.parent.rmdir()
+            for mask in _masks(root, mount):
+                mask.unlink()
+                if not any(mask.parent.iterdir()):
+                    mask.parent.rmdir()
 
 
 def choice() -> bool | None:

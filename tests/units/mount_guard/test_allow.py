@@ -5,7 +5,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not, none
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
 
 from flip.cli import committed
 from flip.config import load, paths
@@ -143,8 +143,9 @@ class FileTests(GuardCase):
     def test_fstab_cannot_make_the_boot_require_the_mount(self):
         self.guard()
         for target in ("local-fs", "remote-fs"):
-            link = self.root / SYSTEMD / f"{target}.target.requires" / MOUNT
-            assert_that(os.readlink(link), equal_to("/dev/null"))
+            mask = self.root / SYSTEMD / f"{target}.target.requires" / MOUNT
+            assert_that(mask.read_bytes(), equal_to(b""))
+            assert not mask.is_symlink()  # which `systemctl disable` would delete
 
     def test_gate_opens_for_an_active_mount_only_and_closes_with_the_guard(self):
         for state, opens in (("inactive", False), ("active", True)):
@@ -169,9 +170,9 @@ class FileTests(GuardCase):
 
         own = self.root / SYSTEMD / "local-fs.target.requires/other.mount"
         own.parent.mkdir(parents=True)
-        own.symlink_to("/dev/null")
+        own.touch()
         for remove in (lambda: self.allow("--no-guard-mounts"), purge):
             self.guard()
             remove()
-            assert_that([path for path in self.paths() if path.is_symlink()], equal_to([own]))
-        assert_that(next(filter(Path.is_file, self.paths()), None), none())
+            assert_that([*self.root.rglob("*.requires/*")], equal_to([own]))
+        assert_that([*filter(Path.is_file, self.paths())], equal_to([own]))

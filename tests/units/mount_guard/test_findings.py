@@ -41,6 +41,12 @@ class CheckTests(GuardCase):
         assert_that(self.check(), contains_string("other.mount is not guarded yet"))
         assert_that(self.check(), contains_string(f"{MOUNT} is guarded, but no exclusive system"))
 
+    def test_guarded_mount_is_not_said_to_start_at_boot(self):
+        self.guard()
+        self.systemd.set(MOUNT, RequiredBy="backup.service")
+        self.systemd.install("backup.service", WantedBy="multi-user.target")
+        assert_that(self.check(), contains_string(f"backup.service needs {MOUNT} at boot, when"))
+
     def test_gate_does_not_count_as_a_slow_stop(self):
         self.guard()
         self.systemd.set(MOUNT, ConsistsOf=GATE)
@@ -80,6 +86,14 @@ class NodeTests(GuardCase):
     def test_node_that_has_missed_the_review_finds_the_fault(self):
         self.guard()
         assert_that(self.survey(SERVICE).faults[SERVICE].message, equal_to(BLOCKED))
+
+    def test_open_gate_stands_in_for_its_stopped_mount(self):
+        self.guard()
+        (system,) = self.configure(MOUNT, exclusive=True)
+        assert_that(self.survey(MOUNT).running_units(system, "x"), empty())
+        for unit in (GATE, MOUNT):
+            self.systemd.set(unit, ActiveState="active")
+            assert_that(self.survey(MOUNT).running_units(system, "x"), equal_to([unit]))
 
     def test_survey_names_the_guards_that_are_wanted_but_missing_or_incomplete(self):
         assert_that(self.survey(MOUNT).unguarded, empty())
