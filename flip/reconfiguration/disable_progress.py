@@ -14,7 +14,7 @@ from flip.abbreviation import few
 from flip.config import System
 from flip.config.declarations import ONE_OWNER
 from flip.membership.roster import Roster
-from flip.monitoring.assessment.failed_stops import stop_remedy
+from flip.monitoring.assessment.failed_stops import peer_remedy, stop_remedy
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import step_allowance
 from flip.monitoring.progress.handover_progress import HandoverProgress, data_of, judge_handover
@@ -127,14 +127,19 @@ def judge_start(parts: NodeParts, system: System, waited: float) -> dict[str, An
     since = parts.clock.seconds() - waited
     start = judge_handover(parts, points, former_owners=(), owners=present, since=since)
     is_late = bool(start.pending.vacant) and waited > START_GRACE + system.delay
+    release = judge_handover(parts, points, former_owners=claimants, owners=(), since=since)
+    stuck = {id: data_of(failing) for id, failing in release.failing_releases.items()}
+    if is_late and stuck:
+        id = min(stuck)
+        remedy = peer_remedy(system, id, stuck[id][0], roster[id].record)
+        return {"state": FAILED, "text": f"the stop has failed on {id}. {remedy}."}
     if is_late and (reasons := _dead_end(parts, name, start, claimants)):
         return {"state": FAILED, "text": " ".join(reasons)}
     if not start.steps and system.type not in ONE_OWNER:  # one replica is served; await the others
         replicas = parts.reconciler.cluster_view.candidates(name).servers
         starts = (judge_handover(parts, points, (), [id], since) for id in sorted(replicas))
         start = next((replica for replica in starts if replica.steps), start)
-    release = judge_handover(parts, points, former_owners=claimants, owners=(), since=since)
-    if awaited := _awaited_start(parts, name, start, [*release.failing_releases]):
+    if awaited := _awaited_start(parts, name, start, [*stuck]):
         limits = {"steps": start.steps, "allowance": step_allowance(system)}
         return {"state": MOVING, "text": f"waiting for {awaited}", **limits}
     if not points:
@@ -167,7 +172,7 @@ def _awaited_start(
     if start.pending.vacant:
         text = f"the start of {few(data_of(start.pending.vacant))}"
         if failing_to_stop:
-            text += f", after a failed stop on {few(failing_to_stop)}; see 'flip health' there"
+            text += f", after a failed stop on {few(failing_to_stop)}"
         elif start.failing_starts:
             text += f", which has failed on {few([*start.failing_starts])}"
         return text

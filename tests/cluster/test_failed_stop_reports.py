@@ -67,8 +67,9 @@ class ReportTests(FailedStopCase):
         self.busy(FENCED)
         self.on("n2", "move ip n1")
         self.on("n2", "disable ip --yes")
-        assert_that(self.on("n2", "enable ip --yes"), not_(0))
+        assert_that(self.on("n2", "enable ip --yes"), equal_to(NOT_SERVED))
         assert_that(self.printed(), contains_string("after a failed stop on n0"))
+        assert_that(self.printed(), all_of(BUSY_ON_N0, contains_string("'flip move ip n0'")))
 
     def test_enable_is_refused_if_the_service_itself_has_not_stopped(self):
         self.service(FENCED)
