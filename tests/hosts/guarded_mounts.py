@@ -53,6 +53,7 @@ class Scenarios:
             self.assert_refused(standby)
             self.assert_refused(standby, "backup.service")
             standby.run(f"systemctl enable backup.service; {FSTAB}")
+            assert_that(standby.run("flip check"), contains_string("'mount -a' mounts"))
             standby.run(f"systemctl disable {MOUNT}")  # must leave the guard whole
             standby.shut_down("reboot")
             self.revive(standby)  # not into emergency mode

@@ -44,7 +44,7 @@ def installed() -> frozenset[str]:
 
 
 def guard_warnings(system: System) -> Iterator[str]:
-    """Yield a warning for each mount of an exclusive system that has no guard, unless by choice."""
+    """Yield a warning for each mount whose guard is missing, unless by choice, or has a gap."""
     if guard_files.choice() is None:
         for mount in sorted(exclusive_mounts([system]) - installed()):
             yield (
@@ -54,6 +54,12 @@ def guard_warnings(system: System) -> Iterator[str]:
             )
     for mount in sorted(unguarded([system])):
         yield f"{mount} is not guarded yet; run 'flip allow' once the committed system lists it"
+    for mount in sorted(installed().intersection(system.units)):
+        if guard_files.is_automatic(guard_files.ROOT, mount):
+            yield (
+                f"'mount -a' mounts {mount} despite its guard; add noauto to its options in"
+                " /etc/fstab, and run: systemctl daemon-reload"
+            )
 
 
 def blocked_units(systemd: Systemd, systems: Sequence[System]) -> Iterator[tuple[str, UnitFault]]:

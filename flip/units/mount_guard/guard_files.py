@@ -21,6 +21,7 @@ SYSTEMD = Path("etc/systemd/system")
 DROP_IN = "50-flip-allow.conf"
 # A line in /etc/fstab without "noauto" makes one of these require the mount.
 FSTAB_TARGETS = ("local-fs.target", "remote-fs.target")
+GENERATED = Path("run/systemd/generator")  # has the links that say so
 
 CHOICE = "guard-mounts"  # beside the configuration of the service
 PACKAGE = Path("/usr/lib/flip-ha")
@@ -140,6 +141,12 @@ def _is_mask(path: Path) -> bool:
 
 def _is_kept_from_boot(root: Path, mount: str) -> bool:
     return all(map(_is_mask, _masks(root, mount)))
+
+
+def is_automatic(root: Path, mount: str) -> bool:
+    """Return whether /etc/fstab requires a mount, which its masks hide from systemd."""
+    links = (root / GENERATED / f"{target}.requires" / mount for target in FSTAB_TARGETS)
+    return any(link.is_symlink() for link in links)
 
 
 def keep_from_boot(root: Path, mounts: Collection[str]) -> None:

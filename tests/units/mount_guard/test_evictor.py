@@ -176,8 +176,8 @@ class CopyTests(NamespaceCase):
 
     def run_with_disk(self, script):
         return self.run_script(f"""
-            touch "my device"; ln -s "my device" link
-            mount -t tmpfs "$top/my device" "$disk"; mkdir "$disk/data"
+            touch "my device"; ln -s "my device" link; ln -s "my device" "an alias"
+            mount -c -t tmpfs "$top/an alias" "$disk"; mkdir "$disk/data"
             hidden() {{ "$PYTHON" -c "{PRINT_HIDDEN}"; }}
             {script}
         """)
@@ -187,7 +187,7 @@ class CopyTests(NamespaceCase):
             slave='exec unshare -m --propagation slave sh -c'
             user private 'exec unshare -m sh -c "{SLEEP}"'
             user hardened "$slave 'cd \\"$disk\\"; mount --bind data data; cd /; {SLEEP}'"
-            user sandboxed "$slave '{SLEEP}'"
+            user sandboxed "$slave 'mount -t tmpfs none root; {SLEEP}'"
             hidden; umount "$disk"; hidden
             user unrelated 'exec unshare -m sh -c "mount -t tmpfs /mnt/b \\"$disk\\"; {SLEEP}"'
             evict; survivors
@@ -275,6 +275,11 @@ class RoundTests(SynchronousTestCase):
         self.unmounted_at = 1
         assert_that(evictor.main("/srv"), equal_to(0))
         assert max(self.unmounts) < self.unmounted_at
+
+    def test_mount_that_replaces_the_busy_one_has_no_users(self):
+        hold = evictor._uses_of(self.mount)
+        self.unmounted_at = 0
+        assert not hold.is_held_by(self.user)
 
     def test_unmount_follows_the_exit_at_once(self):
         self.user.has_exited = lambda: self.clock.seconds() > 0.02

@@ -16,6 +16,7 @@ from flip.reconfiguration.inspection import unusable_units
 from flip.simulation.host import SimulatedHost
 from flip.units.findings import Survey
 from flip.units.hazards import hazards
+from flip.units.mount_guard import guard_files
 from flip.units.permissions import SYSTEMD
 from flip.units.systemd import Systemd
 from tests.cluster.unit_watch_case import UNIT, UnitWatchCase
@@ -46,6 +47,13 @@ class CheckTests(GuardCase):
         self.systemd.set(MOUNT, RequiredBy="backup.service")
         self.systemd.install("backup.service", WantedBy="multi-user.target")
         assert_that(self.check(), contains_string(f"backup.service needs {MOUNT} at boot, when"))
+
+    def test_line_in_fstab_that_mount_a_would_follow_is_named(self):
+        link = self.root / guard_files.GENERATED / "remote-fs.target.requires" / MOUNT
+        link.parent.mkdir(parents=True)
+        link.symlink_to(f"../{MOUNT}")
+        self.guard()
+        assert_that(self.check(), contains_string(f"'mount -a' mounts {MOUNT}"))
 
     def test_gate_does_not_count_as_a_slow_stop(self):
         self.guard()
@@ -100,6 +108,8 @@ class NodeTests(GuardCase):
         self.guard()
         assert_that(self.survey(MOUNT, "other.mount").unguarded, equal_to({"other.mount"}))
         (self.root / SYSTEMD / "local-fs.target.requires" / MOUNT).unlink()
+        assert_that(self.survey(MOUNT).unguarded, equal_to({MOUNT}))
+        (self.root / SYSTEMD / "local-fs.target.requires" / MOUNT).write_text("no mask")
         assert_that(self.survey(MOUNT).unguarded, equal_to({MOUNT}))
 
 
