@@ -312,9 +312,11 @@ def stop(names: list[str]) -> Steps[None]:
 def _remove_copies(mounts: list[str]) -> Steps[None]:
     """End the processes whose own namespace keeps the disk of a stopped, guarded mount in use."""
     for mount in mounts:
-        if not hidden_mounts.may_exist():
-            return
         evictor = evictor_of(mount)
+        if not hidden_mounts.may_exist():
+            (earlier_run,) = yield from states([evictor])  # it may outlast the hook that began it
+            if earlier_run.stopped:
+                continue
         status, _ = yield "start", ALONE, "--", evictor
         if status:
             raise HookError(

@@ -19,6 +19,7 @@ from flip.wire.eligibility import is_drained
 from flip.wire.messages import Record, Status
 
 _MOUNT = ".mount"
+_EVICTOR_LOG = re.compile(r"journalctl -u 'flip-unmount@[^']+'")  # in an error of the units hook
 _ESCAPE = re.compile(rb"\\x([0-9a-fA-F]{2})")
 
 
@@ -59,7 +60,9 @@ def stop_remedy(
     mounts = [unit for unit in blamed or units if unit.endswith(_MOUNT)]
     # Never add -k. For a bind mount, fuser lists every user of the underlying file system.
     fuser = shlex.join(("fuser", "-vm", *map(mount_point, mounts)))
-    if blamed and mounts:
+    if evictor_log := _EVICTOR_LOG.search(error):
+        repair = f"see the cause with {evictor_log[0]}, fix it"
+    elif blamed and mounts:
         repair = f"find what uses the mount with '{fuser}', end it"
     elif blamed:
         repair = f"fix what keeps {blamed[-1]} from stopping"

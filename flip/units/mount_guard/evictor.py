@@ -11,16 +11,17 @@ from __future__ import annotations
 import os
 import re
 import signal
-import subprocess
 import sys
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from typing import NamedTuple
 
+from flip.errors import NoExitStatus
 from flip.escaping import escape_line
 from flip.hooks.hidden_mounts import disks_of_host
 from flip.hooks.units import first_line, systemctl
+from flip.subprocesses import run_command
 from flip.units import permissions
 from flip.units.mount_guard import guard_files
 from flip.units.mount_guard.processes import (
@@ -34,6 +35,7 @@ from flip.units.mount_guard.processes import (
 
 GRACE = 3.0  # seconds between SIGTERM and SIGKILL
 LIMIT = 5.0  # seconds after which a remaining process is a failure
+LONGEST_UNMOUNT = 3600.0  # seconds; it includes the flush of the disk
 POLL = 0.1
 EXIT_POLL = 0.005  # far below the 0.1 s after which systemd restarts a service by default
 DEVICE_TAG = re.compile(r"(UUID|LABEL|PARTUUID|PARTLABEL)=(.*)")
@@ -51,7 +53,7 @@ class Refusal(Exception):
     """The mount cannot be freed; the message says why."""
 
 
-class Hold(NamedTuple):
+class DiskHold(NamedTuple):
     """A way in which processes keep a disk from being unmounted.
 
     :ivar effect: what such a process does, for the log.
@@ -74,7 +76,7 @@ def evict(path: str, managed: Collection[str]) -> None:
     _end_users(_copies_of(path) if mount is None else _uses_of(mount), managed)
 
 
-def _uses_of(mount: MountEntry) -> Hold:
+def _uses_of(mount: MountEntry) -> DiskHold:
     if nested := [other.path for other in mounts() if other.parent == mount.id]:
         raise Refusal(f'{nested[0]} is still mounted; list it in "units", after {mount.path}')
 
@@ -84,23 +86,23 @@ def _uses_of(mount: MountEntry) -> Hold:
     def unmount() -> bool:
         # A supervisor would restart a user before the hook could ask systemd for this.
         if is_mounted():
-            subprocess.run(["umount", "--", mount.path], capture_output=True, check=False)
+            run_command(["umount", "--", mount.path], timeout=LONGEST_UNMOUNT)
         return not is_mounted()
 
     def is_used_by(process: Process) -> bool:
         return process.uses(mount) and is_mounted()
 
-    return Hold(f"keeps {mount.path} busy", is_used_by, unmount)
+    return DiskHold(f"keeps {mount.path} busy", is_used_by, unmount)
 
 
-def _copies_of(path: str) -> Hold:
+def _copies_of(path: str) -> DiskHold:
     disk = _disk_of(path)
 
     def has_copy(process: Process) -> bool:
         # If the host itself has the disk, as by a bind mount, no signal would unmount it.
         return process.has_mounted(disk, ignored_devices=disks_of_host())
 
-    return Hold(f"keeps {path} mounted in its own namespace", has_copy, lambda: False)
+    return DiskHold(f"keeps {path} mounted in its own namespace", has_copy, lambda: False)
 
 
 def _disk_of(path: str) -> str:
@@ -115,7 +117,7 @@ def _disk_of(path: str) -> str:
     return os.path.realpath(what)
 
 
-def _end_users(hold: Hold, managed: Collection[str]) -> None:
+def _end_users(hold: DiskHold, managed: Collection[str]) -> None:
     began = time.monotonic()
     asked: set[int] = set()
     killed: set[int] = set()
@@ -124,6 +126,7 @@ def _end_users(hold: Hold, managed: Collection[str]) -> None:
             users = {descriptors.enter_context(user): name for user, name in _users(hold, managed)}
             waited = time.monotonic() - began
             if not users:
+                _await_last_writes(asked)
                 return
             if asked and waited > LIMIT:
                 raise Refusal(_failure(users, killed))
@@ -149,13 +152,21 @@ def _await_exits(users: Collection[Process]) -> None:
         time.sleep(EXIT_POLL)
 
 
+def _await_last_writes(pids: Collection[int]) -> None:
+    """Wait without a limit, because the last process of a namespace flushes its disks to exit."""
+    for pid in pids:
+        with suppress(ProcessLookupError, FileNotFoundError), Process(pid) as process:
+            while process.is_exiting():
+                time.sleep(POLL)
+
+
 def _failure(users: Mapping[Process, str], killed: Collection[int]) -> str:
     if survivors := [name for user, name in users.items() if user.pid in killed]:
         return f"cannot end {', '.join(survivors)}"
     return f"new users keep appearing, such as {min(users.values())}; stop what starts them"
 
 
-def _users(hold: Hold, managed: Collection[str]) -> Iterator[tuple[Process, str]]:
+def _users(hold: DiskHold, managed: Collection[str]) -> Iterator[tuple[Process, str]]:
     """Yield each process that has a hold, with its description. The caller must close it.
 
     :raises Refusal: one of them must not be ended.
@@ -195,7 +206,7 @@ def main(path: str) -> int:
     """Free a mount, and return the exit status."""
     try:
         evict(path, permissions.read(guard_files.ROOT).units)
-    except (Refusal, OSError, ValueError) as error:
+    except (Refusal, NoExitStatus, OSError, ValueError) as error:
         print(escape_line(f"cannot free {path}: {error}"), file=sys.stderr)
         return 1
     return 0

@@ -56,7 +56,8 @@ RuntimeDirectory=flip-mount/%i
 ExecStart=true
 """
 # Nothing may pull this unit in: beside the stop of a database, it would end that too early. The
-# colon keeps a "$" in the path literal, and the extra field adds the output to flip's log.
+# colon keeps a "$" in the path literal, and the extra field adds the output to flip's log. It has
+# no timeout, because a release must wait for as long as the disk is being flushed.
 _EVICTOR = """\
 [Unit]
 Description=End the processes that keep %f busy
@@ -66,7 +67,6 @@ CollectMode=inactive-or-failed
 [Service]
 Type=oneshot
 Slice=system.slice
-TimeoutStartSec=15
 LimitNOFILE=65536
 SyslogIdentifier=flip
 SyslogLevel=warning

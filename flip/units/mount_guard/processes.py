@@ -65,7 +65,7 @@ def unit_of(path: str) -> str:
 class Process:
     """A process, held by a descriptor, so that one which inherits its ID is never taken for it.
 
-    Its methods, except for `has_exited`, raise `OSError` once it has exited.
+    Its methods, except for `has_exited` and `is_exiting`, raise `OSError` once it has exited.
     """
 
     def __init__(self, pid: int) -> None:
@@ -96,9 +96,18 @@ class Process:
         """Return whether it holds nothing any more, although its parent may not know that yet."""
         try:
             state, *_ = self._read("stat").rpartition(")")[2].split()
+            threads = os.listdir(self._directory / "task")
         except OSError:
             return True
-        return state == "Z"
+        return state == "Z" and len(threads) <= 1
+
+    def is_exiting(self) -> bool:
+        """Return whether it has left its namespace, and may still be unmounting what that had."""
+        try:
+            self._read("mountinfo")
+        except OSError:
+            return not self.has_exited()
+        return False
 
     def control_group(self) -> str:
         """Return the path of the control group that systemd has put the process into."""

@@ -24,6 +24,7 @@ from flip.units.mount_guard import evictor
 from flip.units.mount_guard.processes import MountEntry, Process
 from flip.units.permissions import STOP, Permissions
 from tests.required import require
+from tests.waiting import wait_until
 
 ROOT = Path(flip.__file__).parent.parent
 # `user NAME COMMAND` runs a shell command, which prints a line when it is ready, and then sleeps.
@@ -227,6 +228,26 @@ class DeviceTests(SynchronousTestCase):
         assert hidden_mounts.may_exist()
 
 
+class ExitTests(SynchronousTestCase):
+    def test_process_is_exiting_until_its_last_thread_has_ended(self):
+        script = (
+            "import ctypes, sys, threading; input();"
+            " threading.Thread(target=sys.stdin.read).start(); ctypes.CDLL(None).pthread_exit(0)"
+        )
+        with (
+            subprocess.Popen([sys.executable, "-c", script], stdin=subprocess.PIPE) as child,
+            Process(child.pid) as process,
+        ):
+            assert not process.is_exiting()
+            child.stdin.write(b"\n")
+            child.stdin.flush()
+            wait_until(lambda: "zombie" in process._read("status"), "the main thread has ended")
+            assert process.is_exiting()
+            child.stdin.close()
+            wait_until(process.has_exited, "the other thread has ended")
+            assert not process.is_exiting()
+
+
 class MappingTests(SynchronousTestCase):
     def test_mapped_files_are_inspected(self):
         """Only root may open them, which the tests on real hosts do."""
@@ -249,7 +270,7 @@ class RoundTests(SynchronousTestCase):
         self.patch(sys, "stderr", io.StringIO())
         timing = SimpleNamespace(monotonic=self.clock.seconds, sleep=self.clock.advance)
         self.patch(evictor, "time", timing)
-        self.patch(evictor, "subprocess", SimpleNamespace(run=self.unmount))
+        self.patch(evictor, "run_command", self.unmount)
         self.patch(evictor, "mounts", list)
         self.patch(evictor, "mount_at", self.mount_at)
         self.patch(evictor, "_users", self.users)
@@ -280,6 +301,13 @@ class RoundTests(SynchronousTestCase):
         hold = evictor._uses_of(self.mount)
         self.unmounted_at = 0
         assert not hold.is_held_by(self.user)
+
+    def test_exit_that_flushes_a_disk_is_awaited_without_a_limit(self):
+        self.patch(evictor, "Process", lambda pid: self.user)
+        self.user.send = lambda _: self.patch(evictor, "_users", lambda *_: ())
+        self.user.is_exiting = lambda: self.clock.seconds() < 100
+        assert_that(evictor.main("/srv"), equal_to(0))
+        assert self.clock.seconds() >= 100
 
     def test_unmount_follows_the_exit_at_once(self):
         self.user.has_exited = lambda: self.clock.seconds() > 0.02

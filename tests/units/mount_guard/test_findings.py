@@ -12,6 +12,7 @@ from hamcrest import (
 
 from flip.config import load
 from flip.consensus.host import LocalHost
+from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.reconfiguration.inspection import unusable_units
 from flip.simulation.host import SimulatedHost
 from flip.units.findings import Survey
@@ -20,7 +21,7 @@ from flip.units.mount_guard import guard_files
 from flip.units.permissions import SYSTEMD
 from flip.units.systemd import Systemd
 from tests.cluster.unit_watch_case import UNIT, UnitWatchCase
-from tests.units.mount_guard.case import GATE, MOUNT, SERVICE, GuardCase
+from tests.units.mount_guard.case import EVICTOR, GATE, MOUNT, SERVICE, GuardCase
 
 BLOCKED = f'{SERVICE} starts {MOUNT}, which is guarded, but not in "units"'
 
@@ -111,6 +112,15 @@ class NodeTests(GuardCase):
         assert_that(self.survey(MOUNT).unguarded, equal_to({MOUNT}))
         (self.root / SYSTEMD / "local-fs.target.requires" / MOUNT).write_text("no mask")
         assert_that(self.survey(MOUNT).unguarded, equal_to({MOUNT}))
+
+
+class RemedyTests(GuardCase):
+    def test_operator_is_sent_to_the_log_of_an_evictor_that_has_failed(self):
+        (system,) = self.configure(MOUNT, exclusive=True)
+        error = f"cannot stop {MOUNT}: its users were not ended; see journalctl -u '{EVICTOR}'"
+        remedy = stop_remedy(system, "n0", datum=None, record=None, error=error)
+        assert_that(remedy, contains_string(f"with journalctl -u '{EVICTOR}'"))
+        assert_that(remedy, is_not(contains_string("fuser")))
 
 
 class AlarmTests(UnitWatchCase):

@@ -77,3 +77,7 @@ class HookTests(SynchronousTestCase):
         assert_that(sys.stderr.getvalue(), contains_string(f"cannot stop {MOUNT}: a sandbox"))
         self.systemd.set(MOUNT, Before="")
         assert_that(self.hook("down"), equal_to((0, [])))
+
+    def test_release_waits_for_an_evictor_that_has_outlasted_an_earlier_attempt(self):
+        self.systemd.set(EVICTOR, ActiveState="activating", Job="7")
+        assert_that(self.hook("down"), equal_to((0, [f"start {EVICTOR}"])))
