@@ -29,6 +29,9 @@ from tests.waiting import wait_until
 ROOT = Path(flip.__file__).parent.parent
 # `user NAME COMMAND` runs a shell command, which prints a line when it is ready, and then sleeps.
 PRELUDE = """
+for settings in /etc/polkit-1 /etc/systemd/system; do  # this machine's must have no effect
+    [ ! -d "$settings" ] || mount -t tmpfs none "$settings"
+done
 top=$PWD
 disk="$top/my disk"
 mkdir "$disk" "$disk"2 other root
@@ -198,7 +201,8 @@ class CopyTests(NamespaceCase):
         assert_that(output.count("keeps /mnt/my disk mounted in its own namespace"), equal_to(2))
 
     def test_copy_is_harmless_if_read_only_and_unavoidable_if_the_host_has_one(self):
-        for preparation in ('mount -o remount,ro "$disk"', 'mount --bind "$disk/data" root'):
+        read_only = 'mount --options-mode ignore -o remount,ro "$disk"'
+        for preparation in (read_only, 'mount --bind "$disk/data" root'):
             output = self.run_with_disk(f"""
                 {preparation}; user private 'exec unshare -m sh -c "{SLEEP}"'
                 umount "$disk"; hidden; evict; survivors
