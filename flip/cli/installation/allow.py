@@ -20,7 +20,7 @@ from flip.cli.help_text import add_command
 from flip.cli.installation import guard_choice, setup
 from flip.cli.installation.guard_choice import GuardRequest
 from flip.cli.installation.private_files import ACCOUNT
-from flip.config import Config, System
+from flip.config import Config, System, paths
 from flip.config.locations import shown
 from flip.config.sections.units import NAME
 from flip.errors import ConfigError, NoExitStatus, NotAllowed
@@ -132,8 +132,8 @@ def _guard_request(args: argparse.Namespace) -> GuardRequest | None:
     wanted = guard_files.choice() if args.guard_mounts is None else args.guard_mounts
     if not wanted:
         return GuardRequest(wanted, [])
-    if not os.path.exists(args.config):
-        return GuardRequest(wanted, None)
+    if args.config == str(paths.SYSTEM_FILE) and not os.path.exists(args.config):
+        return GuardRequest(wanted, None)  # the host is not configured yet
     try:
         configs = _local_configs(args.config, args.id, effective=True)
     except ConfigError:

@@ -5,7 +5,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not, none
 
 from flip.cli import committed
 from flip.config import load, paths
@@ -41,9 +41,14 @@ class ChoiceTests(GuardCase):
         assert_that((self.paths(), self.guarded()), equal_to((before, [])))
 
     def test_choice_can_precede_the_configuration(self):
-        self.path.unlink()
+        self.path = paths.SYSTEM_FILE
         self.allow("--guard-mounts", MOUNT)
         assert_that((self.guarded(), guard_files.choice()), equal_to(([], True)))
+
+    def test_mistyped_file_is_an_error(self):
+        self.path.unlink()
+        assert_that(self.allow("--guard-mounts", status=2), contains_string(self.path.name))
+        assert_that(guard_files.choice(), none())
 
     def test_invalid_file_fails_the_option_but_leaves_the_guards_otherwise(self):
         self.guard()
