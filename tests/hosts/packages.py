@@ -2,6 +2,7 @@
 
 import re
 import sys
+from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -21,13 +22,20 @@ if os.getppid() == 1 and os.path.exists('/run/hang'):
     time.sleep(600)"""
 
 
+@contextmanager
+def _checkout(commit):
+    """Yield a temporary directory with the sources of a commit."""
+    with TemporaryDirectory() as sources:
+        output("git", "clone", "--quiet", "--no-checkout", ROOT, sources)
+        output("git", "checkout", "--quiet", commit, cwd=sources)
+        yield sources
+
+
 def earlier(commit):
     """Return the package of a commit, which is built on first use."""
     directory = ROOT / "build" / f"package-{commit}"
     if not directory.exists():
-        with TemporaryDirectory() as sources:
-            output("git", "clone", "--quiet", "--no-checkout", ROOT, sources)
-            output("git", "checkout", "--quiet", commit, cwd=sources)
+        with _checkout(commit) as sources:
             output(sys.executable, "tools/deb.py", directory, cwd=sources)
     (package,) = directory.glob("*.deb")
     return package
@@ -37,9 +45,7 @@ def earlier_wheel(commit):
     """Return the wheel of a commit, which is built on first use."""
     directory = ROOT / "build" / f"wheel-{commit}"
     if not directory.exists():
-        with TemporaryDirectory() as sources:
-            output("git", "clone", "--quiet", "--no-checkout", ROOT, sources)
-            output("git", "checkout", "--quiet", commit, cwd=sources)
+        with _checkout(commit) as sources:
             output(sys.executable, "-m", "pip", "wheel", "--no-deps", "-w", directory, sources)
     (wheel,) = directory.glob("*.whl")
     return wheel
