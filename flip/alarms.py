@@ -1,6 +1,6 @@
 """The catalog of alarms: each has a stable code, a severity and a remedy.
 
-Codes are a public interface, listed in docs/operations/troubleshooting.md. Messages and remedies
+Codes are a public interface, listed in docs/reference/alarms.md. Messages and remedies
 are prose: they may change, and no logic may depend on them.
 """
 

@@ -1,4 +1,4 @@
-"""Tests for docs/operations/troubleshooting.md: its alarm codes and messages match the source."""
+"""The alarm codes and messages in the alarm and troubleshooting pages match the source."""
 
 from __future__ import annotations
 
@@ -12,7 +12,8 @@ from flip.alarms import AlarmCode
 from tests.messages import messages, templates
 
 ROOT = Path(__file__).parent.parent
-PAGE = ROOT / "docs" / "operations" / "troubleshooting.md"
+PAGE = ROOT / "docs" / "reference" / "alarms.md"
+TROUBLESHOOTING = ROOT / "docs" / "operations" / "troubleshooting.md"
 # These modules judge a status on request. Every other module raises its alarms, with an event.
 VERDICT = {
     ROOT / "flip" / "monitoring" / "assessment" / f"{name}.py"
@@ -33,7 +34,7 @@ def alarm_rows() -> list[dict[str, str]]:
 
 
 class TroubleshootingTests(SynchronousTestCase):
-    """The page, compared with the alarm catalog and the messages in the source."""
+    """The pages, compared with the alarm catalog and the messages in the source."""
 
     def test_alarm_table_has_one_row_per_code_in_order_with_its_severity(self) -> None:
         listed = [(row["code"], row["severity"]) for row in alarm_rows()]
@@ -60,8 +61,9 @@ class TroubleshootingTests(SynchronousTestCase):
 
         A message that is composed of several strings must be quoted from one of them.
         """
-        _, _, tables = PAGE.read_text().partition("\n## Log messages\n")
-        cells = re.findall(r"^\| ([^|]+) \|", tables, re.M)
+        _, log_messages = PAGE.read_text().split("\n## Log messages\n")
+        _, reasons = TROUBLESHOOTING.read_text().split("\n## Why a data point waits\n")
+        cells = re.findall(r"^\| ([^|]+) \|", log_messages + reasons, re.M)
         quoted = [text for cell in cells for text in re.findall(r"`([^`]+)`", cell)]
         known = messages()
         stale = [text for text in quoted if not any(text in message for message in known)]

@@ -53,7 +53,7 @@ class SiteTests(SynchronousTestCase):
         script = (SITE / "searchindex.js").read_text()
         index = json.loads(script.removeprefix("Search.setIndex(").removesuffix(")"))
         for name, page in (
-            ("no-standby", "docs/operations/troubleshooting"),
+            ("no-standby", "docs/reference/alarms"),
             ("ping_timeout", "docs/reference/configuration"),
         ):
             entries = index["indexentries"][name]

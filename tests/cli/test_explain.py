@@ -157,9 +157,14 @@ class ExplainTests(CommandCase):
     def test_footnote_prints_only_the_linked_section(self):
         (topic,) = re.findall(r"\[1\] flip explain (.*)", self.explain("not-eligible"))
         assert_that(self.explain(topic), contains_string("handing over before it stops"))
-        text = self.explain("docs/operations/troubleshooting.md#log-messages")
+        text = self.explain("docs/reference/alarms.md#log-messages")
         assert_that(text, contains_string("\nNetwork\n"))
-        assert_that(text, is_not(contains_string("handing over before it stops")))
+        assert_that(text, is_not(contains_string("address-conflict")))
+
+    def test_released_topics_lead_to_the_sections_that_have_moved(self):
+        for anchor in ("alarms", "log-messages"):
+            text = self.explain(f"operations/troubleshooting/{anchor}")
+            assert_that(text, contains_string(f"flip explain reference/alarms/{anchor}"))
 
     def test_missing_manual_is_reported(self):
         self.parsed_once.restore()

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from flip.cli.manual.pages import Passage, sections, table_rows, topics
 from flip.config.system_settings import POINT
 
-ALARM_PAGE = "operations/troubleshooting"
+ALARM_PAGE = "reference/alarms"
 SETTINGS_PAGE = "reference/configuration"
 SYSTEM = "cluster.system.NAME."
 # For each table of settings, what precedes their names in a path. The usual place comes first.
