@@ -152,13 +152,14 @@ class SampleTests(SynchronousTestCase):
 
 
 class SimulationPageTests(SynchronousTestCase):
-    """docs/operations/simulation.md."""
+    """docs/operations/simulation.md and docs/reference/simulation.md."""
 
     def setUp(self) -> None:
         self.page = (ROOT / "docs" / "operations" / "simulation.md").read_text()
+        self.reference = (ROOT / "docs" / "reference" / "simulation.md").read_text()
 
     def test_page_lists_every_kind_of_fault(self) -> None:
-        _, _, table = self.page.partition("\n## Faults")
+        _, _, table = self.reference.partition("\n## Faults")
         table, _, _ = table.partition("\n## ")
         named = set(re.findall(r"`--([a-z-]+)", table))
         assert_that(named, equal_to({kind for kind, cls in KINDS.items() if cls.offered}))

@@ -1,4 +1,4 @@
-"""The numeric results of a run, as defined in docs/operations/simulation.md.
+"""The numeric results of a run, as defined in docs/reference/simulation.md.
 
 A node is *sound* while it is running, is not leaving, and actually reaches a quorum.
 """
