@@ -32,7 +32,7 @@ same one. It can have comments (`//`, `#`, `/* */`) and trailing commas, in UTF-
 
 The file lists *servers*, each of which runs one flip *node*, and *systems*. A system is roughly a
 `vrrp_instance`: a set of *data points*, such as VIPs, with rules for which node *owns* each of
-them. [Concepts](../start/concepts.md#glossary) defines the other terms.
+them. The [glossary](glossary.md) defines the other terms.
 
 - **Durations** are in milliseconds, up to one day.
 - **Paths** are relative to the file's directory. `hook_dir`, `state_dir` and `control` expand `~/`
