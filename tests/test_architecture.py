@@ -38,7 +38,8 @@ class ArchitectureTests(SynchronousTestCase):
 
     def assert_refused(self, ended, system):
         assert_that((ended.returncode, ended.stdout), equal_to((2, "")), ended.args[-1])
-        assert_that(ended.stderr, string_contains_in_order(system, "pip", "docs/start/install.md"))
+        page = "docs/reference/platforms.md"
+        assert_that(ended.stderr, string_contains_in_order(system, "pip", page))
 
     def test_every_build_stops_on_a_32_bit_system_with_a_64_bit_kernel(self):
         rules = (ROOT / "Makefile").read_text()

@@ -15,5 +15,6 @@ if __name__ == "__main__":
     if system not in MACHINES:
         print(
             f"This is a {system} system, but the package and the image need amd64 or arm64. "
-            "Install flip with pip instead: see 'Other architectures' in docs/start/install.md"
+            "Install flip with pip instead: see 'Other architectures' in "
+            "docs/reference/platforms.md"
         )

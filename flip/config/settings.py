@@ -217,7 +217,7 @@ TOP = (
         "realtime",
         REALTIME,
         False,
-        "Enables [real-time scheduling](../start/concepts.md#busy-hosts); true means priority 10.",
+        "Enables [real-time scheduling](platforms.md#busy-hosts); true means priority 10.",
     ),
     Setting(
         "watchdog_device",

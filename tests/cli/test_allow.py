@@ -166,7 +166,7 @@ class AllowTests(UnitsCase):
         self.install_polkit("0.105")
         self.systemd.deny("a.service")
         self.allow("a.service", status=1)
-        (commands,) = manual.blocks("start/install.md", "Units on Ubuntu 22.04")
+        (commands,) = manual.blocks("reference/platforms.md", "Units on Ubuntu 22.04")
         assert_that(self.err.getvalue(), contains_string(indent(commands, "  ")))
         assert_that(self.err.getvalue(), is_not(contains_string("apt install")))
 

@@ -183,7 +183,7 @@ class UnitTests(OlderCase):
         init = f"flip init {self.nodes()} --vip {VIP} --unit {UNIT}"
         (invitation,) = INVITATION.findall(self.follow_remedy(first, init))
         self.follow_remedy(second, invitation, start=True)
-        (commands,) = manual.blocks("start/install.md", "Units on Ubuntu 22.04")
+        (commands,) = manual.blocks("reference/platforms.md", "Units on Ubuntu 22.04")
         third.run(f"{commands}{invitation}")
 
     def follow_remedy(self, host, command, start=False):
