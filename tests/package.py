@@ -211,7 +211,7 @@ class ContentTests(SynchronousTestCase):
             run(self.python, "-B", self.bin / "flip", "explain", name)
 
     def test_schema_is_where_the_manual_points_editors(self):
-        page = self.root / "usr/share/doc/flip-ha/docs/start/install.md"
+        page = self.root / "usr/share/doc/flip-ha/docs/operations/reconfiguration.md"
         (path,) = re.findall(r'"\$schema": "file:///(.*?)"', page.read_text())
         assert_that((self.root / path).read_text(), equal_to(schema_text() + "\n"))
 

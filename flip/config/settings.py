@@ -84,8 +84,8 @@ SCHEMA_LINK = Setting(
     "$schema",
     {"type": "string", "description": "a path or URL"},
     None,
-    "Where an [editor](../start/install.md#editors) finds the output of `flip config --schema`."
-    " flip never opens it.",
+    "Where an [editor](../operations/reconfiguration.md#editors) finds the output of"
+    " `flip config --schema`. flip never opens it.",
     "none",
 )
 
