@@ -231,7 +231,7 @@ class ArbiterTests(TwoNodeCase):
         self.isolated(takes=False)
 
     def test_isolation_with_release_leaves_one_owner(self) -> None:
-        """failover to b; a releases within 5 s"""
+        """failover to b; a releases after it has lost quorum"""
         self.isolated_release()
 
     def test_switch_failure_moves_nothing(self) -> None:
@@ -289,7 +289,7 @@ class WitnessTests(TwoNodeCase):
         self.isolated(takes=False)
 
     def test_isolation_with_release_leaves_one_owner(self) -> None:
-        """failover to b; a releases within 5 s"""
+        """failover to b; a releases after it has lost quorum"""
         self.isolated_release()
 
     def test_switch_failure_moves_nothing(self) -> None:
