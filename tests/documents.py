@@ -24,7 +24,8 @@ JSON_BLOCK = re.compile(r"^```json\n(.*?)^```$", re.M | re.S)
 def documents() -> Iterator[Path]:
     """Yield every Markdown document."""
     yield from sorted(ROOT.glob("*.md"))
-    yield from sorted((ROOT / "docs").rglob("*.md"))
+    for folder in ("docs", "benchmarks"):
+        yield from sorted((ROOT / folder).rglob("*.md"))
 
 
 def printed(*argv: str) -> str:
