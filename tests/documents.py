@@ -24,7 +24,7 @@ JSON_BLOCK = re.compile(r"^```json\n(.*?)^```$", re.M | re.S)
 def documents() -> Iterator[Path]:
     """Yield every Markdown document."""
     yield from sorted(ROOT.glob("*.md"))
-    for folder in ("docs", "benchmarks"):
+    for folder in ("docs", "benchmarks", "tests"):
         yield from sorted((ROOT / folder).rglob("*.md"))
 
 

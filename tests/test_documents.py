@@ -1,4 +1,4 @@
-"""Tests for README.md, CONTRIBUTING.md and docs/: links resolve and examples are correct."""
+"""Tests for docs/ and the other Markdown files: links resolve and examples are correct."""
 
 from __future__ import annotations
 
@@ -92,8 +92,8 @@ class CodeTests(SynchronousTestCase):
         assert_that(pages, empty())
 
     def test_every_cited_rule_and_scenario_is_documented(self) -> None:
-        internals = ROOT / "docs" / "internals"
-        design = (internals / "design.md").read_text() + (internals / "testing.md").read_text()
+        pages = (ROOT / "docs" / "internals" / "design.md", ROOT / "tests" / "README.md")
+        design = "".join(page.read_text() for page in pages)
         named = set(re.findall(r"\b[RDMSK]\d+\b", design))
         used = {
             rule

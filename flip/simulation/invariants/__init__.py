@@ -6,8 +6,8 @@ node's own view: an invariant reads it to compare it with the facts, or to learn
 The docstrings cite rules by number, such as R2 or E4; docs/internals/ defines them. A `Point` is
 a pair of a system's name and a data point's ID.
 
-docs/internals/testing.md lists the invariants. Invariant 3, which holds only some
-time after the last fault, is in `flip.simulation.invariants.convergence`.
+tests/README.md lists the invariants. Invariant 3, which holds only some time after the last fault,
+is in `flip.simulation.invariants.convergence`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,6 @@
 """`python -m flip.simulation.schedules`: a runner for thousands of random fault schedules.
 
-Play random fault schedules, checking the safety invariants of docs/internals/testing.md after every
-step.
+Play random fault schedules, checking the safety invariants of tests/README.md after every step.
 """
 
 from __future__ import annotations
