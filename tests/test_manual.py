@@ -74,12 +74,21 @@ class DnsGuideTests(SynchronousTestCase):
     def test_scenario_types_every_block_of_commands(self):
         page = manual.DOCS / "guides" / "dns.md"
         phrases = re.findall(r'self\.type\([\w.]+, f?"(.*?)"', _source("dns.py"))
-        phrases += re.findall(r'step\("(.*?)"', _source("../container/dns.py"))
         typed = {
             proxy_guide.step(phrase.replace("{self.resolver}", resolver), page)
             for phrase in phrases
             for resolver in ("dnsmasq", "unbound")
         }
+        assert_that(typed, equal_to({*proxy_guide.steps(page)}))
+
+
+class ContainerGuideTests(SynchronousTestCase):
+    def test_scenarios_type_every_block_of_commands(self):
+        page = manual.DOCS / "guides" / "containers.md"
+        scenarios = _source(*(f"../container/{name}.py" for name in ("guide", "dns", "engines")))
+        phrases = re.findall(r"""commands\(["'](.*?)["']\)""", scenarios)
+        phrases += re.findall(r"step\('(.*?)', GUIDE", scenarios)
+        typed = {proxy_guide.step(phrase, page) for phrase in phrases}
         assert_that(typed, equal_to({*proxy_guide.steps(page)}))
 
 

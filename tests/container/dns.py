@@ -1,4 +1,4 @@
-"""The Docker section of docs/guides/dns.md, with dnsmasq and flip in one container each."""
+"""The DNS pair of docs/guides/containers.md, with dnsmasq and flip in one container each."""
 
 import re
 import shutil
@@ -16,7 +16,7 @@ from tests.hosts.traffic import Pings
 from tests.proxy_guide import step
 from tests.required import require
 
-RESOLVER = step("my-resolver", dns.PAGE).script
+RESOLVER = commands("my-resolver")
 IMPORT = """
 tar -C {lan.shared} -ch vip.conf {files} -C {lan.tree} etc/passwd etc/group |
   docker import --change 'CMD ["{program}", "--no-daemon", "--conf-file=/vip.conf"]' - my-resolver
@@ -47,7 +47,7 @@ class ResolverTests(ContainerCase):
         for host in self.nodes:
             host.run(resolver)
             self.wait_for_success(host, "docker logs resolver; ss -Hlun sport = 53 | grep .")
-            printed = host.run(step("flip sh", dns.PAGE).script, check.script)
+            printed = host.run(commands("flip sh"), check.script)
             assert_that(check.matches(printed), printed)
         init = INIT.replace(INIT.splitlines()[-1], step("flip init", dns.PAGE).script)
         self.web2.run(commands("init --from"), invitation(self.web1.run(init)))
