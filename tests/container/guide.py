@@ -79,6 +79,17 @@ class ContainerCase(ClusterCase):
             host.run(start)
         self.wait_until_settled()
 
+    def change_configuration(self, change):
+        """Commit a change of the configuration's text on web1, and save it on every host."""
+        directory = f"cd '{self.lan.shared}'\n"
+        edit = commands("flip diff")
+        self.web1.run(f"{directory}EDITOR=true\n{edit}")
+        edited = self.lan.shared / "edited.json"
+        edited.write_text(change((self.lan.shared / "cluster.json").read_text()))
+        self.web1.run(f"{directory}EDITOR='cp {edited}'\n{edit}{commands('flip apply')}")
+        for host in self.nodes:
+            self.wait_for_success(host, commands("config --save"))
+
     def wait_for_success(self, host, script):
         wait_until(
             lambda: host.attempt(script).returncode == 0,
@@ -139,12 +150,10 @@ class PairTests(ContainerCase):
         for host in self.nodes:
             self.lan.spawn(*server, namespace=host.namespace)
         self.set_up_pair()
-        edited = self.lan.shared / "edited.json"
         for host in self.nodes:
             self.assert_confined(host, NETWORK_CAPABILITIES)
             host.run("docker exec flip sh -c '! command -v nft'")
-            edited.write_text(with_draining(host.run("docker exec flip cat /etc/flip/flip.json")))
-            host.run(f"EDITOR='cp {edited}'\n{commands('flip reload')}")
+        self.change_configuration(with_draining)
         self.wait_until_settled()
         assert_connections_survive(self.lan, self.nodes, flip="docker exec flip flip")
 
@@ -250,7 +259,7 @@ class ArbiterTests(ContainerCase):
         self.assert_confined(web3, [])
         self.wait_for_success(web3, "docker logs flip | grep ready:")
         for host in reversed(self.nodes):
-            host.run("docker exec flip flip config --save")
+            host.run(commands("config --save"))
         self.wait_until_settled()
         self.kill_owner()
         self.web2.run("docker kill flip")
