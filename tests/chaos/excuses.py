@@ -1,4 +1,4 @@
-"""The exceptions of docs/guarantees.md that a story can run into.
+"""The exceptions of docs/reference/limits.md that a story can run into.
 
 Each function quotes its entry. The checker finds the breach as usual, and then asks these whether
 the page states it, so that the report can show how often each exception was needed.
@@ -13,7 +13,7 @@ from tests.chaos.timeline import State, Timeline, Verb, beginnings, duration
 
 
 def machine_stalled(history: Timeline, resource: Resource) -> bool:
-    """The owner stalls for longer than P, because the lab's machine has done so without a break."""
+    """The owner stalls for longer than `ping_timeout`, as the lab's machine did without a break."""
     state = history[-1]
     since = state.end - bounds.recovery(resource.kind, len(servers(state)))
     lengths = [end - begin for begin, end in state.stalls if since < end and begin < state.end]

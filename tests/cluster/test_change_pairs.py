@@ -20,8 +20,8 @@ from tests.cluster.fence_case import without_stop_rule
 
 _, ONE_RESTART, TWO_RESTARTS = RESTARTS
 
-# The first change leaves two voters, and one of them restarts. docs/guarantees.md states that the
-# owner is reset if half of the voters restart during its stop.
+# The first change leaves two voters, and one of them restarts. docs/reference/limits.md states
+# that the owner is reset if half of the voters restart during its stop.
 RESETS = {
     Case(3, changes, restarts)
     for changes in (
