@@ -125,7 +125,8 @@ class TierTests(SynchronousTestCase):
         assert_that(missing, empty())
 
     def test_first_tier_has_every_test_that_the_guarantees_cite(self):
-        cited = re.findall(r"`(tests\.\w+\.[^`]+)`", (ROOT / "docs" / "guarantees.md").read_text())
+        page = (ROOT / "docs" / "internals" / "guarantee-tests.md").read_text()
+        cited = re.findall(r"`(tests\.\w+\.[^`]+)`", page)
         wanted = {name for name in ids("tests") if is_listed(name, cited)}
         assert_that(wanted, has_item(starts_with("tests.cluster.test_guarantees.")))
         assert_that(wanted - {*ids_in(SUITES, "first")}, empty())

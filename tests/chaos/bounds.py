@@ -1,4 +1,7 @@
-"""The time bounds of docs/guarantees.md for the lab's settings, and its tolerances, in seconds."""
+"""The time bounds of docs/guarantees.md for the lab's settings, and its tolerances, in seconds.
+
+docs/reference/lease-timing.md has the formulas and their symbols.
+"""
 
 from tests.chaos.clusters import (
     DRAINING_TIME,

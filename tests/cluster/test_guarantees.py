@@ -15,22 +15,24 @@ from tests.cluster.case import ClusterTestCase
 from tests.cluster.witness_pair import FOUR, OWNER, STANDBY, described
 
 PAGE = Path(__file__).parents[2] / "docs" / "guarantees.md"
+FORMULAS = PAGE.parent / "reference" / "lease-timing.md"
 ROUNDING = 0.051  # the page gives tenths of a second
 WORK = 0.15  # seconds for the simulated hooks, messages and writes, which the bounds exclude
 SEEDS = range(2)
 FAILURES = ("reboot a", "kill a", "freeze a", "cut a")
+DEAD = ("kill a", "freeze a")
 PLANNED = ("drain a", "leave a")
 CHECK = {"tcp": "127.0.0.1:80", "expect": "primary"}
 UNITS = ["db.service"]
 
 
-def section(heading):
-    return PAGE.read_text().partition(f"{heading}\n")[2].partition("\n## ")[0]
+def section(heading, page=PAGE):
+    return page.read_text().partition(f"{heading}\n")[2].partition("\n## ")[0]
 
 
-def documented_times(heading):
+def documented_times(heading, page):
     """Return the seconds in the last column of a section's table."""
-    last_cells = re.findall(r"([^|]*)\|$", section(heading), re.M)
+    last_cells = re.findall(r"([^|]*)\|$", section(heading, page), re.M)
     return [float(seconds) for seconds in re.findall(r"([\d.]+) s\b", " ".join(last_cells))]
 
 
@@ -78,6 +80,10 @@ class TimeTests(ClusterTestCase):
     def system(self, description):
         return self.cluster(description).base.systems["ip"]
 
+    def expiry(self):
+        lifetime = self.system(trio()).addressing.kernel_lease
+        return lifetime + lateness(lifetime)
+
     def lease_failover(self, description):
         return max(self.detection, kept(self.system(description).lease))
 
@@ -98,18 +104,21 @@ class TimeTests(ClusterTestCase):
         world.run_until(lambda: result(world), bound + WORK)
         world.close()
 
-    def expect_table(self, heading, bounds):
-        for documented, bound in zip(documented_times(heading), bounds, strict=True):
+    def expect_table(self, heading, bounds, page=PAGE):
+        for documented, bound in zip(documented_times(heading, page), bounds, strict=True):
             assert_that(documented, close_to(bound, ROUNDING), heading)
 
     def test_summary(self):
         leased = map(self.lease_failover, (exclusive(), exclusive(units=UNITS), fenced()))
-        self.expect_table("# Guarantees", [self.detection, self.detection, *leased])
+        self.expect_table("## The setups compared", [self.detection, self.detection, *leased])
 
     def test_symbols(self):
-        lease = self.system(exclusive()).lease
-        probes = [self.config.ping_timeout, rotation(self.config), self.detection]
-        self.expect_table("## How to read the times", [*probes, lateness(lease), kept(lease)])
+        system = self.system(exclusive())
+        lifetime = self.system(trio()).addressing.kernel_lease
+        settings = [self.config.ping_timeout, system.hook_timeout, lifetime]
+        probes = [rotation(self.config), self.detection]
+        waits = [lateness(system.lease), kept(system.lease)]
+        self.expect_table("## Symbols", [*settings, *probes, *waits], FORMULAS)
 
     def test_recovery_time_is_what_the_invariants_allow(self):
         for stretch in (1, STRETCH):
@@ -117,19 +126,44 @@ class TimeTests(ClusterTestCase):
             bound = missed_bound(self.config, stretch) + settling
             assert_that(section("## How to read the times"), contains_string(f" {bound:.1f} s"))
 
-    def test_ordinary_vip(self):
-        lifetime = self.system(trio()).addressing.kernel_lease
-        expiry = lifetime + lateness(lifetime)
-        isolation = self.detection + 2 * self.config.ping_timeout
-        (check,) = self.system(trio(check=CHECK)).checks
-        dead = ("kill a", "freeze a")
+    def expect_usual_setup(self, setup, unplugged):
+        """Check the first table, which holds for three hosts and for a witness pair."""
+        checked = setup(check=CHECK)
+        (check,) = self.system(checked).checks
         unhealthy = ("fail-check a", "hang-check a")
-        self.row(trio(), FAILURES, peer_serves, self.detection)
-        self.row(trio(), dead, owner_stopped, expiry)
-        self.row(trio({"wait_for_lease": True}), dead, peer_serves, self.detection + expiry)
+        for description in (checked, setup()):
+            self.bounds = [check_time(check, check.fall)]
+            self.row(description, ["reboot a", unplugged], peer_serves, self.detection)
+            self.row(description, DEAD, peer_serves, self.detection)
+            self.row(description, DEAD, owner_stopped, self.expiry())
+            self.row(description, PLANNED, peer_serves, self.delay)
+            self.expect_table("## What to expect", self.bounds)
+        self.row(checked, unhealthy, peer_serves, self.bounds[0])
+
+    def test_what_to_expect_on_three_hosts(self):
+        self.expect_usual_setup(trio, "cut a")
+
+    def test_what_to_expect_in_a_witness_pair(self):
+        self.expect_usual_setup(pair, "cut a + no-witness a")
+
+    def test_vip_stays_if_a_standby_or_the_witness_fails(self):
+        for setup, faults in ((trio, ["reboot b"]), (pair, ["reboot b", "no-witness a,b"])):
+            for fault in faults:
+                world = self.cluster(setup(check=CHECK))
+                world.start()
+                world.run_until(world[OWNER].held, 60)
+                world.run(5)
+                schedule_faults(world, [read(f"{fault}@{world.now + 0.001:.3f}")])
+                end = world.now + 5 * self.detection
+                while world.now < end:
+                    world.run(0.1)
+                    assert_that(owner_stopped(world), equal_to(False), fault)
+                world.close()
+
+    def test_ordinary_vip(self):
+        isolation = self.detection + 2 * self.config.ping_timeout
+        self.row(trio({"wait_for_lease": True}), DEAD, peer_serves, self.detection + self.expiry())
         self.row(trio(on_isolation="release"), ["cut a"], owner_stopped, isolation)
-        self.row(trio(check=CHECK), unhealthy, peer_serves, check_time(check, check.fall))
-        self.row(trio(), PLANNED, peer_serves, self.delay)
         self.expect_table("## An ordinary VIP", self.bounds)
 
     def test_witness_pair(self):

@@ -11,7 +11,7 @@ from tests.cluster.case import CHECK, SETTLING, holdings, larger
 from tests.cluster.service_case import DB, MOUNT, PROVIDER, UNITS, VIP, ServiceCase, Steps
 
 HOOKS = {"alive": "ip_up", "down": "ip_down"}
-BOUND = 13.1  # seconds; see docs/guarantees.md
+BOUND = 13.1  # seconds; see docs/internals/guarantee-tests.md
 LONG = 2 * BOUND
 
 
