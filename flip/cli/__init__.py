@@ -13,9 +13,10 @@ import io
 import os
 import sys
 from collections.abc import Sequence
-from typing import NoReturn
+from typing import Any, NoReturn
 
 import flip
+from flip.cli.abbreviations import expanded
 from flip.cli.help_text import command_list, wrapped
 from flip.cli.page import escaped_output
 from flip.container import NO_SYSTEMD, USE_PACKAGE, Remedy, in_container
@@ -181,9 +182,15 @@ def _command_mistake(words: Sequence[str]) -> str | None:
 
 
 class _Parser(argparse.ArgumentParser):
-    """A parser that escapes the arguments quoted in errors; argparse may colour the rest."""
+    """The parser of flip, and of each of its commands."""
+
+    def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
+        """Also accept the abbreviations of earlier releases."""
+        words = sys.argv[1:] if args is None else list(args)
+        return super().parse_known_args(expanded(self.prog, words), namespace)
 
     def error(self, message: str) -> NoReturn:
+        """Escape the arguments quoted in an error; argparse may colour the rest."""
         super().error(escape_text(message))
 
 
