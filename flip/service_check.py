@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
 
@@ -16,12 +16,14 @@ from flip.config import Config, Problem
 from flip.config.locations import ValidationIssue
 from flip.errors import CheckFailed, ConfigError, TlsFileInvalid, TlsFileUnreadable
 from flip.process import preflight
+from flip.programs import sudo
 from flip.units.systemd import Systemd
 
 if TYPE_CHECKING:
     from twisted.internet.interfaces import IReactorTime
 
     from flip.checks.prober import Prober
+    from flip.programs.call import Hook
     from flip.units.findings import UnitFault
     from flip.units.rehearsal import FailedCheck, Rehearsal
 
@@ -141,7 +143,22 @@ async def examine(reactor: Any, file: str, id: str | None) -> Rehearsal:
     issues += alert_warnings(config, os.environ.get("PATH", os.defpath))
     problems = tuple(issue.problem for issue in issues)
     prober = Probes(config, reactor, HookRunner(reactor, os.environ), loaded.hooks)
-    return Rehearsal(problems, tuple(await failed_checks(config, prober, reactor)), own_user())
+    failures = await failed_checks(config, prober, reactor)
+    explained = (_with_sudo(failure, config, loaded.hooks) for failure in failures)
+    return Rehearsal(problems, tuple(explained), own_user())
+
+
+def _with_sudo(
+    failure: FailedCheck, config: Config, hooks: Mapping[str, Mapping[str, Hook]]
+) -> FailedCheck:
+    """Name sudo as the likely cause of a failure, even if the script has hidden its output."""
+    checks = {check.name: check for check in config.systems[failure.system].checks}
+    hook = hooks[failure.system].get(checks[failure.name].hook_key)
+    if hook is None or sudo.SUDO_DENIED in failure.reason:
+        return failure
+    if not sudo.would_be_denied((*hook.argv, *(hook.arguments or ()))):
+        return failure
+    return failure._replace(reason=f"{failure.reason}; it uses sudo, but {sudo.SUDO_DENIED}")
 
 
 async def _main(reactor: Any, file: str, id: str | None = None) -> None:

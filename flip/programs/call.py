@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from flip.container import Remedy
 from flip.durations import backoff
+from flip.programs import sudo
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # systemd sets these for the daemon alone. A hook that inherited them could act on its behalf.
@@ -280,6 +281,8 @@ def pause(failures: int) -> float:
 def failed(call: Call, verdict: str, last_line: str) -> str:
     """Return the error message for a failed hook, including its last line of output."""
     text = f"{call.hook.name}: {verdict}"
+    if sudo.is_denied(last_line):
+        text += f", probably because {sudo.SUDO_DENIED}"
     return f"{text} (last output: {last_line})" if last_line else text
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import importlib.util
 import json
 import os
@@ -329,6 +330,13 @@ def _unrunnable(place: Path) -> str | None:
         return f"cannot be read ({error.strerror})"
     if not start:
         return "is empty"
+    if start.startswith(codecs.BOM_UTF8):
+        return (
+            "begins with a byte order mark, which hides its #! line (save it as UTF-8 without BOM,"
+            " or fix with: sed -i '1s/^\\xef\\xbb\\xbf//; s/\\r$//')"
+        )
+    if start.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
+        return "begins with the byte order mark of UTF-16 (save it as UTF-8 without BOM)"
     if not start.startswith(b"#!"):
         # A NUL byte indicates a binary, which only the kernel can validate.
         return None if b"\0" in start else "is a script without a #! line such as #!/bin/sh"

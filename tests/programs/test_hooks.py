@@ -3,6 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
+import shlex
+import subprocess
 import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -167,6 +170,15 @@ class FindHookTests(SynchronousTestCase):
         """The script would fail with ENOEXEC during a failover."""
         self.write(self.base / "up", "echo hello\n")
         assert_that(self.refusal("up"), contains_string("without a #! line such as #!/bin/sh"))
+
+    def test_byte_order_mark_is_named_and_its_remedy_works(self) -> None:
+        script = self.write(self.base / "up")
+        for encoding in ("utf-16", "utf-8-sig"):
+            script.write_text("#!/bin/sh\r\nexit 0\r\n", encoding=encoding)
+            assert_that(self.refusal("up"), contains_string("byte order mark"))
+        remedy = re.search(r"sed -i '.*'", self.refusal("up"))[0]
+        subprocess.run([*shlex.split(remedy), script], check=True)
+        subprocess.run(self.find("up").argv, check=True)
 
     def test_empty_file_is_refused(self) -> None:
         self.write(self.base / "up", "")
