@@ -1,7 +1,8 @@
-"""The manual's entries for alarm codes and settings, and the lookup of a name among them.
+"""The manual's entries for alarm codes, settings and event kinds, and the lookup of a name.
 
 Each entry is a row of a table. A *path* says where a setting is in the file, as in
-``servers.ID.port``; a step in capitals stands for any name. An alarm's only path is its code.
+``servers.ID.port``; a step in capitals stands for any name. The only path of an alarm or an event
+is its code or kind.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from flip.config.system_settings import POINT
 
 ALARM_PAGE = "reference/alarms"
 SETTINGS_PAGE = "reference/configuration"
+EVENTS_PAGE = "reference/events"
 SYSTEM = "cluster.system.NAME."
 # For each table of settings, what precedes their names in a path. The usual place comes first.
 PLACES = {
@@ -53,7 +55,7 @@ _PUNCTUATION = " \t\n[](){}<>`'\".,:;"  # what may surround a pasted name
 
 
 class ManualEntry(NamedTuple):
-    """The text about an alarm code or a setting.
+    """The text about an alarm code, a setting or an event kind.
 
     :ivar group: the heading under which the name is listed.
     """
@@ -70,8 +72,8 @@ class ManualEntry(NamedTuple):
 
 
 def entries() -> list[ManualEntry]:
-    """Return the entries of all alarm codes and settings."""
-    return [*_alarms(), *_settings()]
+    """Return the entries of all alarm codes, settings and event kinds."""
+    return [*_alarms(), *_settings(), *_events()]
 
 
 def _alarms() -> Iterator[ManualEntry]:
@@ -82,6 +84,13 @@ def _alarms() -> Iterator[ManualEntry]:
             f"- Severity: {severity}\n- Recorded as an event: {event}"
         )
         yield ManualEntry("Alarm codes", [code], Passage(ALARM_PAGE, text))
+
+
+def _events() -> Iterator[ManualEntry]:
+    for cell, meaning in table_rows(sections(EVENTS_PAGE)["event-kinds"])[1:]:
+        kind = cell.strip("`")
+        text = f"# {kind} (event)\n- Meaning: {meaning}"
+        yield ManualEntry("Event kinds", [kind], Passage(EVENTS_PAGE, text))
 
 
 def _settings() -> Iterator[ManualEntry]:
@@ -102,7 +111,7 @@ def _settings() -> Iterator[ManualEntry]:
 
 
 def names() -> list[str]:
-    """Return all alarm codes and names of settings."""
+    """Return all alarm codes, event kinds and names of settings."""
     return sorted({name for entry in entries() for name in entry.names})
 
 

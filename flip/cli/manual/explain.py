@@ -1,4 +1,4 @@
-"""``flip explain``: print the manual's entry for an alarm code or a setting."""
+"""``flip explain``: print the manual's entry for an alarm code, an event kind or a setting."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ def add(subparsers: Any) -> None:
     parser = add_command(
         subparsers,
         "explain",
-        help="show the manual's entry for an alarm code or a setting",
-        description="Print what an alarm means and what to do, or a setting's purpose, values and"
-        " default. This needs no running node, configuration or network.",
+        help="show the manual's entry for an alarm, an event or a setting",
+        description="Print what an alarm means and what to do, what an event means, or a setting's"
+        " purpose, values and default. This needs no running node, configuration or network.",
         notes=["Exit status: 0 success, 2 the name is unknown."],
         examples=[
             "flip explain node-down",
@@ -32,8 +32,8 @@ def add(subparsers: Any) -> None:
         "words",
         nargs="*",
         metavar="NAME",
-        help="an alarm code, a setting or its path, or a page or section of the manual"
-        " (default: list the names)",
+        help="an alarm code, an event kind, a setting or its path, or a page or section of the"
+        " manual (default: list the names)",
     )
     parser.set_defaults(run=run)
 
@@ -68,7 +68,7 @@ def _unknown(name: str) -> str:
     from flip.cli.manual.entries import similar
     from flip.config.locations import shown
 
-    text = f"{shown(name)} is not an alarm code, a setting or a page of the manual."
+    text = f"{shown(name)} is not an alarm code, an event kind, a setting or a page of the manual."
     if name in COMMANDS:
         text += f" For the command, see 'flip {name} --help'."
     if close := similar(name)[:MOST_SUGGESTIONS]:
