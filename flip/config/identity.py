@@ -17,6 +17,10 @@ class UnidentifiedHost(Exception):
     """No server, or more than one, matches this host; the message gives the details."""
 
 
+class NoMatchingServer(UnidentifiedHost):
+    """No server has this host's name or one of its addresses."""
+
+
 def identify(servers: Mapping[str, Any]) -> str:
     """Return the ID of the server that has this host's name or one of its addresses.
 
@@ -40,7 +44,7 @@ def identify(servers: Mapping[str, Any]) -> str:
         raise UnidentifiedHost(
             f"this host's name matches {_listed(named)}, but it has the address of {_listed(local)}"
         )
-    raise UnidentifiedHost(
+    raise NoMatchingServer(
         f"no server has this host's name ({shown(name)}) or one of its addresses"
     )
 

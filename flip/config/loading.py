@@ -19,8 +19,9 @@ from typing import Any
 
 from flip.config import build
 from flip.config.changes.disclosure import public_path, quoted
-from flip.config.identity import UnidentifiedHost, identify
+from flip.config.identity import NoMatchingServer, UnidentifiedHost, identify
 from flip.config.locations import JsonPath, ValidationIssue, shown, suggestion
+from flip.config.lost_address import lost_address_advice
 from flip.config.parsing.document import Document, UnparsableDocument, read
 from flip.config.paths import Paths
 from flip.config.schema import faults
@@ -302,5 +303,9 @@ def _own_id(
         return identify(servers)
     except UnidentifiedHost as error:
         message = f"missing, and {error}; specify the server ID here, with --id or in FLIP_ID"
-        faults.append(ValidationIssue(("id",), f"{message}{Remedy.HOST_NETWORK}"))
+        message += str(Remedy.HOST_NETWORK)
+        if isinstance(error, NoMatchingServer):
+            advice = lost_address_advice(len(servers))
+            message += f". This host may also have lost its address. {advice}"
+        faults.append(ValidationIssue(("id",), message.removesuffix(".")))
         return None

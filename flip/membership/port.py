@@ -19,6 +19,7 @@ from twisted.internet.udp import Port
 from twisted.python.failure import Failure
 
 from flip.config import Config
+from flip.config.lost_address import lost_address_advice
 from flip.container import Remedy
 from flip.errors import CannotListen
 from flip.log import Logger
@@ -266,10 +267,13 @@ class NodeSockets:
         except CannotListenError as error:
             while self._ports:
                 self._ports.pop().stopListening()
-            raise CannotListen(
+            message = (
                 f"({address} port {port}: {error.socketError}) Check that servers.{config.id}.ip is"
                 f" an address of this host and that the port is free. {Remedy.BIND}."
-            ) from error
+            )
+            if getattr(error.socketError, "errno", None) == errno.EADDRNOTAVAIL:
+                message += f" {lost_address_advice(len(config.servers))}"
+            raise CannotListen(message) from error
 
     async def move(self, before: Config, after: Config) -> None:
         """Rebind the sockets if the new configuration has a different address or port.

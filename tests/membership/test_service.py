@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import random
 from collections.abc import Callable, Iterable
 from typing import Any
@@ -79,9 +80,11 @@ class Host:
     def connectTCP(self, host: str, port: int, factory: Any, timeout: float, **rest: Any) -> Any:
         return Connector(self._test.network, self, factory, (host, port), timeout)
 
+    error = OSError("address in use")
+
     def _check(self, kind: str, interface: str, port: int) -> None:
         if kind in self.refused:
-            raise CannotListenError(interface, port, OSError("address in use"))
+            raise CannotListenError(interface, port, self.error)
 
 
 class ServiceTestCase(ClockTestCase):
@@ -463,6 +466,21 @@ class ListenTests(ServiceTestCase):
             with self.assertRaises(CannotListen) as raised:
                 member.listen()
             assert_that(str(raised.exception), contains_string("servers.a.ip"))
+            self.successResultOf(member.stopService())
+
+    def test_missing_address_gets_its_usual_causes(self) -> None:
+        for servers, number, causes in (
+            ("ab", errno.EADDRNOTAVAIL, ["DHCP", "direct cable"]),
+            ("abc", errno.EADDRNOTAVAIL, ["DHCP"]),
+            ("ab", errno.EADDRINUSE, []),
+        ):
+            host = Host(self, "10.0.0.1")
+            host.refused.add("UDP")
+            host.error = OSError(number, "")
+            member = self.make(config(id="a", servers=servers), host=host)
+            message = str(self.assertRaises(CannotListen, member.listen))
+            named = [cause for cause in ("DHCP", "direct cable") if cause in message]
+            assert_that(named, equal_to(causes))
             self.successResultOf(member.stopService())
 
     def test_stop_frees_both_ports(self) -> None:
