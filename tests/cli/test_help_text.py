@@ -27,7 +27,7 @@ def commands(parser: argparse.ArgumentParser) -> Iterator[argparse.ArgumentParse
 
 def examples(command: argparse.ArgumentParser) -> list[list[str]]:
     """Return the words of each flip invocation in the examples of a command's help."""
-    section = command.format_help().partition("\nexamples:\n")[2]
+    section = command.format_help().partition("\nexamples:\n")[2].replace("\\\n", "")
     return [shlex.split(found) for found in re.findall(r"\bflip [^|>\n]*", section)]
 
 

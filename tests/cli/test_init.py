@@ -23,7 +23,6 @@ from hamcrest import (
     empty,
     equal_to,
     has_entries,
-    starts_with,
 )
 
 import flip
@@ -36,37 +35,14 @@ from flip.guard.fence import Inspection
 from flip.kernel.interface import Assigned
 from tests import manual
 from tests.cli.case import CommandCase
-from tests.cli.init_case import PAIR, THREE, InitCase
+from tests.cli.init_case import PAIR, THREE, InitCommandCase
 from tests.config.case import unsafe_settings
 from tests.kernel.fake import on
 from tests.required import require
 
 
-class InitTests(InitCase):
+class InitTests(InitCommandCase):
     """The command, on a host with a scripted network."""
-
-    def init(self, options):
-        for stream in (self.out, self.err):
-            stream.seek(0)
-            stream.truncate()
-        return self.flip("init", *shlex.split(options))
-
-    def files(self):
-        return {path.name: path.read_text() for path in self.file.parent.glob("*")}
-
-    def line(self):
-        """Create a cluster, and return the options for its other hosts."""
-        assert_that(self.init(THREE), equal_to(0), self.err.getvalue())
-        (line,) = self.out.getvalue().splitlines()
-        assert_that(line, starts_with("flip init "))
-        return line.removeprefix("flip init ")
-
-    def assert_refused(self, options, reason, status=2):
-        before = self.files()
-        assert_that(self.init(options), equal_to(status), options)
-        assert_that(self.err.getvalue(), contains_string(reason))
-        assert_that(self.files(), equal_to(before))
-        assert_that(self.out.getvalue(), empty())
 
     def test_init_and_check_warn_about_a_node_outside_the_subnet_of_the_vip(self):
         self.table.addresses[on("192.0.2.1", 24)] = Assigned()
@@ -199,14 +175,12 @@ class InitTests(InitCase):
                 files.append(self.files())
             assert_that(files[0], equal_to(files[1]))
 
-    def test_host_without_the_name_address_or_interface_is_refused(self):
+    def test_host_without_the_name_or_address_is_refused(self):
         line = self.line()
         self.move_to("192.0.2.9")
         self.assert_refused(line, "no server has this host's name")
         self.patch(socket, "gethostname", lambda: "web2")
         self.assert_refused(line, "does not have 192.0.2.2")
-        self.address, self.interfaces = "192.0.2.2", ["ens3"]
-        self.assert_refused(line, "no interface eth0, only ens3")
 
     def test_rerun_prints_the_same_line_and_overwrites_nothing(self):
         assert_that(self.line(), equal_to(self.line()))
@@ -261,19 +235,6 @@ class InitTests(InitCase):
         self.interfaces = ["eth0", "eth1"]
         self.assert_refused(THREE, "several interfaces (eth0, eth1)")
         assert_that(self.init(f"{THREE} --interface eth1"), equal_to(0))
-
-    def test_host_with_a_different_interface_name_is_told_to_omit_the_setting(self):
-        options = self.line()
-        self.move_to("192.0.2.2")
-        self.interfaces = ["ens18"]
-        self.assert_refused(options, 'delete "interface" from flip.json')
-
-    def test_host_that_lacks_the_interface_of_the_witness_is_told_to_replace_it(self):
-        assert_that(self.init(f"{PAIR} --witness fe80::1%eth0"), equal_to(0))
-        options = self.out.getvalue().removeprefix("flip init ")
-        self.move_to("192.0.2.2")
-        self.interfaces = ["ens18"]
-        self.assert_refused(options, "not link-local")
 
     def test_first_host_is_told_to_correct_an_unknown_interface(self):
         self.assert_refused(f"{THREE} --interface eth9", "Correct the name")

@@ -12,9 +12,21 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from threading import Thread
 
-from hamcrest import assert_that, contains_string, empty, ends_with, equal_to, has_entries, none
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    ends_with,
+    equal_to,
+    has_entries,
+    matches_regexp,
+    none,
+)
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cli.installation import init_trials
+from flip.cli.installation.init_trials import mail_problem
+from flip.config.values import Alert
 from tests.required import require
 from tests.waiting import LIMIT, wait_until
 from tests.web.certificates import write_pem
@@ -89,6 +101,26 @@ class MailTests(SenderCase):
 
     def test_localhost_may_listen_on_ipv6_only(self):
         assert_that(self.send(self.serve(host="::1")), none())
+
+    def test_trial_of_flip_init_leaves_no_message(self):
+        alert = self.serve()
+        assert_that(mail_problem(Alert(mail=("a@b", "root"), smtp=(*alert["smtp"],))), empty())
+        assert_that([*self.folder.glob("mail/new/*")], empty())
+
+    def test_trial_of_flip_init_reports_a_server_that_demands_tls(self):
+        file = self.folder / "own.pem"
+        write_pem(file, "own")
+        alert = self.serve("--tlscert", file, "--tlskey", file)
+        problem = mail_problem(Alert(mail=("a@b",), smtp=(*alert["smtp"],)))
+        assert_that(problem, contains_string("530"))
+
+    def test_trial_of_flip_init_ends_if_the_server_is_silent_or_absent(self):
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            alert = Alert(mail=("a@b",), smtp=silent.getsockname())
+            patch = self.patch(init_trials, "MAIL_TIMEOUT", 0.2)
+            assert_that(mail_problem(alert), matches_regexp("no answer|timed out"))
+            patch.restore()
+        assert_that(mail_problem(alert), contains_string("refused"))
 
     def test_refused_message_fails(self):
         assert_that(self.send(self.serve("--size", "10")), contains_string("552"))

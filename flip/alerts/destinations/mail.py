@@ -6,7 +6,7 @@ import quopri
 import re
 from email.header import Header
 from email.utils import formatdate, make_msgid
-from typing import Any
+from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import Factory
@@ -21,6 +21,22 @@ from flip.escaping import escape_text
 LONGEST_SUBJECT = 900  # characters; a line of a message may have 998
 
 
+class Envelope(NamedTuple):
+    """The names that an SMTP session gives before its message."""
+
+    hostname: str
+    sender: str
+    recipient: str
+
+    @classmethod
+    def of(cls, alert: Alert, address: str, hostname: str) -> Envelope:
+        """Return the envelope with which a host sends to one address."""
+        # The kernel allows any host name, but Exim refuses even an underscore.
+        hostname = re.sub(r"[^A-Za-z0-9.]", "-", hostname).strip(".-") or "localhost"
+        sender = _qualified(alert.sender or "flip", hostname)
+        return cls(hostname, sender, _qualified(address, "localhost"))
+
+
 class MailDestination:
     """A `Destination` that submits each report in an SMTP session of its own.
 
@@ -32,10 +48,7 @@ class MailDestination:
         self.identity = address
         self._reactor = reactor
         self._server = alert.smtp
-        self._recipient = _qualified(address, "localhost")
-        # The kernel allows any host name, but Exim refuses even an underscore.
-        self._hostname = re.sub(r"[^A-Za-z0-9.]", "-", hostname).strip(".-") or "localhost"
-        self._sender = _qualified(alert.sender or "flip", self._hostname)
+        self._envelope = Envelope.of(alert, address, hostname)
 
     def send(self, report: Report) -> Deferred[None]:
         """Submit a report; see `Destination.send`."""
@@ -43,7 +56,7 @@ class MailDestination:
 
     async def _submit(self, report: Report) -> None:
         message = self._message(report)
-        submission = SmtpSubmission(self._hostname, self._sender, self._recipient, message)
+        submission = SmtpSubmission(*self._envelope, message)
         with DeliveryConnection(self._reactor, *self._server) as connection:
             await connection.connect(Factory.forProtocol(lambda: submission))
             await submission.accepted
@@ -51,11 +64,11 @@ class MailDestination:
     def _message(self, report: Report) -> bytes:
         # Not an `EmailMessage`, which decodes the encoded words in a header that it is given.
         headers = {
-            "From": self._sender,
-            "To": self._recipient,
+            "From": self._envelope.sender,
+            "To": self._envelope.recipient,
             "Subject": _subject(report),
             "Date": formatdate(report.time, usegmt=True).replace("GMT", "+0000"),
-            "Message-ID": make_msgid(domain=self._hostname),
+            "Message-ID": make_msgid(domain=self._envelope.hostname),
             "Auto-Submitted": "auto-generated",
             "MIME-Version": "1.0",
             "Content-Type": "text/plain; charset=utf-8",

@@ -105,6 +105,7 @@ def _warnings(config: Config, *, valid: bool) -> list[Problem]:
 def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each thing that this host lacks to run the node."""
     from flip.addresses.diagnosis.witness_routes import witness_warnings
+    from flip.cli.installation.address_warnings import address_warnings
     from flip.cli.installation.subnet_warnings import subnet_warnings
     from flip.programs.hooks import alert_warnings
 
@@ -117,10 +118,11 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
         message = f"cannot bind {address} here ({error.strerror}); the node's host must have it"
         yield ValidationIssue(where, f"{message}{Remedy.HOST_NETWORK}")
     else:  # this is the node's host, so its interfaces and routes matter
+        yield from address_warnings(config)
         yield from _vip_problems(config)
         yield from subnet_warnings(config)
         yield from _exposed_routes(config)
-        yield from _draining_problems(config)
+        yield from draining_problems(config)
         yield from witness_warnings(config)
         yield from unknown_sources(config, is_local)
     yield from missing_permissions(config)
@@ -349,7 +351,7 @@ def _exposed_routes(config: Config) -> list[ValidationIssue]:
     return [ValidationIssue(("cluster", "system", name), text) for name, text in exposed]
 
 
-def _draining_problems(config: Config) -> Iterator[ValidationIssue]:
+def draining_problems(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each reason why connections could not drain on this host."""
     from flip.addresses.diagnosis.draining_obstacles import draining_obstacles, draining_warnings
     from flip.consensus.host import LocalHost

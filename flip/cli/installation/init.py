@@ -10,17 +10,16 @@ from __future__ import annotations
 import argparse
 import os
 import shlex
-import socket
 import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
-from flip.cli.installation import guard_choice, invitation, open_port, private_files
+from flip.cli.installation import guard_choice, init_extras, invitation, open_port, private_files
 from flip.cli.installation.keygen import new_key
 from flip.config import Config, paths
 from flip.config.identity import UnidentifiedHost, identify, is_local
@@ -28,7 +27,6 @@ from flip.config.loading import assemble
 from flip.config.settings import PORT
 from flip.container import START_ADVICE, Remedy, in_container
 from flip.errors import BAD_CONFIGURATION, ConfigError, NotWritten, UnusableOption
-from flip.escaping import escape_line
 
 if TYPE_CHECKING:
     from flip.cli.installation.init_settings import Comments
@@ -36,7 +34,14 @@ if TYPE_CHECKING:
 Settings = Mapping[str, Any]  # the JSON value of a configuration file
 
 # The options that describe the cluster, and so conflict with an invitation.
-CLUSTER_OPTIONS = ("node", "vip", "interface", "witness", "port", "unit", "fence", "vip_first")
+CLUSTER_OPTIONS = (
+    *("node", "vip", "interface", "witness", "port", "unit", "fence", "vip_first"),
+    *init_extras.OPTIONS,
+)
+CHANGED_INVITATION = (
+    "This host's interface has a different name, so its file lets each host use the interface in\n"
+    "the VIP's subnet. All hosts need that file, also those that already have one."
+)
 CUTOVER_ADVICE = (
     "Do not start flip beside the daemon that it replaces. Run 'flip check' on each node, then\n"
     "follow docs/guides/migration.md."
@@ -50,17 +55,20 @@ def add(subparsers: Any) -> None:
         help="write the configuration and key of a new cluster",
         description="Write flip.json and flip.key for a new cluster that serves VIPs or runs"
         " systemd units, and print the command that writes the same files on the other hosts. That"
-        " command contains the cluster key: keep it secret. Existing files are never"
-        " overwritten.",
+        " command contains the cluster key: keep it secret. The check and the mail server are"
+        " tried on each host. Files of a different cluster, or edited ones, are never overwritten.",
         notes=["exit status: 0 the files are in place; 1 they cannot be written; 2 invalid input"],
         examples=[
             "flip init --node web1=192.0.2.1 --node web2=192.0.2.2 --vip 192.0.2.10",
+            "flip init --node lb1=192.0.2.1 --node lb2=192.0.2.2 --vip 192.0.2.10 \\",
+            "    --type failover --check http://127.0.0.1/ --alert ops@example.org",
             "flip init --from -",
         ],
     )
     option = parser.add_argument
     option("--node", action="append", metavar="ID=IP", help="a node; repeat for each host")
     option("--vip", action="append", metavar="IP", help="a VIP; can be repeated")
+    init_extras.add(parser)
     option(
         "--unit",
         action="append",
@@ -75,7 +83,12 @@ def add(subparsers: Any) -> None:
     option(
         "--fence", choices=["watchdog"], help="reset a host that does not stop its units in time"
     )
-    option("--interface", metavar="NAME", help="interface of the VIPs (default: by their subnet)")
+    option(
+        "--interface",
+        action=_Interface,
+        metavar="[ID=]NAME",
+        help="interface of the VIPs, on all nodes or on one (default: by their subnet)",
+    )
     option(
         "--witness",
         action="append",
@@ -96,7 +109,17 @@ def add(subparsers: Any) -> None:
         help="accept an invitation whose scripts run as other users, and allow that on this host",
     )
     add_directory(parser)
-    parser.set_defaults(run=run)
+    parser.set_defaults(run=run, server_interfaces=[])
+
+
+class _Interface(argparse.Action):
+    """Stores NAME in `interface`, and collects each ID=NAME in `server_interfaces`."""
+
+    def __call__(self, _: object, args: argparse.Namespace, value: Any, __: object = None) -> None:
+        if "=" in value:
+            args.server_interfaces = [*args.server_interfaces, value]
+        else:
+            args.interface = value
 
 
 def add_port(parser: argparse.ArgumentParser) -> None:
@@ -115,48 +138,139 @@ def add_directory(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def run(args: argparse.Namespace) -> int:
-    from flip.cli.installation.init_settings import KEY_FILE, commented
-    from flip.programs.hooks import find_hooks
+class _NewNode(NamedTuple):
+    """What ``flip init`` is about to write.
 
-    file = args.directory / paths.SYSTEM_FILE.name
-    key_file = args.directory / KEY_FILE
+    :ivar imported_comments: set only by an invitation from ``flip import``.
+    :ivar is_changed: whether this host has had to change the settings of its invitation.
+    """
+
     settings: Settings
-    imported_comments = None  # set only by an invitation from `flip import`
+    key: str
+    imported_comments: Comments | None = None
+    is_changed: bool = False
+
+    @property
+    def is_imported(self) -> bool:
+        return self.imported_comments is not None
+
+
+def run(args: argparse.Namespace) -> int:
+    file = args.directory / paths.SYSTEM_FILE.name
+    is_invited = args.invitation is not None
     try:
-        if args.invitation is None:
-            settings = _requested(args, file)
-            key = earlier_key(key_file, file, commented(settings)) or new_key()
-        else:
-            settings, key, imported_comments = _received(args)
-        is_imported = imported_comments is not None
+        node = _invited(args, file) if is_invited else _first(args, file)
         # Every check precedes `write`, so that a refusal leaves no files behind.
-        config = _validated(file, settings, key)
-        remarks = _reviewed_scripts(config) if is_imported else []
-        _check_interfaces(config, imported=is_imported, invited=args.invitation is not None)
-        _check_script_users(config, has_flag=args.script_users)
-        _check_leases(config)
-        find_hooks(config, os.environ.get("PATH", os.defpath))  # raises if a program is missing
+        config = _validated(file, node.settings, node.key)
+        remarks = _check_host(config, args, is_imported=node.is_imported)
     except UnusableOption as error:
         return invalid("init", error.details)
     except ConfigError as error:
         for problem in error.problems:
             print(f"flip init: the configuration would be invalid: {problem}", file=sys.stderr)
         return BAD_CONFIGURATION
-    is_new = not os.path.lexists(file)  # a repeated command does not opt an existing host in
-    write(config, {file: commented(settings, imported_comments), key_file: f"{key}\n"})
-    if is_new and not is_imported:  # all hosts of an import get the files of the first one
-        guard_choice.set_default(file, wanted=True)
-    _report(config, key_file, remarks)
-    others = [id for id in config.servers if id != config.id]
-    if others and args.invitation is None:
-        hosts = ", ".join(others)
-        print(f"\nRun this on {hosts}{Remedy.INVITED} (it contains the key):", file=sys.stderr)
-        print(command(args.directory, settings, key), flush=True)
-    print_port_advice(config, for_cutover=is_imported)
+    is_replaced = _store(config, node)
+    _report(config, remarks, is_imported=node.is_imported)
+    others = ", ".join(id for id in config.servers if id != config.id)
+    if others and (node.is_changed or not is_invited):
+        if node.is_changed:
+            print(f"\n{CHANGED_INVITATION}", file=sys.stderr)
+        print(f"\nRun this on {others}{Remedy.INVITED} (it contains the key):", file=sys.stderr)
+        print(command(args.directory, node.settings, node.key), flush=True)
+    print_port_advice(config, for_cutover=node.is_imported)
     allow_service(config)  # last, so that the invitation is printed even if this fails
-    print(f"\n{migration_advice(file) if is_imported else start_advice(file)}", file=sys.stderr)
+    advice = migration_advice(file) if node.is_imported else start_advice(file)
+    if is_replaced:
+        advice += f"\nIf it already runs, use {Remedy.RESTART} instead."
+    print(f"\n{advice}", file=sys.stderr)
     return 0
+
+
+def _first(args: argparse.Namespace, file: Path) -> _NewNode:
+    """Return the node that the options describe."""
+    from flip.cli.installation.init_settings import KEY_FILE, commented
+
+    settings = _requested(args, file)
+    key = earlier_key(file.with_name(KEY_FILE), file, commented(settings)) or new_key()
+    return _NewNode(settings, key)
+
+
+def _invited(args: argparse.Namespace, file: Path) -> _NewNode:
+    """Return the node in the invitation of ``--from``, fitted to this host's interfaces."""
+    from flip.cli.installation import init_interfaces
+
+    settings, key, comments = _received(args)
+    if comments is not None:
+        return _NewNode(settings, key, comments)
+    settings = init_interfaces.with_local_zones(settings)
+    if init_interfaces.needs_detection(_validated(file, settings, key)):
+        return _NewNode(init_interfaces.with_detection(settings), key, is_changed=True)
+    return _NewNode(settings, key)
+
+
+def _check_host(config: Config, args: argparse.Namespace, *, is_imported: bool) -> list[str]:
+    """Refuse a configuration that this host cannot run, and return warnings about its scripts.
+
+    :raises UnusableOption, ConfigError: the reason for a refusal.
+    """
+    from flip.cli.installation import init_interfaces
+    from flip.programs.hooks import find_hooks
+
+    remarks = []
+    if is_imported:
+        from flip.cli.installation.imported_scripts import reviewed_scripts
+
+        remarks = reviewed_scripts(config)
+    init_interfaces.require(config, is_imported=is_imported, is_invited=args.invitation is not None)
+    _check_script_users(config, has_flag=args.script_users)
+    _check_leases(config)
+    find_hooks(config, os.environ.get("PATH", os.defpath))  # raises if a program is missing
+    return remarks
+
+
+def _store(config: Config, node: _NewNode) -> bool:
+    """Write the node's files, and return whether that has replaced an earlier flip.json.
+
+    :raises NotWritten: they cannot be written.
+    """
+    from flip.cli.installation.init_settings import KEY_FILE, commented
+
+    file = config.path
+    text = commented(node.settings, node.imported_comments)
+    if _is_superseded(config, node):
+        try:
+            private_files.update({file: text.encode()})
+        except OSError as error:
+            raise NotWritten(f"Cannot replace {file} ({error.strerror}).") from error
+        return True
+    is_new = not os.path.lexists(file)  # a repeated command does not opt an existing host in
+    write(config, {file: text, file.with_name(KEY_FILE): f"{node.key}\n"})
+    if is_new and not node.is_imported:  # all hosts of an import get the files of the first one
+        guard_choice.set_default(file, wanted=True)
+    return False
+
+
+def _is_superseded(config: Config, node: _NewNode) -> bool:
+    """Return whether this host has the node's files, unedited, but still with interface names."""
+    from flip.cli.installation.init_interfaces import with_detection
+    from flip.cli.installation.init_settings import KEY_FILE, commented
+    from flip.config.parsing.document import UnparsableDocument, read
+
+    file = config.path
+    if node.is_imported or not os.path.isfile(file):
+        return False
+    try:
+        existing = read(os.fspath(file)).value
+    except UnparsableDocument:
+        return False
+    if not isinstance(existing, dict) or existing == node.settings:
+        return False
+    try:
+        is_same_cluster = with_detection(existing) == node.settings
+        text = commented(existing)
+    except (AttributeError, KeyError, TypeError):  # ``flip init`` has not written this file
+        return False
+    return is_same_cluster and earlier_key(file.with_name(KEY_FILE), file, text) == node.key
 
 
 def print_port_advice(config: Config, *, for_cutover: bool) -> None:
@@ -292,8 +406,15 @@ def migration_advice(file: Path) -> str:
 
 def _requested(args: argparse.Namespace, file: Path) -> Settings:
     """Return the settings for the options; a command that is repeated after an upgrade succeeds."""
+    from flip.cli.installation.init_interfaces import with_detection, with_server_interfaces
     from flip.cli.installation.init_settings import commented, from_options, with_former_defaults
 
+    server_interfaces = getattr(args, "server_interfaces", [])
+    if server_interfaces or init_extras.are_used(args):
+        # Only the command lines of earlier releases have to keep the name of this host's interface.
+        settings = from_options(args, detects=not server_interfaces)
+        extended = with_server_interfaces(init_extras.extended(settings, args), server_interfaces)
+        return with_detection(extended) if args.interface is None else extended
     settings = from_options(args)
     former = with_former_defaults(settings)
     with suppress(OSError):  # `write` reports files that are in the way
@@ -346,10 +467,12 @@ def _received(args: argparse.Namespace) -> tuple[Settings, str, Comments | None]
 
     The comments are None unless ``flip import`` has printed it.
     """
-    for name in CLUSTER_OPTIONS:
-        if getattr(args, name) is not None:
-            flag = name.replace("_", "-")
-            raise UnusableOption(f"--{flag} cannot be used with --from: all hosts share one file")
+    given = [name for name in CLUSTER_OPTIONS if getattr(args, name, None) is not None]
+    if getattr(args, "server_interfaces", None):
+        given.append("interface")
+    if given:
+        flag = given[0].replace("_", "-")
+        raise UnusableOption(f"--{flag} cannot be used with --from: all hosts share one file")
     lines = invitation.from_stdin() if args.invitation == "-" else [os.fsencode(args.invitation)]
     try:
         content = invitation.read(lines)
@@ -378,99 +501,6 @@ def _validated(file: Path, settings: Settings, key: str) -> Config:
     if not is_local(config.me.ip):
         raise UnusableOption(f"this host is named {id}, but does not have {config.me.ip}; {remedy}")
     return config
-
-
-def _interfaces(config: Config) -> dict[str, str]:
-    """Return the interface of each of this node's VIPs, unless it is left to detection."""
-    return {
-        vip: point.config["interface"]
-        for name in config.me.systems
-        for point in config.systems[name].points.values()
-        if "interface" in point.config
-        for vip in point.members
-    }
-
-
-def _keeps_interfaces_together(config: Config) -> bool:
-    """Return whether this node's VIPs are on several interfaces, and all have the same owner."""
-    types = [config.systems[name].type for name in config.me.systems]
-    return types == ["failover"] and len(set(_interfaces(config).values())) > 1
-
-
-def _check_interfaces(config: Config, imported: bool, invited: bool = False) -> None:
-    """Refuse a configuration that names an interface that this host lacks."""
-    zones: set[str] = set()
-    if config.witness is not None:
-        # A link-local address names its interface after "%".
-        zones = {ip.partition("%")[2] for ip in config.witness.addresses if "%" in ip}
-    present = [name for _, name in socket.if_nameindex()]
-    missing = sorted({*_interfaces(config).values(), *zones}.difference(present))
-    if not missing:
-        return
-    if imported:
-        remedy = "Import again, with the files of all nodes in the order of --node"
-    elif invited:
-        remedy = (
-            'On the first host, delete "interface" from flip.json, so that each host uses the one'
-            " in the VIP's subnet."
-        )
-        if not zones.isdisjoint(missing):
-            remedy += " Also give the witness an address that is not link-local."
-        remedy += " Then copy flip.json and flip.key to this host, with the same owner and mode"
-    else:
-        remedy = "Correct the name"
-    raise UnusableOption(
-        f"this host has no interface {', '.join(missing)}, only {', '.join(present)}. {remedy}"
-    )
-
-
-def _reviewed_scripts(config: Config) -> list[str]:
-    """Read this host's scripts, which the import could not, and return the warnings about them.
-
-    Under keepalived, a check script can move all VIPs by stopping that daemon. Under flip, the
-    same effect needs such a check in each of the node's systems.
-
-    :raises UnusableOption: one relies on keepalived, or would start it.
-    """
-    from flip.config.sections.keepalived_notify import programs_of
-    from flip.importer import report, script_effects, script_review
-    from flip.importer.model import ReportNote
-
-    problems: list[str] = []
-    remarks: list[ReportNote] = []
-    stopping_checks: list[str] = []  # the titles of those whose scripts stop keepalived
-    unmoved_systems = {*config.me.systems}  # those that no such check makes unhealthy
-    for name in config.me.systems:
-        system = config.systems[name]
-        for check in system.checks:
-            if check.kind != "run":
-                continue
-            argv = (check.target, *(check.arguments or ()))
-            effects = script_effects.effects(argv)
-            problems += (finding.message for finding in script_review.lost_failovers(argv))
-            remarks += script_review.remarks(effects, notifies=False)
-            if script_review.causes_failover(effects):
-                stopping_checks.append(check.title)
-                if not check.penalty:  # with a penalty, the node would stay healthy
-                    unmoved_systems.discard(name)
-        for _key, _path, program in programs_of(system, config.id):  # its notify scripts
-            argv = (program,) if isinstance(program, str) else program
-            problems += (finding.message for finding in script_review.unwanted_starts(argv))
-            remarks += script_review.remarks(script_effects.effects(argv), notifies=True)
-    if stopping_checks and unmoved_systems:
-        problems.append(_lost_failover(stopping_checks[0], unmoved_systems))
-    if problems:
-        raise UnusableOption("; ".join(map(escape_line, dict.fromkeys(problems))))
-    return [escape_line(f"{report.heading(note)}: {note.text}") for note in report.merged(remarks)]
-
-
-def _lost_failover(check_title: str, systems: set[str]) -> str:
-    """Describe a check that moved all VIPs under keepalived, but would not move these systems."""
-    return (
-        f"on this host, the {check_title} stops keepalived, which moved all VIPs, but its failure"
-        f" would not make this node unhealthy for {', '.join(sorted(systems))}. Import again on"
-        " this host, and replace the files on the others"
-    )
 
 
 def write(config: Config, files: Mapping[Path, str]) -> None:
@@ -502,21 +532,34 @@ def write(config: Config, files: Mapping[Path, str]) -> None:
         ) from error
 
 
-def _report(config: Config, key_file: Path, remarks: Sequence[str]) -> None:
+def _report(config: Config, remarks: Sequence[str], *, is_imported: bool) -> None:
     """Print what was written and detected; standard output is kept for the command line."""
     from flip.addresses.diagnosis.witness_routes import witness_warnings
+    from flip.cli.installation import init_interfaces, init_trials
+    from flip.cli.installation.address_warnings import address_warnings
+    from flip.cli.installation.check import draining_problems
+    from flip.cli.installation.init_settings import KEY_FILE
     from flip.cli.installation.ipv6_prefixes import advertisement_note
     from flip.cli.installation.subnet_warnings import subnet_warnings
 
-    lines = [f"{config.path} and {key_file.name} configure this host as node {config.id}."]
-    lines += (f"  VIP {vip} on {interface}" for vip, interface in _interfaces(config).items())
-    if _keeps_interfaces_together(config):
-        lines.append("  The VIPs are on different interfaces, and stay together on one node.")
+    say = partial(print, file=sys.stderr)
+    say(f"{config.path} and {KEY_FILE} configure this host as node {config.id}.")
+    interfaces = init_interfaces.in_use(config)
+    for vip, interface in interfaces.items():
+        say(f"  VIP {vip} on {interface}")
+    types = [config.systems[name].type for name in config.me.systems]
+    if types == ["failover"] and len(set(interfaces.values())) > 1:
+        say("  The VIPs are on different interfaces, and stay together on one node.")
     if config.witness is not None:
-        lines.append(f"  witness {', '.join(config.witness.addresses)}, which must answer pings")
-    lines += (f"warning: {warning}" for warning in (*config.warnings, *remarks))
-    lines += (f"warning: {issue.problem}" for issue in witness_warnings(config))
-    lines += (f"warning: {issue.problem}" for issue in subnet_warnings(config))
+        say(f"  witness {', '.join(config.witness.addresses)}, which must answer pings")
+    # The scripts of an import may act on the daemon that still serves, so they are not tried.
+    if not is_imported:
+        for line in init_trials.findings(config):
+            say(line)
+    for warning in (*config.warnings, *remarks):
+        say(f"warning: {warning}")
+    for issues in (witness_warnings, subnet_warnings, address_warnings, draining_problems):
+        for issue in issues(config):
+            say(f"warning: {issue.problem}")
     if note := advertisement_note(config):
-        lines.append(f"note: {note}")
-    print("\n".join(lines), file=sys.stderr)
+        say(f"note: {note}")

@@ -88,6 +88,15 @@ SERVICE_COMMENTS: Comments = {
 }
 COMMENTS: Comments = {
     **TOP_COMMENTS,
+    ("alert",): "Where the cluster reports its problems. Try it with 'flip test-notify'.",
+    ("http",): "The dashboard and the metrics. Anyone who reaches the port can read them.",
+    ("cluster", "system", SYSTEM, "check"): "A node gets no VIP while this fails on it.",
+    ("cluster", "system", SYSTEM, "config", "connection_draining"): (
+        "After a planned move, connections may finish on the old owner for this many milliseconds."
+    ),
+    ("cluster", "system", SERVICE, "verify"): (
+        "Runs on the owner. After 'fall' failures in a row, flip restarts the units."
+    ),
     **{("cluster", "system", SERVICE, *path): text for path, text in SERVICE_COMMENTS.items()},
     **{("cluster", "system", SYSTEM, *path): text for path, text in SYSTEM_COMMENTS.items()},
 }
@@ -99,9 +108,10 @@ VIP_FIRST_COMMENTS: Comments = {
 }
 
 
-def from_options(args: argparse.Namespace) -> dict[str, Any]:
+def from_options(args: argparse.Namespace, *, detects: bool = True) -> dict[str, Any]:
     """Return the settings of a new cluster, without its key. They are not validated yet.
 
+    :param detects: whether to look for the interface if no option names it, or to leave it empty.
     :raises UnusableOption: an option is malformed, or one that cannot be detected is missing.
     :raises AddressError: the host's network configuration cannot be read.
     """
@@ -124,9 +134,10 @@ def from_options(args: argparse.Namespace) -> dict[str, Any]:
     settings: dict[str, Any] = {"key_file": KEY_FILE, "servers": servers}
     if witnesses := _witnesses(args.witness, nodes, vips):
         settings["witness"] = {"ping": witnesses}
-    interfaces = [
-        _detect_interface(vip) if args.interface is None else args.interface for vip in vips
-    ]
+    if args.interface is None and detects:
+        interfaces = [_detect_interface(vip) for vip in vips]
+    else:
+        interfaces = [args.interface or ""] * len(vips)
     is_exclusive = bool(args.unit) and len(nodes) >= _FEWEST_FOR_LEASES
     if args.fence and not is_exclusive:
         raise UnusableOption("--fence requires --unit, and at least three nodes")

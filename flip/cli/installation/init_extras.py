@@ -1,0 +1,233 @@
+"""The options of ``flip init`` for what a cluster notices and tells, and the settings for them.
+
+They are the health check, the alerts and the dashboard, and also the type and connection draining.
+This module only decides which setting a value belongs in; the rules of the file validate it.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import pwd
+import re
+import shlex
+from collections.abc import Sequence
+from ipaddress import ip_address
+from typing import Any
+
+from flip.cli.arguments import duration
+from flip.errors import UnusableOption
+
+OPTIONS = ("type", "check", "alert", "smtp", "connection_draining", "dashboard")
+DRAINING_TIME = "60s"  # for ``--connection-draining`` without a value
+LONGEST_DRAINING = 3600  # seconds
+# A failed `verify` restarts the units, so it gives a slow service about 30 s.
+VERIFY_TIMING = {"interval": 5000, "timeout": 4000, "fall": 6}
+
+_CHECK_FORMS = "a URL such as http://127.0.0.1:8404/health, HOST:PORT, or a program"
+_HOST = r"(?:\[[^\]\s]+\]|[\w.-]+)"
+_HOST_AND_PORT = re.compile(rf"{_HOST}:\d+")
+_URL = re.compile(r"[A-Za-z][\w+.-]*://")
+_URL_WITHOUT_SCHEME = re.compile(rf"(?:{_HOST}:\d+|localhost|\d+(?:\.\d+){{3}})/\S*")
+_INCOMPLETE_ADDRESS = re.compile(r":?\d+|localhost|\d+(?:\.\d+){3}|[0-9A-Fa-f:]*::[0-9A-Fa-f:]*")
+_MAIL = re.compile(r"[^\s/]*@.*|[^/]*<[^<>]*@[^<>]*>")  # with mistakes that validation explains
+_QUOTED = re.compile(r"""'[^']*'|"(?:[^"\\]|\\.)*"|\\.""")
+
+
+def add(parser: argparse.ArgumentParser) -> None:
+    """Add the `OPTIONS`."""
+    option = parser.add_argument
+    option(
+        "--type",
+        choices=["failover", "shard"],
+        help="keep all VIPs on one node, or spread them (default: shard, unless they are on"
+        " several interfaces or move with units)",
+    )
+    option(
+        "--check",
+        action="append",
+        metavar="CHECK",
+        help="fail over when this fails: an http(s) URL, HOST:PORT, or a program with its"
+        " arguments in one pair of quotes; can be repeated",
+    )
+    option(
+        "--alert",
+        action="append",
+        metavar="DESTINATION",
+        help="report problems to a mail address, a webhook's URL, or the program at a path; can be"
+        " repeated",
+    )
+    option("--smtp", metavar="HOST[:PORT]", help="mail server of --alert (default: localhost:25)")
+    option(
+        "--connection-draining",
+        nargs="?",
+        const=DRAINING_TIME,
+        type=_draining_time,
+        metavar="DURATION",
+        help=f"let TCP connections finish after a planned move, for {DRAINING_TIME} or this long",
+    )
+    option(
+        "--dashboard",
+        nargs="?",
+        const="",
+        metavar="IP:PORT",
+        help="serve the dashboard and metrics on 127.0.0.1:2280, or here",
+    )
+
+
+def are_used(args: argparse.Namespace) -> bool:
+    """Return whether the command line has one of the `OPTIONS`."""
+    return any(getattr(args, name, None) is not None for name in OPTIONS)
+
+
+def extended(settings: dict[str, Any], args: argparse.Namespace) -> dict[str, Any]:
+    """Return the settings of a new cluster with those that the `OPTIONS` ask for.
+
+    :raises UnusableOption: an option is malformed, or contradicts a different one.
+    """
+    top = dict(settings)
+    systems = top.pop("cluster")["system"]
+    cluster = {"system": {name: _system(system, args) for name, system in systems.items()}}
+    return {**top, **_top_settings(args), "cluster": cluster}
+
+
+def _top_settings(args: argparse.Namespace) -> dict[str, Any]:
+    settings: dict[str, Any] = {}
+    alert = _alert(args.alert or ())
+    if args.smtp is not None:
+        if "mail" not in alert:
+            raise UnusableOption("--smtp needs a recipient; add --alert ops@example.org")
+        alert["smtp"] = args.smtp
+    if alert:
+        settings["alert"] = alert
+    if args.dashboard is not None:
+        settings["http"] = _http(args.dashboard)
+    return settings
+
+
+def _system(system: dict[str, Any], args: argparse.Namespace) -> dict[str, Any]:
+    checks = [_check(option) for option in args.check or ()]
+    if args.unit:
+        _refuse_for_units(args)
+        # The units run only on the owner, so a `check` would fail on every standby.
+        return system | {"verify": checks[0] | VERIFY_TIMING} if checks else system
+    added: dict[str, Any] = {}
+    if args.type is not None:
+        added["type"] = args.type
+    if args.connection_draining is not None:
+        added["config"] = system["config"] | {"connection_draining": args.connection_draining}
+    if len(checks) == 1:
+        added["check"] = checks[0]
+    elif checks:
+        numbered = enumerate(checks, 1)
+        added["check"] = [{"name": f"check{number}", **check} for number, check in numbered]
+    return system | added
+
+
+def _refuse_for_units(args: argparse.Namespace) -> None:
+    if args.type == "shard":
+        raise UnusableOption("units and their VIPs stay together on one node; omit --type shard")
+    if args.connection_draining is not None:
+        raise UnusableOption(
+            "connections cannot finish on a node that stops its units; omit --connection-draining,"
+            " or run the service on every host and omit --unit"
+        )
+    if len(args.check or ()) > 1:
+        raise UnusableOption("with --unit, give --check only once; a program can test more")
+
+
+def _draining_time(text: str) -> int:
+    """Parse a duration into milliseconds."""
+    seconds = duration(text)
+    # The file has milliseconds, so a large number without a unit is probably a mistake.
+    is_ambiguous = text.isdecimal() and seconds >= 1000
+    if is_ambiguous or not 1 <= seconds <= LONGEST_DRAINING:
+        raise argparse.ArgumentTypeError(f"expected 1s to 1h, such as 90s or 5m, not {text!r}")
+    return round(seconds * 1000)
+
+
+def _check(option: str) -> dict[str, Any]:
+    """Return the check for a value of ``--check``. No error quotes it: it may have a password."""
+    text = option.strip()
+    if text.lower().startswith(("http://", "https://")):
+        return {"http": text}
+    if _HOST_AND_PORT.fullmatch(text):
+        return {"tcp": text}
+    if _URL_WITHOUT_SCHEME.fullmatch(text):
+        raise UnusableOption("--check: a URL must begin with http:// or https://")
+    if not text or _URL.match(text) or _INCOMPLETE_ADDRESS.fullmatch(text):
+        raise UnusableOption(f"--check: expected {_CHECK_FORMS}; put an IPv6 address in brackets")
+    return {"run": _program(text, "--check")}
+
+
+def _alert(options: Sequence[str]) -> dict[str, Any]:
+    """Return the destinations in the values of ``--alert``. No error quotes one."""
+    recipients: list[str] = []
+    others: dict[str, Any] = {}
+    for option in options:
+        setting, value = _destination(option.strip())
+        if setting == "mail":
+            recipients += value
+        elif setting in others:
+            kind = "URL" if setting == "webhook" else "program"
+            raise UnusableOption(f"--alert takes only one {kind}, beside several mail addresses")
+        else:
+            others[setting] = value
+    if not recipients:
+        return others
+    return {"mail": recipients[0] if len(recipients) == 1 else recipients, **others}
+
+
+def _destination(text: str) -> tuple[str, Any]:
+    """Return the setting of `alert` that a destination belongs in, and its value."""
+    if _URL.match(text):
+        return "webhook", text
+    if _MAIL.fullmatch(text) or _is_user(text):
+        return "mail", [address.strip() for address in text.split(",")]
+    has_arguments = len(text.split()) > 1
+    if has_arguments or text.startswith(("/", "./", "../")):
+        return "run", _program(text, "--alert")
+    raise UnusableOption(
+        "--alert: expected a mail address such as ops@example.org, a URL that begins with https://"
+        " or http://, or the path of a program such as /etc/flip/page"
+    )
+
+
+def _is_user(name: str) -> bool:
+    try:
+        pwd.getpwnam(name)
+    except (KeyError, ValueError):
+        return False
+    return True
+
+
+def _program(text: str, flag: str) -> list[str]:
+    """Split a command line. As a list, even of one item, a program gets no further arguments."""
+    try:
+        words = [text] if os.path.isfile(text) else shlex.split(text)
+    except ValueError as error:
+        raise UnusableOption(f"{flag}: the command line is incomplete ({error})") from None
+    if len(words) > 1 and re.search(r"[|&;<>$`]", _QUOTED.sub("", text)):
+        raise UnusableOption(
+            f"{flag}: flip runs a program without a shell; for pipes, variables or redirections,"
+            f" write {flag} \"sh -c '...'\", or use a script"
+        )
+    program, *arguments = words
+    # In the file, a relative path would start at the file's directory.
+    return [os.path.abspath(program) if "/" in program else program, *arguments]
+
+
+def _http(listen: str) -> dict[str, Any]:
+    """Return the `http` settings for a value of ``--dashboard``."""
+    if not listen:
+        return {}
+    try:
+        ip = ip_address(listen.rpartition(":")[0].strip("[]"))
+    except ValueError:
+        raise UnusableOption("--dashboard: expected IP:PORT, such as 0.0.0.0:2280") from None
+    if not (ip.is_loopback or ip.is_unspecified):
+        raise UnusableOption(
+            f"--dashboard: all hosts get the same file, but only one can have {ip}; use 127.0.0.1,"
+            " or 0.0.0.0 to let everyone who reaches the hosts read the dashboard"
+        )
+    return {"listen": listen}

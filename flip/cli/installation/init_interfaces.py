@@ -1,0 +1,133 @@
+"""Fits the settings of ``flip init`` to hosts whose interfaces have different names.
+
+All hosts need the same cluster-wide settings. Without `interface`, each host uses the interface in
+the VIP's subnet. The witness is node-local, so each host can have its own zone in it.
+"""
+
+from __future__ import annotations
+
+import socket
+from collections.abc import Mapping
+from copy import deepcopy
+from typing import Any
+
+from flip.cli.installation import init_settings
+from flip.config import Config
+from flip.config.locations import shown
+from flip.errors import UnusableOption
+
+Settings = Mapping[str, Any]  # the JSON value of a configuration file
+
+_REPEAT = "move flip.json and flip.key away on the other hosts, and repeat the first 'flip init'"
+
+
+def with_server_interfaces(settings: Settings, options: list[str]) -> Settings:
+    """Return the settings with the interfaces of the options ``--interface ID=NAME``.
+
+    :raises UnusableOption: an ID is not that of a node.
+    """
+    changed = deepcopy(dict(settings))
+    for option in options:
+        id, _, name = option.rpartition("=")
+        if id not in changed["servers"]:
+            raise UnusableOption(f"--interface {shown(option)}: no --node has this ID")
+        changed["servers"][id]["config"] = {"interface": name}
+    return changed
+
+
+def with_detection(settings: Settings) -> Settings:
+    """Return the settings without the `interface` of any system or VIP."""
+    changed = deepcopy(dict(settings))
+    for system in changed["cluster"]["system"].values():
+        if "config" in system:
+            system["config"].pop("interface", None)
+            system["data"] = [
+                datum["id"] if isinstance(datum, dict) else datum for datum in system["data"]
+            ]
+    return changed
+
+
+def with_local_zones(settings: Settings) -> Settings:
+    """Return the settings with this host's zone for a link-local witness that is its gateway."""
+    witnesses = settings.get("witness", {}).get("ping", [])
+    if not any("%" in witness for witness in witnesses):
+        return settings
+    # Of several with one address, the best comes last, and so remains.
+    gateways = {ip.partition("%")[0]: ip for ip in reversed(init_settings.default_gateways(6))}
+    local = []
+    for witness in witnesses:
+        ip, _, zone = witness.partition("%")
+        local.append(gateways.get(ip, witness) if zone and zone not in _present() else witness)
+    return {**settings, "witness": {**settings["witness"], "ping": local}}
+
+
+def named(config: Config) -> dict[str, str | None]:
+    """Return the interface of each of this node's VIPs; None if it is left to detection."""
+    return {
+        vip: point.config.get("interface")
+        for name in config.me.systems
+        if config.systems[name].provider is not None
+        for point in config.systems[name].points.values()
+        for vip in point.members
+    }
+
+
+def in_use(config: Config) -> dict[str, str]:
+    """Return the interface of each of this node's VIPs, unless this host cannot tell it."""
+    found = {}
+    for vip, interface in named(config).items():
+        candidates = [interface] if interface else _candidates(vip)
+        if len(candidates) == 1:
+            found[vip] = candidates[0]
+    return found
+
+
+def needs_detection(config: Config) -> bool:
+    """Return whether this host lacks a named interface, but has one in the subnet of every VIP."""
+    interfaces = named(config)
+    is_missing = not {*filter(None, interfaces.values())}.issubset(_present())
+    is_own_choice = "interface" in config.me.config  # from ``--interface ID=NAME``
+    is_detectable = all(len(_candidates(vip)) == 1 for vip in interfaces)
+    return is_missing and is_detectable and not is_own_choice
+
+
+def require(config: Config, *, is_imported: bool, is_invited: bool) -> None:
+    """Refuse a configuration for which this host lacks an interface, or cannot choose one.
+
+    :raises UnusableOption: it does.
+    """
+    present = _present()
+    witnesses = config.witness.addresses if config.witness else ()
+    zones = {ip.partition("%")[2] for ip in witnesses if "%" in ip}  # of link-local addresses
+    missing = {*filter(None, named(config).values()), *zones}.difference(present)
+    with_interface = f"{_REPEAT} with --interface {config.id}=NAME"
+    if missing:
+        if is_imported:
+            remedy = "Import again, with the files of all nodes in the order of --node"
+        elif not is_invited:
+            remedy = "Correct the name"
+        elif zones.isdisjoint(missing):
+            remedy = f"To name this host's, {with_interface}"
+        else:
+            remedy = f"To correct that, {_REPEAT} with a --witness that is not link-local"
+        names = ", ".join(sorted(missing))
+        raise UnusableOption(
+            f"this host has no interface {names}, only {', '.join(present)}. {remedy}"
+        )
+    if is_imported:
+        return  # `flip check` and `flip cutover` judge the detection
+    for vip in sorted(named(config).keys() - in_use(config).keys()):
+        candidates = _candidates(vip)
+        subject = f"{' and '.join(candidates)} are" if candidates else "no interface is"
+        raise UnusableOption(
+            f"on this host, {subject} in the subnet of {vip}, so flip cannot choose the interface."
+            f" Check the host's addresses, or {with_interface}"
+        )
+
+
+def _candidates(vip: str) -> list[str]:
+    return init_settings.interfaces_for(vip.partition("/")[0])
+
+
+def _present() -> list[str]:
+    return [name for _, name in socket.if_nameindex()]

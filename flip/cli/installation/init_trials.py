@@ -1,0 +1,147 @@
+"""Says what a new cluster will notice and report, and tries that on this host."""
+
+from __future__ import annotations
+
+import os
+import smtplib
+import socket
+import threading
+from collections.abc import Iterator
+from contextlib import suppress
+from queue import Empty, SimpleQueue
+
+from flip.alerts.destinations.attempt import LONGEST_REASON, short_line
+from flip.alerts.destinations.mail import Envelope
+from flip.config import Config, System
+from flip.config.values import Alert
+from flip.errors import SystemdUnavailable
+from flip.escaping import escape_line
+from flip.units.rehearsal import rehearse, service_of
+
+MAIL_TIMEOUT = 10.0  # seconds for the whole trial of a mail server
+
+
+def findings(config: Config) -> Iterator[str]:
+    """Yield the lines about the node's checks, alerts and dashboard. Blocks while it tries them."""
+    for name in config.me.systems:
+        yield from _about_system(config.systems[name])
+    if config.http is not None:
+        yield f"  dashboard on http://{_address(config.http.host, config.http.port)}/"
+    yield from _program_trials(config)
+    if config.alert is None:
+        yield (
+            "note: there is no --alert, so flip tells nobody of a failover, an outage or a failed"
+            " standby. Add \"alert\" later with 'flip edit', or have a monitor run 'flip health'."
+        )
+    else:
+        yield from _about_alerts(config.alert)
+
+
+def _about_system(system: System) -> Iterator[str]:
+    if draining := system.config.get("connection_draining"):
+        yield (
+            f"  connections drain for up to {draining / 1000:g} s; that harms some networks, so"
+            " test yours as in 'flip explain guides/draining'"
+        )
+    if (verify := system.verify_check) is not None:
+        yield (
+            "  the check runs only on the owner, and is not tried now. If it fails for"
+            f" {verify.interval * verify.fall:g} s, even during a start, flip restarts the units"
+        )
+    elif system.units:
+        yield (
+            "note: there is no --check, so flip notices a unit that stops, but not a service that"
+            " hangs. Add \"verify\" later with 'flip edit'."
+        )
+    elif not system.checks:
+        yield (
+            "note: there is no --check, so a VIP moves only if its host, link or flip fails, and"
+            " stays on a host whose service is dead. Add \"check\" later with 'flip edit'."
+        )
+
+
+def _program_trials(config: Config) -> Iterator[str]:
+    """Run the health checks, and look for the program of the alerts, as the service would."""
+    has_checks = any(config.systems[name].checks for name in config.me.systems)
+    has_alert_program = config.alert is not None and config.alert.run is not None
+    if not (has_checks or has_alert_program):
+        return
+    unit = _service(config)
+    try:
+        rehearsal = rehearse(unit, config.path, config.id)
+    except SystemdUnavailable as error:
+        yield escape_line(f"warning: the check and programs cannot be tried: {error.details}")
+        return
+    context = f"in {unit} (user {rehearsal.user})" if unit else f"as user {rehearsal.user}"
+    for problem in rehearsal.problems:
+        yield escape_line(f"warning: {context}: {problem}")
+    for _system, name, reason in rehearsal.failures:
+        yield escape_line(
+            f"warning: {context}, {name or 'the check'} fails: {reason}. This node gets no VIP"
+            " until it passes, unless it fails on all nodes; 'flip check' tries it again"
+        )
+    if has_checks and not rehearsal.failures and not rehearsal.problems:
+        yield f"  the check passes {context}"
+
+
+def _service(config: Config) -> str | None:
+    """Return the installed service that uses the file, if this user can test as that service."""
+    if os.geteuid() == 0:
+        with suppress(SystemdUnavailable):  # this host has no systemd
+            return service_of(config.path, config.id)
+    return None
+
+
+def _about_alerts(alert: Alert) -> Iterator[str]:
+    if alert.mail:
+        server = _address(*alert.smtp)
+        if problem := mail_problem(alert):
+            yield (
+                f"warning: this host cannot send alerts through the mail server {server}:"
+                f" {problem}. It must relay for every node without a login; --smtp names a"
+                " different one"
+            )
+        else:
+            yield f"  the mail server {server} accepts mail for {', '.join(alert.mail)}"
+    if alert.webhook is not None or alert.run is not None:
+        destinations = {"a webhook": alert.webhook, "a program": alert.run}
+        untried = " and ".join(name for name, given in destinations.items() if given)
+        yield f"  alerts go to {untried}; once the node runs, try that with 'flip test-notify'"
+
+
+def mail_problem(alert: Alert) -> str:
+    """Return why the mail server would refuse an alert from this host, or "". Sends no message."""
+    results: SimpleQueue[str] = SimpleQueue()
+    # The timeout of a socket limits neither the lookup of a name nor a server that answers slowly.
+    threading.Thread(target=lambda: results.put(_refusal(alert)), daemon=True).start()
+    try:
+        return short_line(results.get(timeout=MAIL_TIMEOUT), LONGEST_REASON)
+    except Empty:
+        return f"no answer within {MAIL_TIMEOUT:g} s"
+
+
+def _refusal(alert: Alert) -> str:
+    """Begin a message to each recipient as the node would, and return what goes wrong, or ""."""
+    envelopes = [Envelope.of(alert, address, socket.gethostname()) for address in alert.mail]
+    try:
+        with smtplib.SMTP(*alert.smtp, envelopes[0].hostname, MAIL_TIMEOUT) as server:
+            _expect(server.helo(), f"the host name {envelopes[0].hostname}")
+            for envelope in envelopes:
+                _expect(server.mail(envelope.sender), f"the sender {envelope.sender}")
+                _expect(server.rcpt(envelope.recipient), f"the recipient {envelope.recipient}")
+                server.rset()
+    except smtplib.SMTPResponseException as error:
+        return f"it answered {error.smtp_code} {os.fsdecode(error.smtp_error)}"
+    except OSError as error:  # including the other errors of smtplib
+        return error.strerror or str(error)
+    return ""
+
+
+def _expect(reply: tuple[int, bytes], subject: str) -> None:
+    code, text = reply
+    if code not in (250, 251):
+        raise smtplib.SMTPException(f"it refused {subject}: {code} {text.decode(errors='replace')}")
+
+
+def _address(host: str, port: int) -> str:
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -1,0 +1,224 @@
+"""The options of ``flip init`` for checks, alerts, draining and the dashboard."""
+
+import os
+import shlex
+import socket
+import subprocess
+import sys
+from pathlib import Path
+
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    has_key,
+    is_not,
+)
+
+from flip.cli.installation import init_trials
+from flip.config import Problem
+from flip.config.loading import read_document
+from flip.units.rehearsal import FailedCheck, Rehearsal
+from tests.cli.init_case import PAIR, THREE, InitCommandCase
+from tests.end_to_end.releases import LAST_RELEASE, installed_release
+
+URL = "http://127.0.0.1:8404/health"
+EVERYTHING = (
+    f"--type failover --check {URL} --alert ops@example.org --smtp 192.0.2.25:587"
+    " --connection-draining 90s --dashboard"
+)
+
+
+class ExtrasCase(InitCommandCase):
+    """The trials of the check and the mail server are scripted."""
+
+    def setUp(self):
+        super().setUp()
+        self.rehearsal = Rehearsal((), (), "op")
+        self.mail_problem = ""
+        self.patch(init_trials, "rehearse", lambda unit, path, id: self.rehearsal)
+        self.patch(init_trials, "_service", lambda config: None)
+        self.patch(init_trials, "mail_problem", lambda alert: self.mail_problem)
+
+    def written(self, options):
+        self.move_to("192.0.2.1")
+        assert_that(self.init(f"{THREE} {options}"), equal_to(0), self.err.getvalue())
+        return read_document(self.file).value
+
+    def system(self, options):
+        (system,) = self.written(options)["cluster"]["system"].values()
+        return system
+
+
+class SettingsTests(ExtrasCase):
+    def test_one_command_writes_everything_and_the_invitation_carries_it(self):
+        settings = self.written(EVERYTHING)
+        alert = {"mail": "ops@example.org", "smtp": "192.0.2.25:587"}
+        assert_that(settings, has_entries(alert=alert, http={}))
+        config = {"label": False, "kernel_lease": 3000, "connection_draining": 90_000}
+        system = settings["cluster"]["system"]["ip"]
+        assert_that(system, has_entries(type="failover", check={"http": URL}, config=config))
+        files, line = self.files(), self.out.getvalue()
+
+        self.init(f"{THREE} {EVERYTHING}")
+        assert_that(self.out.getvalue(), equal_to(line), "a repeated command")
+        self.move_to("192.0.2.2")
+        assert_that(self.init(line.removeprefix("flip init ")), equal_to(0))
+        assert_that(self.files(), equal_to(files))
+
+    def test_form_of_a_check_decides_its_kind(self):
+        script = Path(self.mktemp()).with_name("my check")
+        script.write_text("#!/bin/sh\n")
+        script.chmod(0o755)
+        for option, check in (
+            (" https://[::1]/a?b=c&d ", {"http": "https://[::1]/a?b=c&d"}),
+            ("localhost:80", {"tcp": "localhost:80"}),
+            ("[::1]:80", {"tcp": "[::1]:80"}),
+            ("true", {"run": ["true"]}),
+            ("test -e '/run/a b'", {"run": ["test", "-e", "/run/a b"]}),
+            (f"true {URL}", {"run": ["true", URL]}),
+            ("sh -c 'a | b'", {"run": ["sh", "-c", "a | b"]}),
+            (str(script), {"run": [os.path.abspath(script)]}),
+        ):
+            assert_that(self.system(f"--check {shlex.quote(option)}")["check"], equal_to(check))
+
+    def test_several_checks_get_names(self):
+        checks = [{"name": "check1", "http": URL}, {"name": "check2", "tcp": "localhost:443"}]
+        assert_that(self.system(f"--check {URL} --check localhost:443"), has_entries(check=checks))
+
+    def test_check_of_units_runs_only_on_their_owner(self):
+        system = self.system(f"--unit a.service --type failover --check {URL}")
+        assert_that(system, has_entries(verify=has_entries(http=URL, fall=6)))
+        assert_that(system, is_not(has_key("check")))
+        assert_that(self.err.getvalue(), contains_string("If it fails for 30 s"))
+
+    def test_form_of_a_destination_decides_its_kind(self):
+        hook = "https://user:secret@chat.example.org/a"
+        options = f"--alert a@example.org,b@example.org --alert {hook} --alert root"
+        alert = self.written(f"{options} --alert 'logger -t a@b'")["alert"]
+        mail = ["a@example.org", "b@example.org", "root"]
+        assert_that(
+            alert, equal_to({"mail": mail, "webhook": hook, "run": ["logger", "-t", "a@b"]})
+        )
+        assert_that(self.err.getvalue(), is_not(contains_string("secret")))
+
+    def test_type_overrides_the_default(self):
+        for kind in ("shard", "failover"):
+            assert_that(self.system(f"--type {kind}"), has_entries(type=kind))
+
+    def test_interface_is_written_only_if_it_is_given(self):
+        assert_that(self.system("--dashboard")["config"], is_not(has_key("interface")))
+        config = self.system("--dashboard --interface eth0")["config"]
+        assert_that(config, has_entries(interface="eth0"))
+
+    def test_values_of_draining_and_the_dashboard_are_optional(self):
+        config = self.system("--connection-draining")["config"]
+        assert_that(config, has_entries(connection_draining=60_000))
+        http = self.written("--dashboard [::]:8000")["http"]
+        assert_that(http, equal_to({"listen": "[::]:8000"}))
+
+    def test_mistakes_are_refused_without_files_or_secrets(self):
+        for options, reason in (
+            ("--check ''", "expected a URL"),
+            ("--check 80", "HOST:PORT"),
+            ("--check 127.0.0.1", "HOST:PORT"),
+            ("--check ::1:80", "in brackets"),
+            ("--check tcp://secret@localhost:80", "HOST:PORT"),
+            ("--check 127.0.0.1:8404/health", "must begin with http://"),
+            ("--check localhost:0", "65535"),
+            ("--check 'pidof a | grep b'", "without a shell"),
+            ('--check "test \'a"', "incomplete"),
+            ("--check /missing/check", "does not exist"),
+            ("--alert ops.example.org", "expected a mail address"),
+            ("--alert chat.example.org/secret", "begins with https://"),
+            ("--alert 'Ops <ops@example.org>'", "without a name"),
+            ("--alert mailto:ops@example.org", 'remove "mailto:"'),
+            ("--alert ftp://example.org/secret", "begins with"),
+            ("--alert http://a/secret --alert http://b/secret", "only one URL"),
+            ("--smtp relay", "needs a recipient"),
+            ("--alert root --smtp user:secret@relay", "does not log in"),
+            ("--connection-draining 60000", "such as 90s"),
+            ("--connection-draining 2000", "such as 90s"),
+            ("--connection-draining 0", "1s to 1h"),
+            ("--dashboard 2280", "expected IP:PORT"),
+            ("--dashboard 192.0.2.1:2280", "only one can have"),
+            ("--unit a.service --type shard", "stay together"),
+            ("--unit a.service --connection-draining", "stops its units"),
+            (f"--unit a.service --check {URL} --check {URL}", "only once"),
+        ):
+            self.assert_refused(f"{THREE} {options}", reason)
+            assert_that(self.err.getvalue(), is_not(contains_string("secret")))
+        self.assert_refused("--from x --dashboard", "--dashboard cannot be used with --from")
+
+
+class OutputTests(ExtrasCase):
+    def remarks(self, options):
+        self.written(options)
+        lines = self.err.getvalue().splitlines()
+        return "\n".join(line for line in lines if line.startswith(("note:", "warning:")))
+
+    def test_output_says_what_will_not_be_noticed(self):
+        assert_that(self.remarks(""), contains_string("stays on a host whose service is dead"))
+        assert_that(self.remarks(""), contains_string("tells nobody"))
+        assert_that(self.remarks("--unit a.service"), contains_string("a service that hangs"))
+        assert_that(self.remarks(f"--check {URL} --alert root"), empty())
+        assert_that(self.err.getvalue(), contains_string("the check passes"))
+
+    def test_failed_trials_are_warnings_on_every_host(self):
+        missing = Problem("alert.run", "cannot deliver")
+        self.rehearsal = Rehearsal((missing,), (FailedCheck("ip", "", "Connection refused"),), "op")
+        self.mail_problem = "Relay access denied"
+        options = f"{THREE} --check {URL} --alert root --alert /missing"
+        for address in ("192.0.2.1", "192.0.2.2"):
+            self.move_to(address)
+            assert_that(self.init(options), equal_to(0))
+            options = self.out.getvalue().removeprefix("flip init ")
+            for words in ("check fails: Connection refused", "access denied", "cannot deliver"):
+                assert_that(self.err.getvalue(), contains_string(words))
+            assert_that(self.err.getvalue(), is_not(contains_string("the check passes")))
+
+
+class RealCheckTests(InitCommandCase):
+    def test_check_is_really_tried(self):
+        self.address = "127.0.0.1"
+        self.patch(init_trials, "_service", lambda config: None)
+        os.environ["XDG_RUNTIME_DIR"] = str(self.state)
+        server = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        checks = f"--check 127.0.0.1:{server.getsockname()[1]} --check false"
+        assert_that(self.init(f"--node a=127.0.0.1 --vip 192.0.2.10 {checks}"), equal_to(0))
+        assert_that(self.err.getvalue(), contains_string("check2 fails: false: exit status 1"))
+        assert_that(self.err.getvalue(), is_not(contains_string("check1 fails")))
+
+
+class ReleaseTests(InitCommandCase):
+    # Prints the file of the release, on the network of `InitCase`.
+    PROGRAM = """if True:
+        import sys
+        from flip.cli import command_line
+        from flip.cli.installation import init_settings as settings
+        settings.interfaces_for = lambda ip: ["eth0"]
+        settings.default_gateways = lambda version: ["192.0.2.254"]
+        settings.needs_vip_source = lambda witness, vips: False
+        for line in sys.argv[1:]:
+            args = command_line("init").parse_args(["init", *line.split()])
+            print(settings.commented(settings.from_options(args)), end="")
+    """
+
+    def test_command_lines_of_the_last_release_give_the_same_files(self):
+        lines = (
+            PAIR,
+            f"{THREE} --vip 2001:db8::10 --port 2300 --interface eth0",
+            f"{PAIR} --unit a.service --wit 192.0.2.7",
+            f"{THREE} --unit a.service --vip-first",
+        )
+        release = installed_release(LAST_RELEASE)
+        command = [sys.executable, "-c", self.PROGRAM, *lines]
+        expected = subprocess.check_output(command, cwd=release, env={}, text=True)
+        texts = []
+        for line in lines:
+            self.move_to("192.0.2.1")
+            self.init(line)
+            texts.append(self.file.read_text())
+        assert_that("".join(texts), equal_to(expected))
