@@ -52,7 +52,7 @@ class ScheduleTests(SynchronousTestCase):
 
 class ProxyTests(SynchronousTestCase):
     def test_age_limits_are_the_lines_of_the_guide_except_for_their_numbers(self):
-        guide = (Path(__file__).parents[2] / "docs/guides/proxy.md").read_text()
+        guide = (Path(__file__).parents[2] / "docs/guides/draining.md").read_text()
         for proxy in PROXIES.values():
             block = "\n".join(["```text", *proxy.age_limit, "```"])
             self.assertIn(re.sub(r"\d+", "N", block), re.sub(r"\d+", "N", guide))

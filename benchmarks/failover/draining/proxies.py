@@ -1,4 +1,4 @@
-"""HAProxy and nginx, which limit the age of connections as in docs/guides/proxy.md.
+"""HAProxy and nginx, which limit the age of connections as in docs/guides/draining.md.
 
 Each listens on port 80 of every VIP, and with TLS and HTTP/2 on port 443 of the first.
 """
@@ -85,6 +85,7 @@ PROXIES = {
         "bind {}:80",
         (
             f"timeout http-keep-alive {MAX_IDLE}s",
+            f"timeout http-request {MAX_IDLE}s",
             "tcp-request session set-var(sess.began) date",
             "http-after-response set-header Connection close"
             f" if {{ status ge 200 }} {{ date,sub(sess.began) ge {MAX_AGE} }}",
@@ -94,7 +95,11 @@ PROXIES = {
         ("nginx", "-e", "stderr", "-c"),
         NGINX,
         "listen {}:80;",
-        (f"keepalive_timeout {MAX_IDLE}s;", f"keepalive_time {MAX_AGE}s;"),
+        (
+            f"keepalive_timeout {MAX_IDLE}s;",
+            f"client_header_timeout {MAX_IDLE}s;",
+            f"keepalive_time {MAX_AGE}s;",
+        ),
     ),
 }
 
