@@ -19,6 +19,26 @@ def blocks(page, heading):
     return [one["fenced"] or dedent(one["indented"]) for one in code]
 
 
+class QuickStart(NamedTuple):
+    """The commands of the README's quick start, and the option that it adds for a third host."""
+
+    install: str
+    init: str
+    start: str
+    status: str
+    stop_proxy: str
+    start_proxy: str
+    third_node: str
+
+
+def quick_start():
+    """Return the quick start. Its last block, the alternative with pip, has scenarios elsewhere."""
+    install, create, try_out, _pip = blocks("../README.md", "Quick start")
+    init, _, start = create.rstrip().rpartition("\n")
+    (third_node,) = re.findall(r"`(--node .*?)`", (DOCS.parent / "README.md").read_text())
+    return QuickStart(install, init, start, *try_out.splitlines(), third_node)
+
+
 class Procedure(NamedTuple):
     """The commands of a section.
 

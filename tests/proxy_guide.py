@@ -7,6 +7,7 @@ from typing import NamedTuple
 from tests.manual import DOCS
 
 PAGE = DOCS / "guides" / "proxy.md"
+DRAINING_PAGE = DOCS / "guides" / "draining.md"
 STEP = re.compile(r"^```sh\n(.*?)^```\n(?:\n```text\n(.*?)^```\n)?", re.M | re.S)
 SETTINGS = re.compile(r"^```json\n(.*?)^```$", re.M | re.S)
 HERE_DOCUMENT = re.compile(r"<<'EOF'\n(.*?)^EOF$", re.M | re.S)
@@ -57,7 +58,7 @@ def settings(name, page=PAGE):
 def age_limit(proxy):
     """Return the lines that make a proxy limit the age of its connections."""
     block = rf"^For {proxy}, add this .*?^```text\n(.*?)^```$"
-    return re.search(block, PAGE.read_text(), re.M | re.S | re.I)[1].splitlines()
+    return re.search(block, DRAINING_PAGE.read_text(), re.M | re.S | re.I)[1].splitlines()
 
 
 def listeners(proxy):

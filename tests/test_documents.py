@@ -145,7 +145,7 @@ class SampleTests(SynchronousTestCase):
     def test_inline_health_check_samples_are_valid(self) -> None:
         page = (ROOT / "docs" / "guides" / "health-checks.md").read_text()
         shown = re.findall(r'`("(?:tcp|http)": "[^`.]*\.[^`]*)`', page)
-        shown += re.findall(r'`"check": {(.*)}`', (ROOT / "README.md").read_text())
+        shown += re.findall(r'`"check": {(.*)}`', (ROOT / "docs/guides/proxy.md").read_text())
         assert_that(len(shown), greater_than(5))
         for text in shown:
             self.config(f'"check": {{{text}}}')
@@ -281,7 +281,7 @@ class ReadMeTests(SynchronousTestCase):
 
     def test_readme_is_short_and_starts_with_the_first_commands(self) -> None:
         lines = (ROOT / "README.md").read_text().splitlines()
-        first = "\n".join(lines[:50])
-        for command in ("make demo", "make test", "pip install", "keygen", "check", "status"):
+        first = "\n".join(lines[:55])
+        for command in ("make demo", "make test", "pip install", "flip init", "--check", "status"):
             assert_that(first, contains_string(command))
         assert_that(len(lines), less_than(121))

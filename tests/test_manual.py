@@ -43,6 +43,12 @@ class ManualTests(SynchronousTestCase):
         followed = {*re.findall(r"manual\.([A-Z_]+)", scenarios)}
         assert_that(PROCEDURES.keys() - followed, empty())
 
+    def test_quick_start_has_the_commands_that_its_scenario_types(self):
+        steps = manual.quick_start()
+        words = ("apt install", "flip init", manual.START, "status", "stop", "start", "lb3=")
+        for step, word in zip(steps, words, strict=True):
+            assert word in step, step
+
     def test_services_guide_has_the_sections_that_its_scenarios_read(self):
         scenarios = _source("database.py", "database_upgrades.py", "services.py")
         headings = re.findall(r'guide\("(.*?)"\)', scenarios)
@@ -102,14 +108,20 @@ class ProxyGuideTests(SynchronousTestCase):
         assert_that(result.returncode, equal_to(0), result.stdout + result.stderr)
 
     def test_scenario_types_every_block_of_commands(self):
-        scenario = _source("proxy.py") + _source("proxy_draining.py")
-        phrases = re.findall(r'(?:self\.type\([\w.]+, |proxy_guide\.step\()f?"(.*?)"', scenario)
+        calls = r'(?:self\.type\([\w.]+, |proxy_guide\.step\()f?"(.*?)"'
+        phrases = re.findall(calls, _source("proxy.py"))
         typed = {
             proxy_guide.step(phrase.replace("{self.proxy}", proxy))
             for phrase in phrases
             for proxy in ("haproxy", "nginx")
         }
         assert_that(typed, equal_to({*proxy_guide.steps()}))
+
+    def test_scenario_types_every_block_of_the_draining_guide(self):
+        page = proxy_guide.DRAINING_PAGE
+        phrases = re.findall(r'step\("(.*?)", DRAINING_PAGE', _source("proxy_draining.py"))
+        typed = {proxy_guide.step(phrase, page) for phrase in phrases}
+        assert_that(typed, equal_to({*proxy_guide.steps(page)}))
 
     def test_output_may_differ_only_in_durations_and_omissions(self):
         step = proxy_guide.Step("", "lb1 alive\n...\nlb2 alive 0.8 s ago\n")

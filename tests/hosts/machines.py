@@ -169,6 +169,7 @@ class Host:
         if network.has_second_lan:
             self.ports.append(f"{self.name}b")
         self.address = f"192.0.2.{number}"
+        self.interface = "eth0"  # the one with that address
         self.namespace = f"{network.name}-{self.name}"
         self.hierarchy = Path(output("findmnt", "-nf", "-oTARGET", "-tcgroup2"))
         self.cgroup = self.hierarchy / self.namespace
@@ -299,10 +300,19 @@ class Host:
         """Return a property of flip.service."""
         return self.run(f"systemctl show --value --property={name} flip.service")
 
-    def addresses(self, interface="eth0"):
+    def rename_interface(self, name):
+        """Give eth0 a different name, until the host is powered off."""
+        self.run(f"sed -i 's/Name=eth0/Name=eth0 {name}/' /etc/systemd/network/eth0.network")
+        self.run(f"ip link set eth0 down; ip link set eth0 name {name} up")
+        self.run("systemctl restart systemd-networkd")
+        self.interface = name
+        wait_until(lambda: GATEWAY in self.run("ip route"), f"{self} has its default route")
+
+    def addresses(self, interface=None):
         """Return the IPv4 addresses of an interface; none while the host is off."""
         if self.nspawn is None:
             return []
+        interface = interface or self.interface
         line = output("ip", "-n", self.namespace, "-4", "-brief", "address", "show", interface)
         return [word.partition("/")[0] for word in line.split()[2:]]
 

@@ -11,10 +11,11 @@ from subprocess import DEVNULL, PIPE
 from hamcrest import assert_that, contains_string, empty, equal_to, less_than
 
 from flip.config.parsing.document import parse
-from tests import proxy_guide
+from tests import manual, proxy_guide
 from tests.hosts import http_load
 from tests.hosts.cluster import ClusterCase, report
 from tests.hosts.machines import ENVIRONMENT, build_tree_with_downloads, output
+from tests.hosts.relay import MailRelay
 from tests.hosts.traffic import Pings, Removals
 from tests.waiting import wait_until
 
@@ -44,15 +45,14 @@ class GuideCase(ClusterCase):
         self.boot(2, trees=[tree, tree], stem="lb")
         self.lb1, self.lb2 = self.hosts
         self.start_backends()
+        self.relay = MailRelay(self.network)
         self.everywhere("cp /mnt/flip-ha.deb /root/flip-ha_0_all.deb")
         with ThreadPoolExecutor() as pool:
             list(pool.map(self.prepare, self.hosts))
         printed = self.type(self.lb1, "flip init")
         self.lb2.run(re.search(r"^\s*(flip init --from .*)$", printed, re.M)[1])
         for host in self.hosts:
-            with self.edited_systems(host) as systems:
-                systems.update(proxy_guide.settings("ip"))
-            self.type(host, "flip check")
+            self.type(host, "enable --now")
         self.wait_until_served_by(self.lb1)
         self.wait_until_healthy()
 
@@ -74,21 +74,12 @@ class GuideCase(ClusterCase):
         """Run the guide's block that has some words, and compare its output with the guide's."""
         step = proxy_guide.step(words)
         script = step.script.replace("apt update\n", "")  # the hosts reach no mirror
-        script = script.replace("systemctl reboot\n", "")  # only `Host.shut_down` can follow one
         script = re.sub(r"(systemctl \w+) haproxy", rf"\1 {self.proxy}", script)
         result = host.attempt(f"cd; export DEBIAN_FRONTEND=noninteractive\n{script}")
         transcript = f"{host}: {script}{result.stdout}"
         assert_that(result.returncode, equal_to(status), transcript)
         assert_that(step.matches(result.stdout), f"not the guide's output: {transcript}")
         return result.stdout
-
-    @contextmanager
-    def edited_systems(self, host):
-        """Yield the systems of a host's file, and save the changes."""
-        settings, _ = parse(host.run(f"cat {FILE}").encode())
-        yield settings["cluster"]["system"]
-        host.write("/root/edited", json.dumps(settings))
-        host.run(f"cp /root/edited {FILE}")
 
     def client(self, script):
         """Run a shell command on the client, without this machine's proxy settings."""
@@ -130,6 +121,7 @@ class GuideCase(ClusterCase):
 
         self.type(self.lb1, "systemctl stop", status=1)
         self.wait_until_served_by(self.lb2)
+        wait_until(lambda: "served by lb2" in "".join(self.relay.subjects()), "a mail says so")
         self.type(self.lb1, "systemctl start")
         report(f"proxy started: back after {self.wait_until_served_by(self.lb1):.1f} s")
         self.wait_until_healthy()
@@ -147,34 +139,39 @@ class GuideCase(ClusterCase):
         self.wait_until_served_by(self.lb1)
         self.wait_until_healthy()
 
+    def drain(self, host):
+        """Type the commands that precede a patch, and return the one that follows it."""
+        *before, undrain, _health = manual.PATCH_HOST.commands()
+        outputs = [host.run(line.replace("web1", host.name)) for line in before]
+        report(f"{host}: {outputs[-1]}")
+        return undrain
+
     def patch(self):
         pings = Pings(self.network, [VIP])
-        self.type(self.lb1, "# before the drain")
-        self.type(self.lb1, "flip drain")
+        undrain = self.drain(self.lb1)
         self.wait_until_served_by(self.lb2)
         wait_until(
             lambda: "lb1 is drained" in self.lb2.attempt("flip health").stdout, "lb2 names lb1"
         )
-        self.type(self.lb1, "full-upgrade")
+        self.lb1.run("DEBIAN_FRONTEND=noninteractive apt full-upgrade -y")
         self.lb1.shut_down("reboot")
         self.revive(self.lb1)
         assert_that(self.holders(VIP), equal_to([self.lb2]))
-        self.type(self.lb1, "flip undrain")
+        self.lb1.run(undrain)
         self.wait_until_served_by(self.lb1)
         self.wait_until_healthy()
         pings.stop()
         report(f"patch lb1: {pings}")
         assert_that(pings.outage, less_than(HANDOVER))
 
-    def change_setting(self, name):
-        """Copy a setting from the guide into both files, and reload both nodes."""
-        for host in self.hosts:
-            with self.edited_systems(host) as systems:
-                systems["ip"].update(proxy_guide.settings(name))
-        if name == "failback":  # the guide shows the output for this one
-            self.type(self.lb1, "flip reload")
-        for host in self.hosts:
-            host.run("flip reload")
+    def change_setting(self, name, page=proxy_guide.PAGE):
+        """Copy a setting from a guide with ``flip edit``, and save it on both hosts."""
+        settings, _ = parse(self.lb1.run("flip config").encode())
+        settings["cluster"]["system"]["ip"].update(proxy_guide.settings(name, page))
+        self.lb1.write("/root/edited", json.dumps(settings))
+        edit = "EDITOR='cp /root/edited' flip edit"
+        self.lb1.run(f'echo y | script --quiet --return --command "{edit}" /dev/null')
+        self.everywhere(manual.SAVE)
 
     def add_listeners(self, host):
         """Make a host's proxy listen for IPv6 and for HTTPS."""

@@ -1,4 +1,4 @@
-"""The section "Connection draining" of docs/guides/proxy.md, on hosts without the program nft."""
+"""docs/guides/draining.md, on hosts without the program nft."""
 
 import json
 import re
@@ -14,6 +14,7 @@ from tests.hosts import http_load
 from tests.hosts.cluster import report
 from tests.hosts.machines import ENVIRONMENT, output
 from tests.hosts.proxy import CERTIFICATE, VIP, GuideCase
+from tests.proxy_guide import DRAINING_PAGE
 from tests.quiet import quiet_hosts
 from tests.waiting import wait_until
 
@@ -87,7 +88,7 @@ class DrainingGuideCase(GuideCase):
         for host in self.hosts:
             host.run(f"cd; {CERTIFICATE}")
             self.add_to_proxy(host, [https, *proxy_guide.age_limit(self.proxy)])
-        self.change_setting("config")
+        self.change_setting("config", DRAINING_PAGE)
         self.wait_until_healthy()
 
     def prepare(self, host):
@@ -109,11 +110,10 @@ class DrainingGuideCase(GuideCase):
         load = Load(self.network)
         with quiet_hosts(self.hosts):
             for host in self.hosts:
-                self.type(host, "# before the drain")
-                report(f"{host}: {self.type(host, 'flip drain')}")
+                undrain = self.drain(host)
                 host.shut_down("reboot")  # no upgrade, whose duration could hide an early return
                 self.revive(host)
-                self.type(host, "flip undrain")
+                host.run(undrain)
                 self.wait_until_served_by(self.lb1)
                 self.wait_until_healthy()
             results = load.stop()
@@ -187,7 +187,7 @@ class HaproxyTests(DrainingGuideCase):
         assert_that(self.try_network("flip drain"), equal_to(["lb1", "FAILED", "lb2"]))
 
     def test_upload_of_the_network_test_survives_a_drain(self):
-        step = proxy_guide.step("--data-binary")
+        step = proxy_guide.step("--data-binary", DRAINING_PAGE)
         client = self.network.spawn("sh", "-c", step.script, stdout=PIPE, env=ENVIRONMENT)
         uploads = "ss -Htn state established sport = :80"
         wait_until(lambda: self.lb1.run(uploads).strip(), "the upload has begun")
@@ -197,7 +197,7 @@ class HaproxyTests(DrainingGuideCase):
 
     def try_network(self, command):
         """Run the guide's test around a command on lb1, and return the last word of each line."""
-        script = proxy_guide.step("telnet").script
+        script = proxy_guide.step("telnet", DRAINING_PAGE).script
         client = self.network.spawn("sh", "-c", script, stdout=PIPE, env=ENVIRONMENT)
         time.sleep(HEAD_START)
         self.lb1.run(command)

@@ -5,7 +5,8 @@ import json
 from hamcrest import assert_that, contains_string, equal_to
 
 from tests.hosts.cluster import ENABLE, INSTALL, ClusterCase, report
-from tests.hosts.machines import GATEWAY, derive_tree
+from tests.hosts.machines import GATEWAY
+from tests.hosts.relay import build_mail_tree
 from tests.hosts.traffic import Pings
 from tests.manual import blocks
 from tests.waiting import wait_until
@@ -24,13 +25,6 @@ HCLOUD = """\
 if [ -e /run/api-down ]; then echo 'the API is down' >&2; exit 1; fi
 echo "$(id -un) $HCLOUD_TOKEN $*" > /run/flip/assigned
 """
-
-
-def build_mail_tree(package):
-    """Return a tree with a mail server, and without a name server for which it would wait."""
-    install = f"apt-get -qq update; apt-get -qq install --no-install-recommends {package}"
-    no_resolver = "umount /etc/resolv.conf; : > /etc/resolv.conf"
-    return derive_tree(["mail", package], f"{install}; apt-get clean; {no_resolver}")
 
 
 class ScriptCase(ClusterCase):
