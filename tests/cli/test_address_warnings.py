@@ -3,6 +3,8 @@
 from hamcrest import assert_that, contains_string, empty, equal_to, is_not
 
 from flip.addresses.diagnosis import witness_routes
+from flip.cli.installation.address_warnings import address_warnings
+from flip.config import load
 from flip.kernel.interface import Address, Assigned, SelectedRoute
 from tests.cli.init_case import PAIR, THREE, InitCommandCase
 from tests.kernel.fake import ETH0, on
@@ -64,6 +66,12 @@ class AddressWarningTests(InitCommandCase):
         self.address = "192.0.2.1"
         self.table.addresses[on("192.0.2.1", 24)] = Assigned()
         assert_that(self.warnings(f"{PAIR} --witness 198.51.100.9")[0], empty())
+
+    def test_link_is_not_reported_if_flip_knows_no_other(self):
+        self.connect_cable()
+        self.description["servers"] = {"a": {"ip": self.address}, "b": {"ip": "198.51.100.2"}}
+        self.description["cluster"] = {"system": {}}
+        assert_that([*address_warnings(load(self.write(), id="a"))], empty())
 
     def test_host_that_matches_no_server_is_told_how_addresses_get_lost(self):
         for options, is_pair in ((PAIR, True), (THREE, False)):

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from hamcrest import assert_that, contains_string, empty, equal_to, not_, starts_with
 
-from flip.cli.installation import allow, import_settings, init
+from flip.cli.installation import allow, import_settings, init, init_trials
 from flip.config import identity, load, paths
 from flip.config.packet_size import needed_packet_size
 from flip.errors import HookNotFound
@@ -181,6 +181,14 @@ class ImportTests(ImportCase):
             assert_that(self.run_line(line), equal_to(2))
             assert_that(self.err.getvalue(), contains_string("Import again on this host"))
             script.unlink()
+
+    def test_printed_line_runs_no_check_beside_the_old_daemon(self):
+        line, script = self.line_for_script(FILE)
+        script.write_text("#!/bin/sh\n")
+        tried = []
+        self.patch(init_trials, "findings", lambda config: tried.append(config) or ())
+        assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
+        assert_that(tried, equal_to([]))
 
     def test_printed_line_reads_the_notify_scripts_of_its_host(self):
         text = FILE.replace("SCRIPT", "/bin/true").replace("smtp_alert", "notify SCRIPT")

@@ -6,6 +6,7 @@ import socket
 import subprocess
 import sys
 from pathlib import Path
+from threading import Event, Thread
 
 from hamcrest import (
     assert_that,
@@ -16,10 +17,12 @@ from hamcrest import (
     has_key,
     is_not,
 )
+from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli.installation import init_trials
 from flip.config import Problem
 from flip.config.loading import read_document
+from flip.config.values import Alert
 from flip.units.rehearsal import FailedCheck, Rehearsal
 from tests.cli.init_case import PAIR, THREE, InitCommandCase
 from tests.end_to_end.releases import LAST_RELEASE, installed_release
@@ -190,6 +193,35 @@ class RealCheckTests(InitCommandCase):
         assert_that(self.init(f"--node a=127.0.0.1 --vip 192.0.2.10 {checks}"), equal_to(0))
         assert_that(self.err.getvalue(), contains_string("check2 fails: false: exit status 1"))
         assert_that(self.err.getvalue(), is_not(contains_string("check1 fails")))
+
+
+class MailTrialTests(SynchronousTestCase):
+    def serve(self, *replies):
+        """Return the alert for a server that greets, and answers each line with the next reply."""
+        server = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+
+        def answer():
+            connection, _ = server.accept()
+            with connection, connection.makefile("rb") as lines:
+                for reply in (b"220 hello", *replies):
+                    connection.sendall(reply + b"\r\n")
+                    lines.readline()
+
+        Thread(target=answer, daemon=True).start()
+        return Alert(mail=("a@example.org", "b@example.net"), smtp=server.getsockname())
+
+    def test_refusal_of_any_recipient_is_quoted_as_text(self):
+        alert = self.serve(*[b"250 ok"] * 5, b"554 Relay \x1b[2J denied", b"221 bye")
+        problem = init_trials.mail_problem(alert)
+        assert_that(problem, contains_string("the recipient b@example.net: 554 Relay"))
+        assert_that(problem, is_not(contains_string("\x1b")))
+
+    def test_lookup_that_hangs_is_given_up(self):
+        released = Event()
+        self.addCleanup(released.set)
+        self.patch(init_trials, "_refusal", lambda alert: released.wait(60) and "")
+        self.patch(init_trials, "MAIL_TIMEOUT", 0.01)
+        assert_that(init_trials.mail_problem(Alert()), contains_string("no answer"))
 
 
 class ReleaseTests(InitCommandCase):

@@ -3,6 +3,7 @@
 import json
 import os
 import pwd
+import subprocess
 import sys
 from pathlib import Path
 from subprocess import CompletedProcess
@@ -18,6 +19,7 @@ from flip.errors import SystemdUnavailable
 from flip.units import clone
 from flip.units.rehearsal import CHECK_LIMIT, FailedCheck, Rehearsal, own_user, rehearse
 from tests.cli.case import CommandCase
+from tests.required import require
 from tests.units.fake import FakeSystemd
 
 
@@ -49,6 +51,13 @@ class ProgramTests(RehearsalCase):
         assert_that([one.place for one in found.problems], equal_to(["state_dir"]))
         assert_that([one[:2] for one in found.failures], equal_to([("db", "bad"), ("db", "link")]))
         assert_that(found.user, equal_to(own_user()))
+
+    def test_check_that_hides_the_complaint_of_sudo_gets_the_cause(self):
+        require("setpriv")
+        self.system["check"] = {"run": ["sh", "-c", "sudo -n false 2>/dev/null"]}
+        program = [sys.executable, "-m", "flip.service_check", self.write()]
+        printed = subprocess.check_output(["setpriv", "--no-new-privs", *program], text=True)
+        assert_that(printed, contains_string("denies sudo"))
 
     def test_file_that_cannot_be_loaded_is_a_problem(self):
         self.system["alive"] = "/nonexistent/hook"

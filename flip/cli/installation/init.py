@@ -203,7 +203,7 @@ def _invited(args: argparse.Namespace, file: Path) -> _NewNode:
     if comments is not None:
         return _NewNode(settings, key, comments)
     settings = init_interfaces.with_local_zones(settings)
-    if init_interfaces.needs_detection(_validated(file, settings, key)):
+    if init_interfaces.lacks_named(_validated(file, settings, key)):
         return _NewNode(init_interfaces.with_detection(settings), key, is_changed=True)
     return _NewNode(settings, key)
 
@@ -257,7 +257,7 @@ def _is_superseded(config: Config, node: _NewNode) -> bool:
     from flip.config.parsing.document import UnparsableDocument, read
 
     file = config.path
-    if node.is_imported or not os.path.isfile(file):
+    if not os.path.isfile(file):
         return False
     try:
         existing = read(os.fspath(file)).value

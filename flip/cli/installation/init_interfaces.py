@@ -82,13 +82,9 @@ def in_use(config: Config) -> dict[str, str]:
     return found
 
 
-def needs_detection(config: Config) -> bool:
-    """Return whether this host lacks a named interface, but has one in the subnet of every VIP."""
-    interfaces = named(config)
-    is_missing = not {*filter(None, interfaces.values())}.issubset(_present())
-    is_own_choice = "interface" in config.me.config  # from ``--interface ID=NAME``
-    is_detectable = all(len(_candidates(vip)) == 1 for vip in interfaces)
-    return is_missing and is_detectable and not is_own_choice
+def lacks_named(config: Config) -> bool:
+    """Return whether this host lacks an interface that the settings name for a VIP."""
+    return not {*filter(None, named(config).values())}.issubset(_present())
 
 
 def require(config: Config, *, is_imported: bool, is_invited: bool) -> None:
