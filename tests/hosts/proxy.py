@@ -167,6 +167,7 @@ class GuideCase(ClusterCase):
     def change_setting(self, name, page=proxy_guide.PAGE):
         """Copy a setting from a guide with ``flip edit``, and save it on both hosts."""
         settings, _ = parse(self.lb1.run("flip config").encode())
+        del settings["key_file"]  # the editor shows only the cluster-wide settings
         settings["cluster"]["system"]["ip"].update(proxy_guide.settings(name, page))
         self.lb1.write("/root/edited", json.dumps(settings))
         edit = "EDITOR='cp /root/edited' flip edit"
