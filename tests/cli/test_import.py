@@ -9,7 +9,7 @@ from pathlib import Path
 
 from hamcrest import assert_that, contains_string, empty, equal_to, not_, starts_with
 
-from flip.cli.installation import allow, import_settings, init, init_trials
+from flip.cli.installation import allow, import_settings, init_permissions, init_trials
 from flip.config import identity, load, paths
 from flip.config.packet_size import needed_packet_size
 from flip.errors import HookNotFound
@@ -186,7 +186,7 @@ class ImportTests(ImportCase):
         line, script = self.line_for_script(FILE)
         script.write_text("#!/bin/sh\n")
         tried = []
-        self.patch(init_trials, "findings", lambda config: tried.append(config) or ())
+        self.patch(init_trials, "try_programs", tried.append)
         assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
         assert_that(tried, equal_to([]))
 
@@ -281,7 +281,7 @@ class ScriptUserTests(ImportCase):
         self.allowed = []  # the addresses of the hosts that have lifted the sandbox
         self.patch(os, "geteuid", lambda: 0)
         self.patch(hooks, "launcher", self.launcher)
-        self.patch(init, "_is_service", lambda config: True)
+        self.patch(init_permissions, "_is_service", lambda config: True)
         self.patch(allow, "allow_script_users", lambda say: self.allowed.append(self.address))
         text = self.path.read_text().replace("smtp_alert", "notify_master /bin/true mail adm")
         self.path.write_text(f"global_defs {{\nscript_user root\n}}{text}")
@@ -332,7 +332,7 @@ class ScriptUserTests(ImportCase):
         assert_that(self.allowed, empty())
 
     def test_host_without_the_service_is_told_what_to_run(self):
-        self.patch(init, "_is_service", lambda config: False)
+        self.patch(init_permissions, "_is_service", lambda config: False)
         assert_that(self.convert(self.OPTIONS), equal_to(0))
         assert_that(self.err.getvalue(), contains_string("as root: flip allow --script-users"))
         assert_that(self.allowed, empty())

@@ -77,8 +77,8 @@ class SettingsTests(ExtrasCase):
         script.chmod(0o755)
         for option, check in (
             (" https://[::1]/a?b=c&d ", {"http": "https://[::1]/a?b=c&d"}),
-            ("localhost:80", {"tcp": "localhost:80"}),
-            ("[::1]:80", {"tcp": "[::1]:80"}),
+            ("localhost:80", {"tcp": "localhost:80", "expect": ""}),
+            ("[::1]:80", {"tcp": "[::1]:80", "expect": ""}),
             ("true", {"run": ["true"]}),
             ("test -e '/run/a b'", {"run": ["test", "-e", "/run/a b"]}),
             (f"true {URL}", {"run": ["true", URL]}),
@@ -88,12 +88,16 @@ class SettingsTests(ExtrasCase):
             assert_that(self.system(f"--check {shlex.quote(option)}")["check"], equal_to(check))
 
     def test_several_checks_get_names(self):
-        checks = [{"name": "check1", "http": URL}, {"name": "check2", "tcp": "localhost:443"}]
+        checks = [
+            {"name": "check1", "http": URL},
+            {"name": "check2", "tcp": "localhost:443", "expect": ""},
+        ]
         assert_that(self.system(f"--check {URL} --check localhost:443"), has_entries(check=checks))
 
     def test_check_of_units_runs_only_on_their_owner(self):
-        system = self.system(f"--unit a.service --type failover --check {URL}")
-        assert_that(system, has_entries(verify=has_entries(http=URL, fall=6)))
+        url = "http://192.0.2.10/"
+        system = self.system(f"--unit a.service --type failover --check {url}")
+        assert_that(system, has_entries(verify=has_entries(http=url, fall=6)))
         assert_that(system, is_not(has_key("check")))
         assert_that(self.err.getvalue(), contains_string("If it fails for 30 s"))
 
@@ -130,6 +134,10 @@ class SettingsTests(ExtrasCase):
             ("--check ::1:80", "in brackets"),
             ("--check tcp://secret@localhost:80", "HOST:PORT"),
             ("--check 127.0.0.1:8404/health", "must begin with http://"),
+            ("--check http://192.0.2.10/", "test the owner of 192.0.2.10"),
+            ("--check http://192.0.2.1/", "would test web1"),
+            ("--check WEB2:80", "would test web2"),
+            ("--unit a.service --check web2:80", "would test web2"),
             ("--check localhost:0", "65535"),
             ("--check 'pidof a | grep b'", "without a shell"),
             ('--check "test \'a"', "incomplete"),
@@ -169,6 +177,20 @@ class OutputTests(ExtrasCase):
         assert_that(self.remarks(f"--check {URL} --alert root"), empty())
         assert_that(self.err.getvalue(), contains_string("the check passes"))
 
+    def test_check_that_would_keep_the_service_from_starting_is_refused(self):
+        hidden = Problem("cluster.system.ip.check.run", "/root/ok does not exist")
+        options = f"{THREE} --check true"
+        self.rehearsal = Rehearsal((hidden,), (), "flip")
+        self.assert_refused(options, "sees nothing below /root")
+        self.rehearsal = Rehearsal((), (), "flip")
+        assert_that(self.init(options), equal_to(0))
+        self.rehearsal = Rehearsal((hidden,), (), "flip")
+        self.assert_refused(options, "/root/ok does not exist")  # and the earlier files stay
+
+    def test_permissions_that_are_granted_afterwards_are_not_reported(self):
+        self.rehearsal = Rehearsal((Problem("cluster.system.service.units", "denied"),), (), "flip")
+        assert_that(self.remarks(f"--unit a.service --check {URL} --alert root"), empty())
+
     def test_failed_trials_are_warnings_on_every_host(self):
         missing = Problem("alert.run", "cannot deliver")
         self.rehearsal = Rehearsal((missing,), (FailedCheck("ip", "", "Connection refused"),), "op")
@@ -188,11 +210,11 @@ class RealCheckTests(InitCommandCase):
         self.address = "127.0.0.1"
         self.patch(init_trials, "_service", lambda config: None)
         os.environ["XDG_RUNTIME_DIR"] = str(self.state)
-        server = self.enterContext(socket.create_server(("127.0.0.1", 0)))
-        checks = f"--check 127.0.0.1:{server.getsockname()[1]} --check false"
+        hung = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        checks = f"--check 127.0.0.1:{hung.getsockname()[1]} --check false"
         assert_that(self.init(f"--node a=127.0.0.1 --vip 192.0.2.10 {checks}"), equal_to(0))
-        assert_that(self.err.getvalue(), contains_string("check2 fails: false: exit status 1"))
-        assert_that(self.err.getvalue(), is_not(contains_string("check1 fails")))
+        for words in ("check1 fails", "check2 fails: false"):
+            assert_that(self.err.getvalue(), contains_string(words))
 
 
 class MailTrialTests(SynchronousTestCase):

@@ -464,6 +464,21 @@ class DataTests(ConfigurationCase):
         ]
         assert_that(self.warnings(), equal_to(expected))
 
+    def test_check_of_one_server_warns_unless_it_has_a_penalty_or_is_local(self) -> None:
+        self.servers["flip"]["ip"] = "192.0.2.1"
+        self.servers["flip1"]["ip"] = "192.0.2.2"
+        self.servers["flip2"]["ip"] = "192.0.2.3"
+        for check, count in (
+            ({"http": "http://192.0.2.2/"}, 1),
+            ({"http": "http://flip1/"}, 1),
+            ({"http": "http://flip1/", "penalty": 1}, 0),
+            ({"http": "http://127.0.0.1/"}, 0),
+            ({"http": "http://database/"}, 0),
+        ):
+            self.systems["ip"]["check"] = check
+            found = [text for text in self.warnings() if "every node tests flip1" in text]
+            assert_that(found, has_length(count), check)
+
     def test_same_address_in_two_systems_warns(self) -> None:
         self.systems["ip"]["data"] = ["fd00::1", "a", "10.0.0.1"]
         self.systems["more"] = self.systems["ip"] | {"data": ["a", "fd00:0::1/64"]}

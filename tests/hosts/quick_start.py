@@ -122,6 +122,8 @@ class MistakeTests(QuickStartCase):
         self.lb1.write("/etc/flip/quiet", "#!/bin/sh\nsudo true 2>/dev/null\n")
         self.lb1.run("chmod +x /etc/flip/quiet; runuser -u flip /etc/flip/quiet")
         self.lb1.run("ip address change 192.0.2.1/24 dev eth0 valid_lft 900 preferred_lft 900")
+        hidden = self.lb1.attempt(f"cp /etc/flip/quiet /root; {PLAIN} --check /root/quiet")
+        assert_that(hidden.returncode, equal_to(2), hidden.stdout)
         checks = "--check 'sudo true' --check /etc/flip/quiet"
         printed = self.lb1.run(f"{PLAIN} {checks} --alert ops@example.net --smtp 192.0.2.25")
         report(printed)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
-from flip.cli.installation import init
+from flip.cli.installation import init, init_permissions
 from flip.cli.installation.keygen import new_key
 from flip.config import paths
 from flip.container import Remedy
@@ -126,7 +126,7 @@ def run(args: argparse.Namespace) -> int:
         print(line, flush=True)
     if cluster.here:
         init.print_port_advice(cluster.config, for_cutover=True)
-        init.allow_service(cluster.config)
+        init_permissions.allow_service(cluster.config)
     print(f"\n{init.migration_advice(file)}", file=sys.stderr)
     return 0
 

@@ -11,7 +11,7 @@ import argparse
 import os
 import shlex
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -19,7 +19,14 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
-from flip.cli.installation import guard_choice, init_extras, invitation, open_port, private_files
+from flip.cli.installation import (
+    guard_choice,
+    init_extras,
+    init_permissions,
+    invitation,
+    open_port,
+    private_files,
+)
 from flip.cli.installation.keygen import new_key
 from flip.config import Config, paths
 from flip.config.identity import UnidentifiedHost, identify, is_local
@@ -27,6 +34,7 @@ from flip.config.loading import assemble
 from flip.config.settings import PORT
 from flip.container import START_ADVICE, Remedy, in_container
 from flip.errors import BAD_CONFIGURATION, ConfigError, NotWritten, UnusableOption
+from flip.escaping import escape_line
 
 if TYPE_CHECKING:
     from flip.cli.installation.init_settings import Comments
@@ -41,6 +49,11 @@ CLUSTER_OPTIONS = (
 CHANGED_INVITATION = (
     "This host's interface has a different name, so its file lets each host use the interface in\n"
     "the VIP's subnet. All hosts need that file, also those that already have one."
+)
+UNRUNNABLE = (
+    "flip's service could not start, because it cannot run the program of --check. It runs as the"
+    " user flip, and sees nothing below /root, /home or /tmp. Put the program into /etc/flip or"
+    " /usr/local/bin, with mode 755, and repeat the command. The service reported:"
 )
 CUTOVER_ADVICE = (
     "Do not start flip beside the daemon that it replaces. Run 'flip check' on each node, then\n"
@@ -156,11 +169,13 @@ class _NewNode(NamedTuple):
 
 
 def run(args: argparse.Namespace) -> int:
+    from flip.cli.installation import init_trials
+    from flip.cli.installation.init_settings import KEY_FILE
+
     file = args.directory / paths.SYSTEM_FILE.name
     is_invited = args.invitation is not None
     try:
         node = _invited(args, file) if is_invited else _first(args, file)
-        # Every check precedes `write`, so that a refusal leaves no files behind.
         config = _validated(file, node.settings, node.key)
         remarks = _check_host(config, args, is_imported=node.is_imported)
     except UnusableOption as error:
@@ -169,16 +184,27 @@ def run(args: argparse.Namespace) -> int:
         for problem in error.problems:
             print(f"flip init: the configuration would be invalid: {problem}", file=sys.stderr)
         return BAD_CONFIGURATION
+    new_files = [path for path in (file, file.with_name(KEY_FILE)) if not os.path.lexists(path)]
     is_replaced = _store(config, node)
-    _report(config, remarks, is_imported=node.is_imported)
-    others = ", ".join(id for id in config.servers if id != config.id)
-    if others and (node.is_changed or not is_invited):
-        if node.is_changed:
-            print(f"\n{CHANGED_INVITATION}", file=sys.stderr)
-        print(f"\nRun this on {others}{Remedy.INVITED} (it contains the key):", file=sys.stderr)
-        print(command(args.directory, node.settings, node.key), flush=True)
+    findings: Iterable[str] = ()
+    # The scripts of an import may act on the daemon that still serves, so they are not tried.
+    if not node.is_imported:
+        programs = init_trials.try_programs(config)  # the service can only read the real files
+        if programs.unrunnable:
+            for path in new_files:
+                path.unlink()
+            return invalid("init", escape_line(f"{UNRUNNABLE} {programs.unrunnable[0].message}"))
+        findings = init_trials.findings(config, programs)
+        # A repeated command does not opt an existing host in, and all hosts of an import get the
+        # files of the first one.
+        if file in new_files:
+            guard_choice.set_default(file, wanted=True)
+    _report(config, findings, remarks)
+    if node.is_changed or not is_invited:
+        _print_invitation(config, node, args.directory)
     print_port_advice(config, for_cutover=node.is_imported)
-    allow_service(config)  # last, so that the invitation is printed even if this fails
+    # Last, so that the invitation is printed even if this fails.
+    init_permissions.allow_service(config)
     advice = migration_advice(file) if node.is_imported else start_advice(file)
     if is_replaced:
         advice += f"\nIf it already runs, use {Remedy.RESTART} instead."
@@ -213,7 +239,7 @@ def _check_host(config: Config, args: argparse.Namespace, *, is_imported: bool) 
 
     :raises UnusableOption, ConfigError: the reason for a refusal.
     """
-    from flip.cli.installation import init_interfaces
+    from flip.cli.installation import init_interfaces, init_trials
     from flip.programs.hooks import find_hooks
 
     remarks = []
@@ -221,8 +247,10 @@ def _check_host(config: Config, args: argparse.Namespace, *, is_imported: bool) 
         from flip.cli.installation.imported_scripts import reviewed_scripts
 
         remarks = reviewed_scripts(config)
+    elif args.invitation is None:
+        init_trials.require_own_targets(config)
     init_interfaces.require(config, is_imported=is_imported, is_invited=args.invitation is not None)
-    _check_script_users(config, has_flag=args.script_users)
+    init_permissions.check_script_users(config, has_flag=args.script_users)
     _check_leases(config)
     find_hooks(config, os.environ.get("PATH", os.defpath))  # raises if a program is missing
     return remarks
@@ -243,10 +271,7 @@ def _store(config: Config, node: _NewNode) -> bool:
         except OSError as error:
             raise NotWritten(f"Cannot replace {file} ({error.strerror}).") from error
         return True
-    is_new = not os.path.lexists(file)  # a repeated command does not opt an existing host in
     write(config, {file: text, file.with_name(KEY_FILE): f"{node.key}\n"})
-    if is_new and not node.is_imported:  # all hosts of an import get the files of the first one
-        guard_choice.set_default(file, wanted=True)
     return False
 
 
@@ -273,6 +298,16 @@ def _is_superseded(config: Config, node: _NewNode) -> bool:
     return is_same_cluster and earlier_key(file.with_name(KEY_FILE), file, text) == node.key
 
 
+def _print_invitation(config: Config, node: _NewNode, directory: Path) -> None:
+    others = ", ".join(id for id in config.servers if id != config.id)
+    if not others:
+        return
+    if node.is_changed:
+        print(f"\n{CHANGED_INVITATION}", file=sys.stderr)
+    print(f"\nRun this on {others}{Remedy.INVITED} (it contains the key):", file=sys.stderr)
+    print(command(directory, node.settings, node.key), flush=True)
+
+
 def print_port_advice(config: Config, *, for_cutover: bool) -> None:
     """Print how to open the node's port, and optionally that of ``flip cutover``."""
     from flip.cli.installation.cutover import default_port
@@ -282,23 +317,6 @@ def print_port_advice(config: Config, *, for_cutover: bool) -> None:
     cutover_port = default_port(config.servers.values()) if has_cutover else None
     if advice := open_port.advice(config.me.ip, config.me.port, peer_ips, cutover_port):
         print(f"\n{advice}", file=sys.stderr)
-
-
-def _has_script_users(config: Config) -> bool:
-    from flip.programs.hooks import script_users
-
-    return any(script_users(config.systems[name], config.id) for name in config.me.systems)
-
-
-def _check_script_users(config: Config, has_flag: bool) -> None:
-    """Require the flag that shows, in the command line, what an invitation would grant."""
-    from flip.cli.installation.allow import SCRIPT_USERS
-
-    if _has_script_users(config) and not has_flag:
-        raise UnusableOption(
-            "this configuration runs scripts as other users; add --script-users to accept that."
-            f" The service may then {SCRIPT_USERS}"
-        )
 
 
 def _check_leases(config: Config) -> None:
@@ -313,73 +331,6 @@ def _check_leases(config: Config) -> None:
             " flip.key away on the other hosts, and repeat the first 'flip init' on this one. If"
             " they already run flip, raise 'lease' there, and use 'flip invite'"
         )
-
-
-def _is_service(config: Config) -> bool:
-    """Return whether root is writing the file of an installed flip.service."""
-    from flip.hooks.units import BOOTED
-
-    is_service_file = config.path.absolute() == paths.SYSTEM_FILE
-    # `BOOTED` exists while systemd runs, and `service_group` is None unless this user is root.
-    return is_service_file and os.path.isdir(BOOTED) and private_files.service_group() is not None
-
-
-def allow_service(config: Config) -> None:
-    """Give the system service the permissions that a new node needs, or print how to.
-
-    :raises NotAllowed: some permissions are not in effect.
-    """
-    if in_container():
-        return  # it has no service, and the configuration's warnings say so
-    if _has_script_users(config):
-        allow_script_users(config)
-    _allow_units(config)
-
-
-def allow_script_users(config: Config) -> None:
-    """Let the system service run programs as their `user`, or print how to.
-
-    :raises NotAllowed: the permission cannot be installed.
-    """
-    from flip.cli.installation import allow
-
-    say = partial(print, file=sys.stderr)
-    if _is_service(config):
-        say("\nPermissions of flip.service:")
-        allow.allow_script_users(say)
-    else:
-        say("\nOnce flip.service is installed, run as root: flip allow --script-users")
-
-
-def _allow_units(config: Config) -> None:
-    """Let the system service control the node's units, or print how to.
-
-    :raises NotAllowed: some permissions are not in effect.
-    """
-    from flip.cli.installation import allow, check
-    from flip.units.mount_guard import guard_files
-    from flip.units.mount_guard.coverage import exclusive_mounts
-
-    systems = [config.systems[name] for name in config.me.systems]
-    units = [unit for system in systems for unit in system.units]
-    if not units:
-        return
-    say = partial(print, file=sys.stderr)
-    if len(config.servers) == 2:
-        say("\nwarning: both of two nodes can run the units in a partition, or if flip dies or")
-        say('stalls; shared storage needs a third node, such as an arbiter, and "exclusive": true.')
-    if _is_service(config):
-        say("\nPermissions of flip.service:")
-        fenced = any(system.fence for system in systems)
-        watchdog_device = allow.device_of(str(config.path)) if fenced else None
-        guard = guard_choice.GuardRequest(guard_files.choice(), systems)
-        allow.allow(units, watchdog_device, say, keep=True, guard=guard)
-        for warning in check.unit_warnings(config):
-            say(f"warning: {warning.problem}")
-    else:
-        say(f"\nOnce flip.service is installed, run as root: flip allow -c {config.path}")
-        if exclusive_mounts(systems) and guard_files.choice() is None:
-            say(f"To guard the mounts, then also run: flip allow -c {config.path} --guard-mounts")
 
 
 def start_advice(file: Path) -> str:
@@ -532,10 +483,10 @@ def write(config: Config, files: Mapping[Path, str]) -> None:
         ) from error
 
 
-def _report(config: Config, remarks: Sequence[str], *, is_imported: bool) -> None:
+def _report(config: Config, findings: Iterable[str], remarks: Sequence[str]) -> None:
     """Print what was written and detected; standard output is kept for the command line."""
     from flip.addresses.diagnosis.witness_routes import witness_warnings
-    from flip.cli.installation import init_interfaces, init_trials
+    from flip.cli.installation import init_interfaces
     from flip.cli.installation.address_warnings import address_warnings
     from flip.cli.installation.check import draining_problems
     from flip.cli.installation.init_settings import KEY_FILE
@@ -552,10 +503,8 @@ def _report(config: Config, remarks: Sequence[str], *, is_imported: bool) -> Non
         say("  The VIPs are on different interfaces, and stay together on one node.")
     if config.witness is not None:
         say(f"  witness {', '.join(config.witness.addresses)}, which must answer pings")
-    # The scripts of an import may act on the daemon that still serves, so they are not tried.
-    if not is_imported:
-        for line in init_trials.findings(config):
-            say(line)
+    for line in findings:
+        say(line)
     for warning in (*config.warnings, *remarks):
         say(f"warning: {warning}")
     for issues in (witness_warnings, subnet_warnings, address_warnings, draining_problems):

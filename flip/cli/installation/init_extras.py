@@ -152,7 +152,7 @@ def _check(option: str) -> dict[str, Any]:
     if text.lower().startswith(("http://", "https://")):
         return {"http": text}
     if _HOST_AND_PORT.fullmatch(text):
-        return {"tcp": text}
+        return {"tcp": text, "expect": ""}  # without an answer, a service that hangs would pass
     if _URL_WITHOUT_SCHEME.fullmatch(text):
         raise UnusableOption("--check: a URL must begin with http:// or https://")
     if not text or _URL.match(text) or _INCOMPLETE_ADDRESS.fullmatch(text):

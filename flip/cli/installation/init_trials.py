@@ -6,28 +6,63 @@ import os
 import smtplib
 import socket
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from queue import Empty, SimpleQueue
+from typing import NamedTuple
 
+from flip.addresses.vips.view import data_of
 from flip.alerts.destinations.attempt import LONGEST_REASON, short_line
 from flip.alerts.destinations.mail import Envelope
-from flip.config import Config, System
+from flip.config import Config, Problem, System
+from flip.config.sections.addresses import normal
+from flip.config.sections.checks import host_of
+from flip.config.validation.conformance import is_address
+from flip.config.validation.data_warnings import tested_server
 from flip.config.values import Alert
-from flip.errors import SystemdUnavailable
+from flip.errors import SystemdUnavailable, UnusableOption
 from flip.escaping import escape_line
 from flip.units.rehearsal import rehearse, service_of
 
 MAIL_TIMEOUT = 10.0  # seconds for the whole trial of a mail server
 
 
-def findings(config: Config) -> Iterator[str]:
-    """Yield the lines about the node's checks, alerts and dashboard. Blocks while it tries them."""
+class ProgramTrial(NamedTuple):
+    """The result of `try_programs`.
+
+    :ivar unrunnable: the programs of checks that the service lacks, so that it could not start.
+    """
+
+    lines: Sequence[str] = ()
+    unrunnable: Sequence[Problem] = ()
+
+
+def require_own_targets(config: Config) -> None:
+    """Refuse a check with which a node would not test its own service.
+
+    :raises UnusableOption: its target is a VIP, or one of the nodes.
+    """
+    remedy = "use 127.0.0.1, and let the service listen there too"
+    for system in config.systems.values():
+        vips = {ip for ip, _ in data_of(system)}
+        for check in system.probed:
+            target = host_of(check)
+            if id := tested_server(config, system, check):
+                raise UnusableOption(f"--check: every node would test {id}, not itself; {remedy}")
+            # `verify` runs on the owner, which has the VIP.
+            if check in system.checks and is_address(target) and normal(target) in vips:
+                raise UnusableOption(
+                    f"--check: every node would test the owner of {target}, not itself; {remedy}"
+                )
+
+
+def findings(config: Config, programs: ProgramTrial) -> Iterator[str]:
+    """Yield the lines about the node's checks, alerts and dashboard. Tries the mail server."""
     for name in config.me.systems:
         yield from _about_system(config.systems[name])
     if config.http is not None:
         yield f"  dashboard on http://{_address(config.http.host, config.http.port)}/"
-    yield from _program_trials(config)
+    yield from programs.lines
     if config.alert is None:
         yield (
             "note: there is no --alert, so flip tells nobody of a failover, an outage or a failed"
@@ -60,28 +95,30 @@ def _about_system(system: System) -> Iterator[str]:
         )
 
 
-def _program_trials(config: Config) -> Iterator[str]:
-    """Run the health checks, and look for the program of the alerts, as the service would."""
-    has_checks = any(config.systems[name].checks for name in config.me.systems)
+def try_programs(config: Config) -> ProgramTrial:
+    """Run the health checks, and look for all programs, as the service would. Blocks."""
+    systems = [config.systems[name] for name in config.me.systems]
     has_alert_program = config.alert is not None and config.alert.run is not None
-    if not (has_checks or has_alert_program):
-        return
+    if not (has_alert_program or any(system.probed for system in systems)):
+        return ProgramTrial()
     unit = _service(config)
     try:
         rehearsal = rehearse(unit, config.path, config.id)
     except SystemdUnavailable as error:
-        yield escape_line(f"warning: the check and programs cannot be tried: {error.details}")
-        return
+        return ProgramTrial([escape_line(f"warning: nothing can be tried here: {error.details}")])
     context = f"in {unit} (user {rehearsal.user})" if unit else f"as user {rehearsal.user}"
-    for problem in rehearsal.problems:
-        yield escape_line(f"warning: {context}: {problem}")
-    for _system, name, reason in rehearsal.failures:
-        yield escape_line(
-            f"warning: {context}, {name or 'the check'} fails: {reason}. This node gets no VIP"
-            " until it passes, unless it fails on all nodes; 'flip check' tries it again"
-        )
-    if has_checks and not rehearsal.failures and not rehearsal.problems:
-        yield f"  the check passes {context}"
+    # The permissions for units are granted and tested later.
+    problems = [problem for problem in rehearsal.problems if not problem.place.endswith(".units")]
+    lines = [f"warning: {context}: {problem}" for problem in problems]
+    lines += (
+        f"warning: {context}, {name or 'the check'} fails: {reason}. This node gets no VIP until it"
+        " passes, unless it fails on all nodes; 'flip check' tries it again"
+        for _system, name, reason in rehearsal.failures
+    )
+    if any(system.checks for system in systems) and not lines:
+        lines.append(f"  the check passes {context}")
+    unrunnable = [problem for problem in rehearsal.obstacles if problem.place.endswith(".run")]
+    return ProgramTrial([*map(escape_line, lines)], unrunnable)
 
 
 def _service(config: Config) -> str | None:
