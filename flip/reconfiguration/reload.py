@@ -213,7 +213,10 @@ class Reload:
         """Return the reasons why this host cannot run a revision."""
         founding = revision.number == 1 and self._revision is None
         if founding and not equivalent(revision.file, self.shared):
-            return ("runs a different file; the first revision needs the same file on all nodes",)
+            return (
+                "runs a different file; the first revision needs the same file on all nodes, so"
+                " copy one host's flip.json to the others, and restart flip there",
+            )
         if not revision.includes(self._id):
             return ()
         file = self._file_to_examine(revision)

@@ -70,8 +70,17 @@ class AddressWarningTests(InitCommandCase):
     def test_link_is_not_reported_if_flip_knows_no_other(self):
         self.connect_cable()
         self.description["servers"] = {"a": {"ip": self.address}, "b": {"ip": "198.51.100.2"}}
-        self.description["cluster"] = {"system": {}}
+        self.description["servers"]["a"]["systems"] = ["ip"]
+        system = {"provider": "address", "type": "failover", "data": ["192.0.2.10"]}
+        self.description["cluster"] = {"system": {"ip": system | {"config": {"interface": "gone"}}}}
         assert_that([*address_warnings(load(self.write(), id="a"))], empty())
+
+    def test_check_names_the_causes_only_on_the_host_that_has_lost_its_address(self):
+        self.description["servers"] = {"a": {"ip": "198.51.100.1"}, "host": {"ip": "198.51.100.2"}}
+        self.description["cluster"] = {"system": {}}
+        for id, is_named in (("a", False), ("host", True)):
+            assert_that(self.flip("check", "-c", self.write(), "--id", id), equal_to(0))
+            assert_that("direct cable" in self.out.getvalue(), equal_to(is_named))
 
     def test_host_that_matches_no_server_is_told_how_addresses_get_lost(self):
         for options, is_pair in ((PAIR, True), (THREE, False)):

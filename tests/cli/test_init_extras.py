@@ -30,7 +30,7 @@ from tests.end_to_end.releases import LAST_RELEASE, installed_release
 URL = "http://127.0.0.1:8404/health"
 EVERYTHING = (
     f"--type failover --check {URL} --alert ops@example.org --smtp 192.0.2.25:587"
-    " --connection-draining 90s --dashboard"
+    " --mail-from flip@example.org --connection-draining 90s --dashboard"
 )
 
 
@@ -58,7 +58,7 @@ class ExtrasCase(InitCommandCase):
 class SettingsTests(ExtrasCase):
     def test_one_command_writes_everything_and_the_invitation_carries_it(self):
         settings = self.written(EVERYTHING)
-        alert = {"mail": "ops@example.org", "smtp": "192.0.2.25:587"}
+        alert = {"mail": "ops@example.org", "smtp": "192.0.2.25:587", "from": "flip@example.org"}
         assert_that(settings, has_entries(alert=alert, http={}))
         config = {"label": False, "kernel_lease": 3000, "connection_draining": 90_000}
         system = settings["cluster"]["system"]["ip"]
@@ -151,8 +151,11 @@ class SettingsTests(ExtrasCase):
             ("--smtp relay", "needs a recipient"),
             ("--alert root --smtp user:secret@relay", "does not log in"),
             ("--connection-draining 60000", "such as 90s"),
-            ("--connection-draining 2000", "such as 90s"),
-            ("--connection-draining 0", "1s to 1h"),
+            ("--connection-draining 500", "such as 90s"),
+            ("--connection-draining 0s", "1s to 1h"),
+            ("--mail-from flip@example.org", "needs a recipient"),
+            ("--dashboard 0.0.0.0:80", "below 1024"),
+            ("--dashboard 0.0.0.0:2300 --port 2300", "own port 2300"),
             ("--dashboard 2280", "expected IP:PORT"),
             ("--dashboard 192.0.2.1:2280", "only one can have"),
             ("--unit a.service --type shard", "stay together"),

@@ -65,7 +65,7 @@ def _has_own_link(config: Config, address: Address, table: Table) -> bool:
     peer_route = witness_routes.host_route(peer.ip)
     if peer_route is None or peer_route.gateway or peer_route.interface != address.interface:
         return False
-    shared = _shared_interfaces(config)
+    shared = _shared_interfaces(config).intersection(table.links)
     return bool(shared) and address.interface not in shared
 
 

@@ -22,8 +22,9 @@ from flip.cli.arguments import add_config
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
 from flip.config import Config, Problem, System, load
-from flip.config.identity import is_local
+from flip.config.identity import is_host_name, is_local
 from flip.config.locations import ValidationIssue
+from flip.config.lost_address import lost_address_advice
 from flip.config.sections.routes import unknown_sources, unknown_tables
 from flip.config.validation.insecure_keys import published_key_note
 from flip.container import Remedy
@@ -116,7 +117,10 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     except OSError as error:
         where = ("bind",) if config.bind else ("servers", config.id, "ip")
         message = f"cannot bind {address} here ({error.strerror}); the node's host must have it"
-        yield ValidationIssue(where, f"{message}{Remedy.HOST_NETWORK}")
+        message += str(Remedy.HOST_NETWORK)
+        if is_host_name(config.id):  # this is that host
+            message += f". {lost_address_advice(len(config.servers))}".removesuffix(".")
+        yield ValidationIssue(where, message)
     else:  # this is the node's host, so its interfaces and routes matter
         yield from address_warnings(config)
         yield from _vip_problems(config)

@@ -48,7 +48,8 @@ CLUSTER_OPTIONS = (
 )
 CHANGED_INVITATION = (
     "This host's interface has a different name, so its file lets each host use the interface in\n"
-    "the VIP's subnet. All hosts need that file, also those that already have one."
+    "the VIP's subnet. All hosts need that file, also those that already have one; until then,\n"
+    "the configuration cannot be changed by a command."
 )
 UNRUNNABLE = (
     "flip's service could not start, because it cannot run the program of --check. It runs as the"
@@ -473,8 +474,9 @@ def write(config: Config, files: Mapping[Path, str]) -> None:
         private_files.create(files)
     except FileExistsError as error:
         raise NotWritten(
-            f"{error.filename} already exists. To start over, move it away; to add a node to a"
-            " running cluster, use 'flip invite'."
+            f"{error.filename} already exists. To change a running cluster, use 'flip edit'; to add"
+            " a node, 'flip invite'. To start over, stop flip on all hosts, and move flip.json,"
+            f" flip.key and any {config.state_dir} away on each."
         ) from error
     except OSError as error:
         raise NotWritten(

@@ -16,10 +16,13 @@ from ipaddress import ip_address
 from typing import Any
 
 from flip.cli.arguments import duration
+from flip.config.sections.checks import host_and_port
+from flip.config.settings import PORT
 from flip.errors import UnusableOption
 
-OPTIONS = ("type", "check", "alert", "smtp", "connection_draining", "dashboard")
+OPTIONS = ("type", "check", "alert", "smtp", "mail_from", "connection_draining", "dashboard")
 DRAINING_TIME = "60s"  # for ``--connection-draining`` without a value
+FIRST_UNPRIVILEGED_PORT = 1024
 LONGEST_DRAINING = 3600  # seconds
 # A failed `verify` restarts the units, so it gives a slow service about 30 s.
 VERIFY_TIMING = {"interval": 5000, "timeout": 4000, "fall": 6}
@@ -58,6 +61,7 @@ def add(parser: argparse.ArgumentParser) -> None:
         " repeated",
     )
     option("--smtp", metavar="HOST[:PORT]", help="mail server of --alert (default: localhost:25)")
+    option("--mail-from", metavar="ADDRESS", help="sender of the mail (default: flip@HOSTNAME)")
     option(
         "--connection-draining",
         nargs="?",
@@ -94,14 +98,17 @@ def extended(settings: dict[str, Any], args: argparse.Namespace) -> dict[str, An
 def _top_settings(args: argparse.Namespace) -> dict[str, Any]:
     settings: dict[str, Any] = {}
     alert = _alert(args.alert or ())
-    if args.smtp is not None:
+    mail_options = (("--smtp", "smtp", args.smtp), ("--mail-from", "from", args.mail_from))
+    for flag, name, value in mail_options:
+        if value is None:
+            continue
         if "mail" not in alert:
-            raise UnusableOption("--smtp needs a recipient; add --alert ops@example.org")
-        alert["smtp"] = args.smtp
+            raise UnusableOption(f"{flag} needs a recipient; add --alert ops@example.org")
+        alert[name] = value
     if alert:
         settings["alert"] = alert
     if args.dashboard is not None:
-        settings["http"] = _http(args.dashboard)
+        settings["http"] = _http(args.dashboard, PORT if args.port is None else args.port)
     return settings
 
 
@@ -139,10 +146,11 @@ def _refuse_for_units(args: argparse.Namespace) -> None:
 def _draining_time(text: str) -> int:
     """Parse a duration into milliseconds."""
     seconds = duration(text)
-    # The file has milliseconds, so a large number without a unit is probably a mistake.
-    is_ambiguous = text.isdecimal() and seconds >= 1000
-    if is_ambiguous or not 1 <= seconds <= LONGEST_DRAINING:
-        raise argparse.ArgumentTypeError(f"expected 1s to 1h, such as 90s or 5m, not {text!r}")
+    has_unit = text[-1].isalpha()  # the file has milliseconds, and other options have seconds
+    if not has_unit or not 1 <= seconds <= LONGEST_DRAINING:
+        raise argparse.ArgumentTypeError(
+            f"expected 1s to 1h with a unit, such as 90s, not {text!r}"
+        )
     return round(seconds * 1000)
 
 
@@ -217,17 +225,23 @@ def _program(text: str, flag: str) -> list[str]:
     return [os.path.abspath(program) if "/" in program else program, *arguments]
 
 
-def _http(listen: str) -> dict[str, Any]:
+def _http(listen: str, node_port: int) -> dict[str, Any]:
     """Return the `http` settings for a value of ``--dashboard``."""
     if not listen:
         return {}
     try:
-        ip = ip_address(listen.rpartition(":")[0].strip("[]"))
+        host, port = host_and_port(listen)
+        ip = ip_address(host)
     except ValueError:
         raise UnusableOption("--dashboard: expected IP:PORT, such as 0.0.0.0:2280") from None
     if not (ip.is_loopback or ip.is_unspecified):
         raise UnusableOption(
             f"--dashboard: all hosts get the same file, but only one can have {ip}; use 127.0.0.1,"
             " or 0.0.0.0 to let everyone who reaches the hosts read the dashboard"
+        )
+    if port < FIRST_UNPRIVILEGED_PORT or port == node_port:
+        raise UnusableOption(
+            f"--dashboard: flip's service can use neither a port below {FIRST_UNPRIVILEGED_PORT}"
+            f" nor the nodes' own port {node_port}; choose a different one, such as 2280"
         )
     return {"listen": listen}

@@ -135,8 +135,8 @@ def _about_alerts(alert: Alert) -> Iterator[str]:
         if problem := mail_problem(alert):
             yield (
                 f"warning: this host cannot send alerts through the mail server {server}:"
-                f" {problem}. It must relay for every node without a login; --smtp names a"
-                " different one"
+                f" {problem}. It must relay for every node without a login, and accept the"
+                " sender. --smtp names a different server, and --mail-from a different sender"
             )
         else:
             yield f"  the mail server {server} accepts mail for {', '.join(alert.mail)}"
