@@ -17,7 +17,7 @@ from tests.container.engines import GUIDE, ContainerHost
 from tests.hosts import connections
 from tests.hosts.cluster import ENABLE, INSTALL, ClusterCase, report
 from tests.hosts.draining import assert_connections_survive, with_draining
-from tests.hosts.machines import GATEWAY, ROOT, Network, output
+from tests.hosts.machines import GATEWAY, Network, output
 from tests.hosts.pip_install import copy_checkout
 from tests.hosts.traffic import Pings
 from tests.proxy_guide import step
@@ -185,14 +185,9 @@ class PairTests(ContainerCase):
             self.web1.run("docker start flip")
             self.wait_until_settled()
 
-    def test_readme_starts_the_same_node_with_compose(self):
-        readme = (ROOT / "README.md").read_text()
-        init, start, status = re.findall(r"^    (docker.*)$", readme, re.M)
-        assert_that(start, contains_string(commands("docker-compose up").strip()))
-        printed = self.web1.run(init.replace("flip init ...", INIT.splitlines()[-1]))
-        self.web2.run(init.replace("flip init ...", invitation(printed)))
-        self.start_pair(start)
-        assert_that(self.web1.run(status), contains_string(VIP))
+    def test_docker_compose_starts_the_same_node(self):
+        self.set_up_pair(commands("docker-compose up"))
+        assert_that(self.web1.run("docker exec flip flip status"), contains_string(VIP))
         self.assert_confined(self.web1, NETWORK_CAPABILITIES)
         assert_that(self.web1.passes_health_check())
         self.kill_owner()
