@@ -89,8 +89,8 @@ class SettingsTests(ExtrasCase):
 
     def test_several_checks_get_names(self):
         checks = [
-            {"name": "check1", "http": URL},
-            {"name": "check2", "tcp": "localhost:443", "expect": ""},
+            {"name": "http1", "http": URL},
+            {"name": "tcp2", "tcp": "localhost:443", "expect": ""},
         ]
         assert_that(self.system(f"--check {URL} --check localhost:443"), has_entries(check=checks))
 
@@ -190,6 +190,10 @@ class OutputTests(ExtrasCase):
         self.rehearsal = Rehearsal((hidden,), (), "flip")
         self.assert_refused(options, "/root/ok does not exist")  # and the earlier files stay
 
+    def test_port_gets_a_note_on_proxies(self):
+        remarks = self.remarks("--check 127.0.0.1:3306 --alert root")
+        assert_that(remarks, contains_string("a port that a proxy forwards"))
+
     def test_permissions_that_are_granted_afterwards_are_not_reported(self):
         self.rehearsal = Rehearsal((Problem("cluster.system.service.units", "denied"),), (), "flip")
         assert_that(self.remarks(f"--unit a.service --check {URL} --alert root"), empty())
@@ -216,7 +220,7 @@ class RealCheckTests(InitCommandCase):
         hung = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         checks = f"--check 127.0.0.1:{hung.getsockname()[1]} --check false"
         assert_that(self.init(f"--node a=127.0.0.1 --vip 192.0.2.10 {checks}"), equal_to(0))
-        for words in ("check1 fails", "check2 fails: false"):
+        for words in ("tcp1 fails", "run2 fails: false"):
             assert_that(self.err.getvalue(), contains_string(words))
 
 

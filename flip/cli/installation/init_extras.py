@@ -126,9 +126,13 @@ def _system(system: dict[str, Any], args: argparse.Namespace) -> dict[str, Any]:
     if len(checks) == 1:
         added["check"] = checks[0]
     elif checks:
-        numbered = enumerate(checks, 1)
-        added["check"] = [{"name": f"check{number}", **check} for number, check in numbered]
+        added["check"] = [_named(check, number) for number, check in enumerate(checks, 1)]
     return system | added
+
+
+def _named(check: dict[str, Any], number: int) -> dict[str, Any]:
+    kind, *_ = check
+    return {"name": f"{kind}{number}", **check}
 
 
 def _refuse_for_units(args: argparse.Namespace) -> None:

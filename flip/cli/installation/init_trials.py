@@ -78,6 +78,12 @@ def _about_system(system: System) -> Iterator[str]:
             f"  connections drain for up to {draining / 1000:g} s; that harms some networks, so"
             " test yours as in 'flip explain guides/draining'"
         )
+    if any(check.kind == "tcp" for check in system.probed):
+        yield (
+            "note: HOST:PORT must not be a port that a proxy forwards. That would test the backend,"
+            " and a database may block this host for the unfinished logins. Check a URL that the"
+            " proxy answers itself."
+        )
     if (verify := system.verify_check) is not None:
         yield (
             "  the check runs only on the owner, and is not tried now. If it fails for"
@@ -110,11 +116,12 @@ def try_programs(config: Config) -> ProgramTrial:
     # The permissions for units are granted and tested later.
     problems = [problem for problem in rehearsal.problems if not problem.place.endswith(".units")]
     lines = [f"warning: {context}: {problem}" for problem in problems]
-    lines += (
-        f"warning: {context}, {name or 'the check'} fails: {reason}. This node gets no VIP until it"
-        " passes, unless it fails on all nodes; 'flip check' tries it again"
-        for _system, name, reason in rehearsal.failures
-    )
+    for _system, name, reason in rehearsal.failures:
+        check = f"check {name}" if name else "check"
+        lines.append(
+            f"warning: {context}, the {check} fails: {reason}. This node gets no VIP until it"
+            " passes, unless it fails on all nodes; 'flip check' tries it again"
+        )
     if any(system.checks for system in systems) and not lines:
         lines.append(f"  the check passes {context}")
     unrunnable = [problem for problem in rehearsal.obstacles if problem.place.endswith(".run")]
