@@ -194,7 +194,14 @@ class OutputTests(ExtrasCase):
         remarks = self.remarks("--check 127.0.0.1:3306 --alert root")
         assert_that(remarks, contains_string("a port that a proxy forwards"))
 
+    def test_missing_rights_are_reported_only_for_the_service(self):
+        self.rehearsal = Rehearsal((Problem("witness", "cannot be pinged"),), (), "op")
+        assert_that(self.remarks(f"--check {URL} --alert root"), empty())
+        self.patch(init_trials, "_service", lambda config: "flip.service")
+        assert_that(self.remarks(f"--check {URL} --alert root"), contains_string("be pinged"))
+
     def test_permissions_that_are_granted_afterwards_are_not_reported(self):
+        self.patch(init_trials, "_service", lambda config: "flip.service")
         self.rehearsal = Rehearsal((Problem("cluster.system.service.units", "denied"),), (), "flip")
         assert_that(self.remarks(f"--unit a.service --check {URL} --alert root"), empty())
 

@@ -113,8 +113,7 @@ def try_programs(config: Config) -> ProgramTrial:
     except SystemdUnavailable as error:
         return ProgramTrial([escape_line(f"warning: nothing can be tried here: {error.details}")])
     context = f"in {unit} (user {rehearsal.user})" if unit else f"as user {rehearsal.user}"
-    # The permissions for units are granted and tested later.
-    problems = [problem for problem in rehearsal.problems if not problem.place.endswith(".units")]
+    problems = [problem for problem in rehearsal.problems if _is_relevant(problem, unit)]
     lines = [f"warning: {context}: {problem}" for problem in problems]
     for _system, name, reason in rehearsal.failures:
         check = f"check {name}" if name else "check"
@@ -126,6 +125,13 @@ def try_programs(config: Config) -> ProgramTrial:
         lines.append(f"  the check passes {context}")
     unrunnable = [problem for problem in rehearsal.obstacles if problem.place.endswith(".run")]
     return ProgramTrial([*map(escape_line, lines)], unrunnable)
+
+
+def _is_relevant(problem: Problem, unit: str | None) -> bool:
+    """Return whether the node will have a problem that the trial has had."""
+    if unit is None:  # this process may have fewer rights than the node, as in a one-off container
+        return not problem.place or problem.place.endswith(".run")
+    return not problem.place.endswith(".units")  # their permissions are granted and tested later
 
 
 def _service(config: Config) -> str | None:
