@@ -8,12 +8,14 @@ import time
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.control.client import request
 from flip.demo.scenario import IDS
 from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.addresses import DATA, AddressLan
 from tests.network.namespaces import unavailable
 from tests.quiet import quiet_nodes
+from tests.waiting import LIMIT
 
 ANOTHER = "10.77.0.103"
 
@@ -81,3 +83,7 @@ class ReloadTests(SynchronousTestCase):
             20,
             f"all run revision {revision}",
         )
+        # A node whose peer was faster may still be proposing this file, which would conflict with
+        # the next one. Reloads take turns, so this one returns after that has ended.
+        for id in IDS:
+            request(cluster.workspace.control(id), "reload", timeout=LIMIT)
