@@ -74,7 +74,7 @@ def replace_at_exit(environment: Mapping[str, str], state: Callable[[], str | No
     """
 
     def replace() -> None:
-        signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED)
+        _defer_signals()
         next_state = state()
         if next_state is None:
             return
@@ -88,6 +88,18 @@ def replace_at_exit(environment: Mapping[str, str], state: Callable[[], str | No
             os._exit(1)  # a failure, so that the supervisor starts the node again
 
     atexit.register(replace)
+
+
+def _defer_signals() -> None:
+    """Keep the `DEFERRED` signals pending in this thread, which alone survives the `exec`.
+
+    A different thread can still take one, even after it has been joined, because the kernel ends it
+    a little later. Python then runs the handler in this thread, which raises the signal again.
+    """
+    signal.pthread_sigmask(signal.SIG_BLOCK, DEFERRED)
+    for number in DEFERRED:
+        if callable(signal.getsignal(number)):  # an ignored signal must stay ignored
+            signal.signal(number, lambda number, frame: signal.raise_signal(number))
 
 
 def _early_fallback(environment: Mapping[str, str]) -> dict[str, str]:

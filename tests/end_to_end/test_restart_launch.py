@@ -37,6 +37,11 @@ def terminate(event, arguments):
         time.sleep(0.2)  # lets any thread that accepts the signal take it
 sys.addaudithook(terminate)
 """
+# Stands for a thread of the reactor's pool that has been joined, but that the kernel has not ended.
+LINGERING_THREAD = """
+import threading, time
+threading.Thread(target=time.sleep, args=(3600,), daemon=True).start()
+"""
 ZOMBIE_AT_EXEC = """
 import os, pathlib, sys
 def leave_zombie(event, arguments):
@@ -158,6 +163,12 @@ class LaunchTests(SynchronousTestCase):
 
     def test_signal_just_before_the_process_is_replaced_reaches_the_next_run(self):
         self.write("sitecustomize.py", TERMINATE_AT_EXEC)
+        self.start(TWISTD, *FOREGROUND, *PLUGIN)
+        request(self.control, "restart", timeout=LIMIT)
+        wait_until(lambda: self.runs()[-1] == "down", "the resource is released")
+
+    def test_signal_that_a_thread_takes_is_not_lost(self):
+        self.write("sitecustomize.py", LINGERING_THREAD + TERMINATE_AT_EXEC)
         self.start(TWISTD, *FOREGROUND, *PLUGIN)
         request(self.control, "restart", timeout=LIMIT)
         wait_until(lambda: self.runs()[-1] == "down", "the resource is released")

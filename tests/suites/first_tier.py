@@ -122,6 +122,7 @@ FIRST_TIER = (
     # The last release, and released names.
     "tests.adapters",
     "tests.end_to_end.test_replaced_files",
+    "tests.end_to_end.test_restart_launch.LaunchTests.test_signal_that_a_thread_takes_is_not_lost",
     "tests.end_to_end.test_upgrade.LastReleaseRestartTests",
     "tests.network.test_replaced_files",
     "tests.test_moved",
