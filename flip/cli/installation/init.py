@@ -35,6 +35,7 @@ from flip.config.settings import PORT
 from flip.container import START_ADVICE, Remedy, in_container
 from flip.errors import BAD_CONFIGURATION, ConfigError, NotWritten, UnusableOption
 from flip.escaping import escape_line
+from flip.units.mount_guard import guard_files
 
 if TYPE_CHECKING:
     from flip.cli.installation.init_settings import Comments
@@ -185,21 +186,22 @@ def run(args: argparse.Namespace) -> int:
         for problem in error.problems:
             print(f"flip init: the configuration would be invalid: {problem}", file=sys.stderr)
         return BAD_CONFIGURATION
-    new_files = [path for path in (file, file.with_name(KEY_FILE)) if not os.path.lexists(path)]
+    files = [file, file.with_name(KEY_FILE), file.with_name(guard_files.CHOICE)]
+    new_files = [path for path in files if not os.path.lexists(path)]
     is_replaced = _store(config, node)
     findings: Iterable[str] = ()
     # The scripts of an import may act on the daemon that still serves, so they are not tried.
     if not node.is_imported:
+        # A repeated command does not opt an existing host in, and all hosts of an import get the
+        # files of the first one. This precedes the trials, which the user may interrupt.
+        if file in new_files:
+            guard_choice.set_default(file, wanted=True)
         programs = init_trials.try_programs(config)  # the service can only read the real files
         if programs.unrunnable:
             for path in new_files:
-                path.unlink()
+                path.unlink(missing_ok=True)
             return invalid("init", escape_line(f"{UNRUNNABLE} {programs.unrunnable[0].message}"))
         findings = init_trials.findings(config, programs)
-        # A repeated command does not opt an existing host in, and all hosts of an import get the
-        # files of the first one.
-        if file in new_files:
-            guard_choice.set_default(file, wanted=True)
     _report(config, findings, remarks)
     if node.is_changed or not is_invited:
         _print_invitation(config, node, args.directory)

@@ -15,6 +15,7 @@ from flip.addresses.vips.view import data_of
 from flip.alerts.destinations.attempt import LONGEST_REASON, short_line
 from flip.alerts.destinations.mail import Envelope
 from flip.config import Config, Problem, System
+from flip.config.changes.effective import endpoint_text
 from flip.config.sections.addresses import normal
 from flip.config.sections.checks import host_of
 from flip.config.validation.conformance import is_address
@@ -61,7 +62,7 @@ def findings(config: Config, programs: ProgramTrial) -> Iterator[str]:
     for name in config.me.systems:
         yield from _about_system(config.systems[name])
     if config.http is not None:
-        yield f"  dashboard on http://{_address(config.http.host, config.http.port)}/"
+        yield f"  dashboard on http://{endpoint_text(config.http.host, config.http.port)}/"
     yield from programs.lines
     if config.alert is None:
         yield (
@@ -115,11 +116,12 @@ def try_programs(config: Config) -> ProgramTrial:
     context = f"in {unit} (user {rehearsal.user})" if unit else f"as user {rehearsal.user}"
     problems = [problem for problem in rehearsal.problems if _is_relevant(problem, unit)]
     lines = [f"warning: {context}: {problem}" for problem in problems]
+    retry = "'flip check'" if unit else "repeating this command"
     for _system, name, reason in rehearsal.failures:
         check = f"check {name}" if name else "check"
         lines.append(
             f"warning: {context}, the {check} fails: {reason}. This node gets no VIP until it"
-            " passes, unless it fails on all nodes; 'flip check' tries it again"
+            f" passes, unless it fails on all nodes; {retry} tries it again"
         )
     if any(system.checks for system in systems) and not lines:
         lines.append(f"  the check passes {context}")
@@ -144,7 +146,7 @@ def _service(config: Config) -> str | None:
 
 def _about_alerts(alert: Alert) -> Iterator[str]:
     if alert.mail:
-        server = _address(*alert.smtp)
+        server = endpoint_text(*alert.smtp)
         if problem := mail_problem(alert):
             yield (
                 f"warning: this host cannot send alerts through the mail server {server}:"
@@ -191,7 +193,3 @@ def _expect(reply: tuple[int, bytes], subject: str) -> None:
     code, text = reply
     if code not in (250, 251):
         raise smtplib.SMTPException(f"it refused {subject}: {code} {text.decode(errors='replace')}")
-
-
-def _address(host: str, port: int) -> str:
-    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"

@@ -84,17 +84,18 @@ def _json(value: Any) -> Any:
 
 def _http(http: Http) -> dict[str, Any]:
     tls = _fields(http.tls) if http.tls else {}
-    return _section(HTTP, _fields(http) | tls | {"listen": _endpoint(http.host, http.port)})
+    return _section(HTTP, _fields(http) | tls | {"listen": endpoint_text(http.host, http.port)})
 
 
 def _alert(alert: Alert) -> dict[str, Any]:
     values = _fields(alert)
-    values["smtp"] = _endpoint(*alert.smtp)
+    values["smtp"] = endpoint_text(*alert.smtp)
     values["from"] = alert.sender
     return _section(ALERT, values)
 
 
-def _endpoint(host: str, port: int) -> str:
+def endpoint_text(host: str, port: int) -> str:
+    """Return HOST:PORT as it is written in a file or a URL."""
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 

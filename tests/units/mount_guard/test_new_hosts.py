@@ -8,7 +8,7 @@ import sys
 
 from hamcrest import assert_that, contains_string, equal_to, none
 
-from flip.cli.installation import init, invitation, private_files
+from flip.cli.installation import init, init_trials, invitation, private_files
 from flip.config import paths
 from flip.hooks import units
 from flip.units.mount_guard import guard_files
@@ -42,6 +42,16 @@ class NewHostTests(GuardCase):
     def test_new_cluster_is_guarded(self):
         self.init()
         assert_that((self.guarded(), guard_files.choice()), equal_to(([MOUNT], True)))
+
+    def test_command_that_is_repeated_after_an_interruption_guards_too(self):
+        def interrupt(config):
+            raise KeyboardInterrupt
+
+        interruption = self.patch(init_trials, "try_programs", interrupt)
+        assert_that(self.flip("init", *NODES, f"--unit={MOUNT}"), equal_to(130))
+        interruption.restore()
+        self.init()
+        assert_that(self.guarded(), equal_to([MOUNT]))
 
     def test_init_keeps_an_earlier_choice(self):
         guard_files.remember(wanted=False)
