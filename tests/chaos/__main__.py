@@ -30,7 +30,7 @@ from tests.end_to_end.releases import LAST_RELEASE, installed_release
 from tests.network.namespaces import unavailable
 from tests.required import require
 
-JOBS_PER_CPU = 6  # a round mostly waits
+JOBS_PER_CPU = 3  # a round mostly waits; with 6, the nodes wait for a CPU a quarter of the time
 STAGGER = 2.0  # seconds between the starts of two rounds, which need the most CPU time
 
 
