@@ -602,14 +602,14 @@ class Detector:
         """Probe a member that peers suspect, or an unreachable one whose incarnation has risen.
 
         A running probe of an earlier incarnation is useless and is restarted. That happens at most
-        once per `timeout`, or a member that keeps raising its incarnation would never get a
-        verdict.
+        once per duration of the probe, which is longer on a slow node. Otherwise a member that
+        keeps raising its incarnation would never get a verdict, and this node never become ready.
         """
         running = self._probes.get(id)
         now = self._clock.seconds()
         if running is None or running.accused == self._roster[id].incarnation:
             self.probe_soon((id,))
-        elif now - self._restarted_at.get(id, -self._timeout) >= self._timeout:
+        elif now - self._restarted_at.get(id, -math.inf) >= running.duration:
             self._restarted_at[id] = now
             running.stop()  # `_ended` starts the next one
 

@@ -82,6 +82,7 @@ class Probe:
         self._nudged = False  # `nudge` has sent a ping since the last try
         self._verdict: Deferred[Verdict] = Deferred()
         self.began = clock.seconds()
+        self.duration = duration
         self._deadline = self.began + duration
         self._try_interval = duration / TRIES
         self._slot = 0  # the multiple of `_try_interval` for which the timer is set

@@ -94,6 +94,29 @@ class StallTests(ClusterTestCase):
             assert_that(took, less_than(0.02), f"seed {seed}")
 
     @sampled(range(10))
+    def test_slow_node_becomes_ready_although_a_distant_peer_keeps_refuting(self, seeds) -> None:
+        """Only n1 reaches n0, and a slow helper relays no probes. So n0 gets vote after vote."""
+        description = larger(5, 4)
+        description["servers"]["n0"]["systems"] = []  # a quorum votes it down while it runs
+        for seed in seeds:
+            world = self.cluster(description, seed)
+            world.start()
+            world.run(SETTLING)
+            helper, slow = (world[id].running_node.parts.membership for id in ("n1", "n4"))
+            world.cut(["n0"], ["n2", "n3", "n4"])
+            world["n4"].freeze()
+            world.run(3)
+            for _ in range(3):
+                helper.health.late(0.2)
+                slow.health.late(0.2)
+            world["n4"].thaw()
+            for _ in range(20):  # seconds for three probes of 6 s, and one timeout
+                world.run(1)
+                helper.health.late(0.2)
+                slow.health.late(0.2)
+            assert_that(slow.ready, f"seed {seed}")
+
+    @sampled(range(10))
     def test_stall_shorter_than_the_probe_timeout_is_not_a_failure(self, seeds) -> None:
         for seed in seeds:
             world = self.example_cluster(seed)
