@@ -94,6 +94,9 @@ SHUT_DOWN = Procedure(
     ("poweroff", "flip disable service", "poweroff", "flip enable service"),
 )
 UPGRADE = Procedure(MAINTENANCE, "Upgrade flip", ("apt install", "health"))
+DOWNGRADE_TO_LAST = Procedure(
+    "operations/upgrading.md", "Downgrade to 0.3.0", ("apt install", "health")
+)
 DOWNGRADE = Procedure(
     "operations/upgrading.md",
     "Downgrade to 0.2.0",

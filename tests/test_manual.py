@@ -36,7 +36,8 @@ def _source(*names):
 class ManualTests(SynchronousTestCase):
     def test_every_procedure_has_its_heading_its_commands_and_a_scenario(self):
         scenarios = _source(
-            "procedures.py", "servers.py", "migration.py", "shutdowns.py", "upgrades.py"
+            *("procedures.py", "servers.py", "migration.py", "shutdowns.py"),
+            *("upgrades.py", "last_release.py"),
         )
         for procedure in PROCEDURES.values():
             assert_that(procedure.commands(), has_length(len(procedure.steps)))

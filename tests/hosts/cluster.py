@@ -63,11 +63,11 @@ class ClusterCase(SynchronousTestCase):
         self.wait_until_healthy()
         return [INSTALL, *commands, ENABLE]
 
-    def initialize(self):
+    def initialize(self, *options):
         """Run ``flip init`` on all hosts, and return the commands of the first and the others."""
         first, *others = self.hosts
         nodes = [f"--node {host}={host.address}" for host in self.hosts]
-        init = " ".join(["flip init", *nodes, *(f"--vip {vip}" for vip in VIPS)])
+        init = " ".join(["flip init", *nodes, *(f"--vip {vip}" for vip in VIPS), *options])
         (line,) = re.findall(r"^\s*(flip init .*)$", first.run(init), re.M)
         for host in others:
             host.run(line)

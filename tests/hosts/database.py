@@ -141,7 +141,8 @@ class DatabaseCase(ClusterCase):
         """Follow the recipe, and start the client. Any `trees` must have PostgreSQL."""
         self.boot(3, [] if trees else ["postgresql", *self.more_packages], trees)
         (script,) = guide("Prepare each host")
-        self.prepare_hosts(script.replace(DISK, self.add_disk()) + TRUST)
+        self.preparation = script.replace(DISK, self.add_disk()) + TRUST
+        self.prepare_hosts(self.preparation)
         self.watchdogs = {host: self.add_watchdog(host) for host in self.hosts if fenced}
         self.observer = Observer(self)
         first, *others = self.hosts

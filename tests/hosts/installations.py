@@ -1,4 +1,4 @@
-"""Each way to install flip gives hosts that need no checkout, and that fail a VIP over."""
+"""Each way to install flip gives hosts that need no checkout, and that fail over and alert."""
 
 import shutil
 
@@ -8,7 +8,9 @@ from flip.version import NEXT, RELEASED
 from tests.hosts import pip_install
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import ROOT, output
+from tests.hosts.relay import MailRelay
 from tests.hosts.traffic import Pings
+from tests.waiting import wait_until
 
 PIP_PACKAGES = ("git", "python3-venv")
 # Debian 12's pip rejects a requirement whose URL has no host.
@@ -22,7 +24,8 @@ class InstallationTests(ClusterCase):
         """Create the cluster, and cut the power of the first VIP's owner."""
         version = self.hosts[0].run("flip version")
         assert_that(version, contains_string(f"flip {NEXT} (" if RELEASED else "+g"))
-        self.initialize()
+        relay = MailRelay(self.network)
+        self.initialize("--alert ops@example.org", f"--smtp {relay.host.address}")
         self.everywhere(ENABLE)
         self.wait_until_healthy()
         (owner,) = self.holders(VIPS[0])
@@ -32,6 +35,8 @@ class InstallationTests(ClusterCase):
         pings.stop()
         report(f"{version}; power lost: {pings}")
         assert_that([self.network.reaches(vip) for vip in VIPS], equal_to([True] * len(VIPS)))
+        wait_until(lambda: f"{owner} is down" in "".join(relay.subjects()), "a mail says so")
+        report(relay.subjects())
 
     def test_wheel(self):
         self.boot(2, PIP_PACKAGES)

@@ -5,6 +5,7 @@ from email import message_from_bytes, policy
 from tests.hosts.machines import Host, derive_tree
 
 NUMBER = 25
+ALERT = {"mail": "ops@example.org", "smtp": f"192.0.2.{NUMBER}"}  # the setting that uses the relay
 SET_UP = """
 useradd --create-home ops
 postconf -e inet_interfaces=all inet_protocols=ipv4 mynetworks=192.0.2.0/24 \
