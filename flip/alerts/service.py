@@ -59,6 +59,7 @@ class AlertService:
         self._timers = Timers(node.clock)
         self._channels: dict[str, AlertChannel] = {}  # by the hash of the destination
         self._setting = b""
+        self._has_crashed = False
         self._verdicts = VerdictCache()
         self._changed_at: float | None = None  # the first change that has not been reviewed
         self._left_at: dict[str, float] = {}
@@ -98,6 +99,7 @@ class AlertService:
 
     def note_crash(self) -> None:
         """Report that the previous run has crashed, unless a peer does."""
+        self._has_crashed = True
         self._note_failure(crash_of(self._node.config.id))
 
     def stop(self) -> None:
@@ -223,7 +225,9 @@ class AlertService:
         began = now if self._changed_at is None else max(self._changed_at, now - LONGEST_DELAY)
         self._changed_at = None
         document = status(self._node, self._verdicts)
-        survey = ProblemSurvey(self._node, document, peers, self.awaits_quorum_until)
+        survey = ProblemSurvey(
+            self._node, document, peers, self.awaits_quorum_until, has_crashed=self._has_crashed
+        )
         findings = [*survey.findings(), *extra]
         # A destination that is down for all nodes learns that from the report that reaches it.
         if_failing = [finding for finding in findings if finding.code != AlarmCode.ALERT_FAILED]

@@ -86,6 +86,7 @@ class ProblemSurvey:
 
     :param awaits_quorum_until: for a cleanly started node that has never had quorum, the time from
         which that is news.
+    :param has_crashed: whether the node's previous run has crashed.
     """
 
     def __init__(
@@ -94,12 +95,15 @@ class ProblemSurvey:
         status: NodeStatus,
         peers: AlertPeers,
         awaits_quorum_until: float | None,
+        *,
+        has_crashed: bool = False,
     ) -> None:
         self._node = node
         self._me = node.config.id
         self._status = status
         self._peers = peers
         self._awaits_quorum_until = awaits_quorum_until
+        self._has_crashed = has_crashed
         self._alarms = {
             (alarm["code"], alarm["subject"]): alarm for alarm in status["active_alarms"]
         }
@@ -209,9 +213,13 @@ class ProblemSurvey:
         member = self._status["members"].get(id)
         is_overdue = any((code, id) in self._alarms for code in ABSENCES)
         is_planned = member is None or member["status"] in (None, "left")
+        is_unseen = member is not None and member["status"] is None
+        is_recovering = self._has_crashed and self._status["uptime"] < PLANNED_WORK
         patience: float | None = PROMPT
         if is_removed_node(self._node):  # so its peers ignore it
             patience = None
+        elif is_unseen and is_recovering and not is_overdue:
+            patience = TRANSITION  # it has probably failed together with this node
         elif is_planned and not is_overdue:
             patience = PLANNED_WORK
         elif finding.code == AlarmCode.NODE_UNREACHABLE:

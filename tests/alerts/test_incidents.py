@@ -7,12 +7,15 @@ from hamcrest import (
     equal_to,
     has_item,
     has_properties,
+    is_not,
     less_than,
     starts_with,
     string_contains_in_order,
 )
 
 from flip.alarms import AlarmCode
+from flip.simulation.faults.fault import schedule_faults
+from flip.simulation.faults.language import read
 from tests.alerts.case import AFTERMATH, AlertCase, codes
 from tests.cluster.case import CHECK, larger
 from tests.cluster.service_case import PROVIDER, VIP, described
@@ -54,6 +57,28 @@ class CrashTests(AlertCase):
         self.inject("kill n0", 1, then=AFTERMATH)
         (report,) = self.expect_severities("ok")
         assert_that(codes(report.ended), equal_to(["node-down"]))
+
+    def lose_all_power(self, file, **outages):
+        """Cut each host's power for some seconds; only the last return may bring an OK."""
+        self.start(file)
+        now = self.world.now
+        for id, seconds in outages.items():
+            schedule_faults(self.world, [read(f"reboot {id}@{now + 0.01:.2f}-{now + seconds:.2f}")])
+        last = max(outages, key=outages.get)
+        self.world.run(outages[last] - 1)
+        assert_that([report.severity for report in self.reports()], is_not(has_item("ok")))
+        assert_that(self.reports()[-1].body, contains_string(f"Problems:\n  {last} is down"))
+        self.world.run(AFTERMATH)
+        assert_that(self.reports()[-1], has_properties(severity="ok"))
+
+    def test_host_that_does_not_return_from_a_power_cut_prevents_an_all_clear(self):
+        self.lose_all_power("checked", n0=5, n1=5, n2=60)
+
+    def test_missing_host_prevents_an_all_clear_from_the_node_that_restores_quorum(self):
+        self.lose_all_power("checked", n2=5, n0=65, n1=120)
+
+    def test_host_of_a_pair_that_does_not_return_prevents_an_all_clear(self):
+        self.lose_all_power("pair", b=5, a=60)
 
     def test_only_node_reports_its_own_crash(self):
         self.start(larger(1, 1))
