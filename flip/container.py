@@ -87,8 +87,9 @@ class Remedy(enum.Enum):
         f'Remove "units", or {USE_PACKAGE}',
     )
     WATCHDOG = (
-        ", or the service's sandbox hides it; load a watchdog driver at every boot, for example"
-        " with a unit that runs 'modprobe softdog', or set watchdog_device",
+        ", or the service's sandbox hides it; run 'flip allow' and restart the service. If the host"
+        " lacks it, load a watchdog driver at every boot, for example with a unit that runs"
+        " 'modprobe softdog', or set watchdog_device",
         f" in this container; {USE_PACKAGE}",
     )
 

@@ -105,6 +105,10 @@ class JoinTests(CommandCase):
         assert_that(self.join(invitation.write(CONTENT | {"servers": servers})), equal_to(0))
         assert_that(self.out.getvalue(), contains_string("port 2300"))
 
+    def test_join_names_the_permissions_that_units_need(self) -> None:
+        assert_that(self.join(invitation.write(CONTENT)), equal_to(0))
+        assert_that(self.out.getvalue(), contains_string("'flip allow'"))
+
     def test_stored_revision_with_an_outdated_key_is_discarded(self) -> None:
         """A node that missed a key rotation could not otherwise reach its peers."""
         state = Path(mkdtemp())  # socket paths are limited in length

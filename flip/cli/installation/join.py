@@ -19,11 +19,16 @@ from flip.config import paths
 from flip.config.loading import load
 from flip.config.sections import key_file
 from flip.config.values import Problem
-from flip.container import Remedy
+from flip.container import Remedy, in_container
 from flip.errors import ConfigError, FlipError
 
 FAILED = 1
 NAMING_FILES = ("notify", "http", "hook_dir")  # the settings that need files on this host
+# An invitation has no systems, so this command cannot tell.
+PERMISSIONS_ADVICE = (
+    "If this node is to run units, or has a fence or script users, then run 'flip allow'.\n"
+    "It cannot take those systems over before that."
+)
 
 
 def add(subparsers: Any) -> None:
@@ -99,6 +104,8 @@ def run(args: argparse.Namespace) -> int:
         )
         return FAILED
     print(f"\n{start_advice(path)}")
+    if not in_container():
+        print(f"\n{PERMISSIONS_ADVICE}")
     return 0
 
 
