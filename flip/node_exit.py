@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 
 from msgspec import Raw
 from twisted.internet.defer import Deferred
@@ -15,6 +16,7 @@ from flip.reconciler.exits.restart import GracefulRestart
 from flip.reconciler.exits.shutdown import RetryPolicy, Shutdown
 from flip.reconciler.exits.voter_exit import VoterExit
 from flip.reconciler.restart_ticket import RestartTicket
+from flip.wire.eligibility import ExclusionCause
 
 
 class NodeExit:
@@ -58,7 +60,7 @@ class NodeExit:
     async def _hand_over(self) -> RestartTicket | None:
         """Release everything and leave. If the process restarts, keep only the memories."""
         parts = self._parts
-        held = list(parts.reconciler.claims())
+        held = self._held_until_stop()
         voter_exit = None
         if not self._restart.stage.replaces:  # the process exits
             self._restart.cancel()
@@ -68,6 +70,12 @@ class NodeExit:
             return RestartTicket(deadline=0.0, memories=self._memories())
         await self._report_exit(held)
         return None
+
+    def _held_until_stop(self) -> list[str]:
+        """Return the systems with claims, and those that an early handover may have released."""
+        reconciler = self._parts.reconciler
+        is_excluded = partial(reconciler.eligibility.has, ExclusionCause.STOPPING)
+        return [*reconciler.claims(), *filter(is_excluded, reconciler.systems)]
 
     async def _keep_resources(self, deadline: float) -> RestartTicket:
         """Return the ticket with which the next run adopts the resources until `deadline`."""

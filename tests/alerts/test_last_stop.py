@@ -1,9 +1,10 @@
 """A node that leaves resources without an owner says so before it exits."""
 
-from hamcrest import assert_that, contains_string, equal_to, has_properties, less_than
+from hamcrest import assert_that, contains_string, empty, equal_to, has_properties, less_than
 
 from tests.alerts.case import AFTERMATH, MAIL, AlertCase
 from tests.cluster.service_case import VIP
+from tests.control.requests import ask
 
 
 class LastStopTests(AlertCase):
@@ -33,6 +34,23 @@ class LastStopTests(AlertCase):
                 self.world.run(gap)
             self.world.run(10)
             self.expect_severities("critical")
+
+    def test_vip_that_an_early_handover_has_dropped_is_reported(self):
+        """With n2 down, neither node has quorum at its exit, and n1 never has the VIP."""
+        self.start()
+        self.inject("reboot n2", then=30)
+        owner, peer = self.world["n0"], self.world["n1"]
+        ask(self.world, "n0", "hand-over", host=True, waited=0.0)
+        self.world.run_until(lambda: not owner.held(), 5)
+        owner.freeze()  # so that it cannot take the VIP back before it loses quorum
+        peer.leave()
+        self.world.run(1)
+        owner.thaw()
+        self.world.run(0.5)
+        assert_that(owner.held() | peer.held(), empty())
+        owner.leave()
+        self.world.run(10)
+        self.expect_severities("warning", "critical")
 
     def test_owner_reports_that_too_few_voters_remain(self):
         self.start("exclusive vip")
