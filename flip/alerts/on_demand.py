@@ -22,11 +22,13 @@ class AlertsMemory(Memory, frozen=True):
     """What a restart must keep besides the state database.
 
     :ivar awaits_quorum_until: see `flip.alerts.survey.ProblemSurvey`.
+    :ivar recovers_until: the same.
     """
 
     lasting: ClassVar[bool] = True
 
     awaits_quorum_until: float | None = None
+    recovers_until: float | None = None
 
 
 class OnDemandAlerts:
@@ -59,10 +61,12 @@ class OnDemandAlerts:
         service = self._load()
         if self._is_restart:
             service.awaits_quorum_until = self._inherited.awaits_quorum_until
+            service.recovers_until = self._inherited.recovers_until
             return
         service.note_downtime()
         if previous_run_crashed(node.journal, node.config.id):
             service.note_crash()
+            service.recovers_until = node.started + PLANNED_WORK
         else:
             service.awaits_quorum_until = node.started + PLANNED_WORK
 
@@ -89,10 +93,12 @@ class OnDemandAlerts:
 
     def memory(self) -> AlertsMemory:
         """Return the current state."""
-        return AlertsMemory(None if self._service is None else self._service.awaits_quorum_until)
+        if self._service is None:
+            return AlertsMemory()
+        return AlertsMemory(self._service.awaits_quorum_until, self._service.recovers_until)
 
     def resume(self, memory: AlertsMemory) -> None:
-        """Continue the previous run's wait for quorum."""
+        """Continue the previous run's waits."""
         self._inherited = memory
 
     def _load(self) -> AlertService:

@@ -50,16 +50,17 @@ class AlertService:
 
     :param wall: returns Unix time.
     :ivar awaits_quorum_until: see `ProblemSurvey`.
+    :ivar recovers_until: the same.
     """
 
     def __init__(self, node: NodeParts, wall: Callable[[], float]) -> None:
         self.awaits_quorum_until: float | None = None
+        self.recovers_until: float | None = None
         self._node = node
         self._wall = wall
         self._timers = Timers(node.clock)
         self._channels: dict[str, AlertChannel] = {}  # by the hash of the destination
         self._setting = b""
-        self._has_crashed = False
         self._verdicts = VerdictCache()
         self._changed_at: float | None = None  # the first change that has not been reviewed
         self._left_at: dict[str, float] = {}
@@ -99,7 +100,6 @@ class AlertService:
 
     def note_crash(self) -> None:
         """Report that the previous run has crashed, unless a peer does."""
-        self._has_crashed = True
         self._note_failure(crash_of(self._node.config.id))
 
     def stop(self) -> None:
@@ -226,7 +226,7 @@ class AlertService:
         self._changed_at = None
         document = status(self._node, self._verdicts)
         survey = ProblemSurvey(
-            self._node, document, peers, self.awaits_quorum_until, has_crashed=self._has_crashed
+            self._node, document, peers, self.awaits_quorum_until, self.recovers_until
         )
         findings = [*survey.findings(), *extra]
         # A destination that is down for all nodes learns that from the report that reaches it.

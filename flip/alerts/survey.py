@@ -86,7 +86,8 @@ class ProblemSurvey:
 
     :param awaits_quorum_until: for a cleanly started node that has never had quorum, the time from
         which that is news.
-    :param has_crashed: whether the node's previous run has crashed.
+    :param recovers_until: after a crash, the time until which a peer that this node has not seen
+        counts as failed with it, rather than as awaited.
     """
 
     def __init__(
@@ -95,15 +96,14 @@ class ProblemSurvey:
         status: NodeStatus,
         peers: AlertPeers,
         awaits_quorum_until: float | None,
-        *,
-        has_crashed: bool = False,
+        recovers_until: float | None = None,
     ) -> None:
         self._node = node
         self._me = node.config.id
         self._status = status
         self._peers = peers
         self._awaits_quorum_until = awaits_quorum_until
-        self._has_crashed = has_crashed
+        self._is_recovering = recovers_until is not None and node.clock.seconds() < recovers_until
         self._alarms = {
             (alarm["code"], alarm["subject"]): alarm for alarm in status["active_alarms"]
         }
@@ -214,12 +214,11 @@ class ProblemSurvey:
         is_overdue = any((code, id) in self._alarms for code in ABSENCES)
         is_planned = member is None or member["status"] in (None, "left")
         is_unseen = member is not None and member["status"] is None
-        is_recovering = self._has_crashed and self._status["uptime"] < PLANNED_WORK
         patience: float | None = PROMPT
         if is_removed_node(self._node):  # so its peers ignore it
             patience = None
-        elif is_unseen and is_recovering and not is_overdue:
-            patience = TRANSITION  # it has probably failed together with this node
+        elif is_unseen and self._is_recovering and not is_overdue:
+            patience = TRANSITION
         elif is_planned and not is_overdue:
             patience = PLANNED_WORK
         elif finding.code == AlarmCode.NODE_UNREACHABLE:

@@ -80,6 +80,15 @@ class CrashTests(AlertCase):
     def test_host_of_a_pair_that_does_not_return_prevents_an_all_clear(self):
         self.lose_all_power("pair", b=5, a=60)
 
+    def test_restart_after_a_power_cut_keeps_the_missing_host_in_the_report(self):
+        self.start()
+        now = self.world.now
+        schedule_faults(self.world, [read(f"reboot n0,n1@{now + 0.01:.2f}-{now + 5:.2f}")])
+        self.inject("reboot n2", then=8)
+        self.inject("upgrade n0", then=2)
+        self.inject("upgrade n1", then=40)
+        assert_that({report.severity for report in self.reports()}, equal_to({"warning"}))
+
     def test_only_node_reports_its_own_crash(self):
         self.start(larger(1, 1))
         self.inject("kill n0", 1, then=15)
