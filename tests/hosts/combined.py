@@ -160,6 +160,7 @@ class DatabaseTests(GuardedCase):
 
     def replace(self, dead, inviter):
         """Boot an empty host with the address of a dead one, and add it as the manual says."""
+        self.hosts.remove(dead)  # or the observer would find the new host under its name
         self.watchdogs.pop(dead).close()
         for directory in (dead.disk, self.network.shared / dead.name):
             shutil.rmtree(directory)
@@ -168,7 +169,7 @@ class DatabaseTests(GuardedCase):
         new.wait_until_booted()
         new.run(self.preparation.replace("./flip-ha_*.deb", "/mnt/flip-ha.deb"))
         # Only now is it observed, because the package starts a database of its own.
-        self.hosts[self.hosts.index(dead)] = new
+        self.hosts.insert(dead.number - 1, new)
         self.watchdogs[new] = self.add_watchdog(new)
         line = inviter.run(f"flip invite {new} --local-settings 2> /dev/null")
         new.run(f"echo {line} | flip join; systemctl enable --now flip; flip config --save")
