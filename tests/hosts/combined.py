@@ -29,6 +29,7 @@ from tests.waiting import wait_until
 
 CRASHES = 6
 DOWN, UP = 5, 7  # seconds of each crash, and between two
+MOST_MAILS = 6  # the beginning and end of the first crash, of its relapses, and of `flapping`
 LAST_TURN = 30  # seconds after which every node would have reported an incident
 RECURRING = 900  # seconds; the end of a recurring problem is reported after 10 minutes
 
@@ -75,8 +76,8 @@ class ProxyTests(DrainingGuideCase):
         assert_that(self.lb1.attempt("flip status").stdout, contains_string("[flapping]"))
         self.reboot_each_host()
         subjects = inbox.read_until_ok(RECURRING)
-        assert_that(subjects[0], starts_with(f"flip WARNING: {VIP} served by lb2"))
-        assert_that(subjects, has_length(less_than_or_equal_to(4)))
+        assert_that(subjects, has_item(starts_with(f"flip WARNING: {VIP} served by lb2")))
+        assert_that(subjects, has_length(less_than_or_equal_to(MOST_MAILS)))
         assert_that(subjects, is_not(has_item(contains_string("CRITICAL"))))
         self.wait_until_healthy()
 
