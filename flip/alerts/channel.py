@@ -20,6 +20,7 @@ from flip.log import Logger
 
 TIMEOUT = 25.0  # seconds for one attempt; the next one must still find a problem that lasts 30 s
 STALLED = 5.0  # seconds after which peers no longer count on an attempt
+SETTLING = 0.5  # seconds for which a due report waits for a critical state that has just begun
 FIRST_RETRY = 5.0  # seconds
 RETRY = 25.0  # the most seconds between the first `EAGER_ATTEMPTS`
 EAGER_ATTEMPTS = 20
@@ -69,6 +70,12 @@ class AlertChannel:
         """Return when the next attempt is due, given the seconds until this node's turn."""
         if self._attempt is not None:
             return math.inf
+        deadline = self._deadline(turn)
+        # A failover passes through a critical state, which a report of something else would list.
+        settled = self.ledger.last_critical_discovery() + SETTLING
+        return max(deadline, min(settled, deadline + SETTLING))
+
+    def _deadline(self, turn: float) -> float:
         deadlines = self.ledger.deadlines(turn)
         if self.error is None:
             return min(deadlines)

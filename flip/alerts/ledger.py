@@ -39,6 +39,7 @@ class ProblemHistory:
 
     :ivar seen: when it was last present.
     :ivar since: when its present occurrence began; None while it is absent.
+    :ivar found: when a survey first had that occurrence, which can be seconds after `since`.
     :ivar ripe: when that occurrence is news; None if it never is.
     :ivar owed: when its first report was or will be due, even if it is absent by then.
     :ivar is_told: whether any node has reported its present occurrence.
@@ -66,6 +67,7 @@ class ProblemHistory:
     was_cut_off: bool = False
     marks: frozenset[Mark] = frozenset()
     marks_changed: float = -math.inf
+    found: float = -math.inf
 
     @property
     def is_present(self) -> bool:
@@ -98,6 +100,7 @@ class ProblemHistory:
         before = self.finding.patience
         if self.since is None:
             self.since = began
+            self.found = now
             if self.is_open and self.openings > 1:  # it is back for at least the third time
                 self.openings += 1
         if finding.patience is None:
@@ -295,12 +298,18 @@ class AlertLedger:
 
     def next_critical_news(self) -> float:
         """Return when a critical problem is owed from then on, if it is still present."""
-        unowed = (
-            entry
-            for key, entry in self.entries.items()
-            if key.is_critical and not entry.is_open and entry.owed is None
-        )
+        unowed = self._unowed_critical()
         return min((entry.ripe for entry in unowed if entry.ripe is not None), default=math.inf)
+
+    def last_critical_discovery(self) -> float:
+        """Return when a critical problem was last found that is present, but not news yet."""
+        times = (entry.found for entry in self._unowed_critical() if entry.is_present)
+        return max(times, default=-math.inf)
+
+    def _unowed_critical(self) -> Iterator[ProblemHistory]:
+        for key, entry in self.entries.items():
+            if key.is_critical and not entry.is_open and entry.owed is None:
+                yield entry
 
     def deadlines(self, turn: float) -> Iterator[float]:
         """Yield the times at which a report is due, given the seconds until this node's turn."""

@@ -18,6 +18,7 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.faults.language import read
 from tests.alerts.case import AFTERMATH, AlertCase, codes
 from tests.cluster.case import CHECK, larger
+from tests.cluster.log_case import HOOKS
 from tests.cluster.service_case import PROVIDER, VIP, described
 
 
@@ -147,6 +148,14 @@ class FailureTests(AlertCase):
         self.inject("fail-check n0", 3, then=AFTERMATH)
         (report,) = self.expect_severities("ok")
         assert_that(report.body, contains_string("moved from n0 to n1"))
+
+    def test_report_that_is_due_during_the_next_failover_is_not_critical(self):
+        """The checks and the report keep time, so a relapse after 10 s meets it exactly."""
+        self.start(described(**HOOKS, check=CHECK))
+        self.inject("fail-check n0", 4, then=6)
+        self.inject("fail-check n0", then=10)
+        (report,) = self.expect_severities("warning")
+        assert_that(report.subject, contains_string("served by n1"))
 
     def test_check_with_a_penalty_is_reported(self):
         self.start(described(**PROVIDER, check=[CHECK | {"name": "cache", "penalty": 5}]))
