@@ -410,6 +410,7 @@ def _time(lab: Lab, host: str, event: str) -> None:
 def _grow(lab: Lab) -> None:
     lab.do(commands.add_server, lab.cluster.spare)
     lab.await_outcome()
+    lab.pause(STEADY)  # the voters may change one lease after the last revision of the join
 
 
 def _disable(lab: Lab, hosts: Sequence[str]) -> None:
