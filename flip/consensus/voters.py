@@ -61,7 +61,9 @@ def blockers(
         elif len(behind) > spare:
             wait = math.inf
         if wait > 0:
-            when = "once all nodes run the last change" if wait == math.inf else f"in {wait:.0f} s"
+            when = "once all nodes run the last change"
+            if wait < math.inf:
+                when = f"in {math.ceil(wait)} s"
             yield PendingLease(
                 path, f"leases granted by earlier voters may still be valid; try again {when}"
             )
