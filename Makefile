@@ -190,7 +190,7 @@ seeds-from-1000000 seeds-from-2000000 seeds-from-3000000 seeds-from-4000000 seed
 seeds-from-5000000 seeds-from-6000000 seeds-from-7000000: DIVISOR = 2
 seeds-from-8000000: DIVISOR = 3
 
-chaos: $(STAMP)  ## the guarantees, in ROUNDS of faults on real nodes from SEED, JOBS at a time; SERVICES=1 for only disable, shutdowns and vip_first (root; 42 play every story, in about 7 minutes)
+chaos: $(STAMP)  ## the guarantees, in ROUNDS of faults on real nodes from SEED, JOBS at a time; SERVICES=1 for only disable, shutdowns and vip_first (root; 42 play every story, in about 8 minutes)
 	PYTHONPATH=. $(BIN)/python -m tests.chaos --rounds $(ROUNDS) --seed $(SEED) $(JOBS:%=--jobs %) $(PLANT:%=--plant %) $(if $(filter-out 0,$(DRAINING)),--draining) $(if $(filter-out 0,$(SERVICES)),--services)
 
 fuzz: $(STAMP)   ## damaged files through `flip import`, for FUZZ_SECONDS
