@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
 
 from msgspec import Raw
 from twisted.internet.defer import Deferred
@@ -16,7 +15,6 @@ from flip.reconciler.exits.restart import GracefulRestart
 from flip.reconciler.exits.shutdown import RetryPolicy, Shutdown
 from flip.reconciler.exits.voter_exit import VoterExit
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.wire.eligibility import ExclusionCause
 
 
 class NodeExit:
@@ -74,8 +72,8 @@ class NodeExit:
     def _held_until_stop(self) -> list[str]:
         """Return the systems with claims, and those that an early handover may have released."""
         reconciler = self._parts.reconciler
-        is_excluded = partial(reconciler.eligibility.has, ExclusionCause.STOPPING)
-        return [*reconciler.claims(), *filter(is_excluded, reconciler.systems)]
+        handed_over = filter(reconciler.eligibility.is_about_to_stop, reconciler.systems)
+        return [*reconciler.claims(), *handed_over]
 
     async def _keep_resources(self, deadline: float) -> RestartTicket:
         """Return the ticket with which the next run adopts the resources until `deadline`."""

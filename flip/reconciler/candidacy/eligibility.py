@@ -130,7 +130,11 @@ class Eligibility:
 
     def is_in_maintenance(self, system: str) -> bool:
         """Return whether this node is drained or about to stop, which explains a failing check."""
-        return self.has(ExclusionCause.DRAINED, system) or self.has(ExclusionCause.STOPPING, system)
+        return self.has(ExclusionCause.DRAINED, system) or self.is_about_to_stop(system)
+
+    def is_about_to_stop(self, system: str) -> bool:
+        """Return whether the handover before a stop has excluded this node."""
+        return self.has(ExclusionCause.STOPPING, system)
 
     def _causes(self, system: str) -> set[ExclusionCause]:
         return {exclusion.cause for exclusion in self._exclusions_from(system)}
