@@ -22,7 +22,7 @@ COVERAGE_PACKAGES ?= flip
 TEST_ENV := PYTHONHASHSEED=0 PYTHONPATH=.
 TOP ?= 20
 # HTTP, and the other code that relies on details of a library.
-LOWEST_TESTS ?= tests.web tests.checks tests.wire tests.config tests.cli
+LOWEST_TESTS ?= tests.control.web tests.reconciler.checks tests.cluster.wire tests.config tests.cli
 LOWEST_PROCESS_TESTS ?= tests.end_to_end.test_http tests.process tests.units.test_crashes
 HOSTS_TESTS ?= tests.hosts.scenarios tests.hosts.foreground tests.hosts.installations tests.hosts.upgrades tests.hosts.last_release tests.hosts.migration tests.hosts.procedures tests.hosts.servers tests.hosts.quick_start tests.hosts.proxy tests.hosts.proxy_draining tests.hosts.reboots tests.hosts.dns tests.hosts.gateway tests.hosts.scripts tests.hosts.units tests.hosts.unit_jobs tests.hosts.unit_hazards tests.hosts.services tests.hosts.database_hangs tests.hosts.shutdowns tests.hosts.guarded_mounts tests.hosts.combined tests.hosts.database_upgrades tests.hosts.failback tests.hosts.firewalld tests.hosts.draining tests.hosts.older_systemd tests.hosts.ansible
 # A command that runs its arguments in a virtual machine with the kernel to test.
@@ -30,7 +30,7 @@ KERNEL_WRAPPER ?=
 ENGINE ?= $(if $(shell command -v docker),docker,podman)
 TEST_ENGINES ?= docker podman
 IMAGE ?= flip
-IMAGE_VERSION ?= $(shell $(PYTHON) -c 'from flip.version import version; print(version())')
+IMAGE_VERSION ?= $(shell $(PYTHON) -c 'from flip.base.version import version; print(version())')
 COUNT ?= 10000
 SEED_RANGES := seeds-from-0 $(foreach million,1 2 3 4 5 6 7 8 9 10 11 12,seeds-from-$(million)000000)
 RUNS ?= 4
@@ -183,7 +183,7 @@ schedules: $(SEED_RANGES)  ## 10,000 random schedules of faults, or COUNT of the
 
 # One target per range of seeds, so that `make --jobs` can use the CPUs that a short range leaves.
 $(SEED_RANGES): seeds-from-%: $(STAMP)
-	$(BIN)/python -m flip.simulation.schedules --count $$(($(COUNT) / $(DIVISOR))) --first $*
+	PYTHONPATH=. $(BIN)/python -m tests.campaign --count $$(($(COUNT) / $(DIVISOR))) --first $*
 
 seeds-from-0: DIVISOR = 1
 seeds-from-1000000 seeds-from-2000000 seeds-from-3000000 seeds-from-4000000 seeds-from-9000000 seeds-from-10000000 seeds-from-11000000 seeds-from-12000000: DIVISOR = 10
@@ -194,10 +194,10 @@ chaos: $(STAMP)  ## the guarantees, in ROUNDS of faults on real nodes from SEED,
 	PYTHONPATH=. $(BIN)/python -m tests.chaos --rounds $(ROUNDS) --seed $(SEED) $(JOBS:%=--jobs %) $(PLANT:%=--plant %) $(if $(filter-out 0,$(DRAINING)),--draining) $(if $(filter-out 0,$(SERVICES)),--services)
 
 fuzz: $(STAMP)   ## damaged files through `flip import`, for FUZZ_SECONDS
-	PYTHONPATH=. $(BIN)/python -m tests.importer.fuzz --seconds $(FUZZ_SECONDS)
+	PYTHONPATH=. $(BIN)/python -m tests.migration.importer.fuzz --seconds $(FUZZ_SECONDS)
 
 quiet: $(STAMP)  ## no member is ever down under 20 % loss: a sample, or RUNS per size
-	$(BIN)/python -m flip.simulation.bounds quiet --runs $(RUNS)
+	PYTHONPATH=. $(BIN)/python -m tests.campaign.bounds quiet --runs $(RUNS)
 
 models: $(STAMP) ## the protocols in a model checker (apt install spin gcc)
 	PYTHONPATH=. $(BIN)/python -m models.check

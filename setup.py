@@ -16,7 +16,7 @@ from setuptools.command.build_py import build_py
 ROOT = Path(__file__).parent
 # A build frontend leaves the sources off the path. This module needs only the standard library.
 sys.path.insert(0, str(ROOT))
-find_version = run_path(str(ROOT / "flip" / "version.py"))["find"]
+find_version = run_path(str(ROOT / "flip" / "base" / "version.py"))["find"]
 # The systemd units, examples and manual, for users who install a wheel. Paths must be relative.
 # They keep the layout of the sources, and include every file that the manual links to.
 PATTERNS = ("etc/**/*", "docs/**/*", "*.md", "models/*.md", "LICENSE")
@@ -70,7 +70,7 @@ setup(
     package_data={
         "flip": ["py.typed"],
         "flip.hooks": ["ip_up", "ip_down", "_units"],
-        "flip.web": ["page/*"],
+        "flip.control.web": ["page/*"],
     },
     data_files=[(str("share/flip" / file.parent), [str(file)]) for file in sorted(SHARED)],
     install_requires=[

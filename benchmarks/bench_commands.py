@@ -21,9 +21,9 @@ from resource import RUSAGE_CHILDREN, getrusage
 from typing import NamedTuple
 
 import flip
+from flip.cli.demo.cluster import environment
+from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from flip.control.socket_discovery import VARIABLE
-from flip.demo.cluster import environment
-from flip.demo.scenario import ALL_ACTIVE, IDS
 from tests.end_to_end.cluster import Cluster
 from tests.launcher import BIN
 

@@ -27,10 +27,19 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import ProcessProtocol
 
+from flip.cluster.membership.service import Membership
+from flip.cluster.wire.messages import (
+    Ack,
+    Gossip,
+    Ping,
+    Record,
+    Status,
+    Update,
+    decode_datagram,
+    encode,
+)
+from flip.cluster.wire.seal import Seal, Transport
 from flip.config import Config, load
-from flip.membership.service import Membership
-from flip.wire.messages import Ack, Gossip, Ping, Record, Status, Update, decode_datagram, encode
-from flip.wire.seal import Seal, Transport
 
 TARGET = 20_000  # answers per second of one core
 PINGS = 20_000

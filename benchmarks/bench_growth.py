@@ -30,8 +30,8 @@ import time
 from collections import Counter
 from typing import Any
 
-from flip.log import set_level
-from flip.membership.roster import State
+from flip.base.log import set_level
+from flip.cluster.membership.roster import State
 from flip.simulation.invariants import Invariants
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver

@@ -14,8 +14,8 @@ import statistics
 import sys
 import time
 
-from flip.demo.records import HookRun, overlaps
-from flip.demo.scenario import ALL_ACTIVE
+from flip.cli.demo.records import HookRun, overlaps
+from flip.cli.demo.scenario import ALL_ACTIVE
 from tests.end_to_end.cluster import Cluster
 
 DATUM, LEAVING, NEXT_OWNER = "192.168.0.2", "flip1", "flip"

@@ -23,7 +23,7 @@ from http.client import HTTPConnection
 from multiprocessing import Process
 
 from benchmarks.bench_idle import cpu, rss
-from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from tests.end_to_end.cluster import LOOPBACK, Cluster
 from tests.launcher import tie_to_parent
 from tests.ports import free_ports

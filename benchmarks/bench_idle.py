@@ -14,7 +14,7 @@ import sys
 import time
 from pathlib import Path
 
-from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from tests.end_to_end.cluster import LOOPBACK, Cluster
 from tests.ports import free_ports
 

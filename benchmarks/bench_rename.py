@@ -15,10 +15,10 @@ import sys
 import time
 from typing import Any
 
-from flip.log import set_level
+from flip.base.log import set_level
+from flip.cluster.wire.claims import Phase
 from flip.process.heap import size_collector
 from flip.simulation.world import World
-from flip.wire.claims import Phase
 
 FEW, MANY = 300, 3000  # VIPs
 RATIO = 12.0  # the most that ten times the VIPs may cost

@@ -22,15 +22,15 @@ from twisted.internet.defer import Deferred
 
 from benchmarks.bench_turns import TARGET, without_collection
 from flip.allocation import plan
-from flip.consensus.revision import Revision, shared
-from flip.consensus.successors import with_file
-from flip.journal.journal import Held, Journal
-from flip.log import set_level
+from flip.base.log import set_level
+from flip.cluster.consensus.revision import Revision, shared
+from flip.cluster.consensus.successors import with_file
+from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.wire.claims import Phase
 from flip.simulation import daemon
 from flip.simulation.distributions import Uniform
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.claims import Phase
 
 SERVERS, POINTS = 100, 10_000
 ACTIVATION_TARGET = 2.0  # seconds within which all nodes must activate the file

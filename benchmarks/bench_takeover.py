@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from itertools import chain
 
-from flip.demo.scenario import ALL_ACTIVE
+from flip.cli.demo.scenario import ALL_ACTIVE
 from tests.end_to_end.cluster import Cluster
 
 DATUM, KILLED, NEXT_OWNER = "192.168.0.2", "flip1", "flip"

@@ -11,10 +11,10 @@ import time
 from statistics import fmean
 
 from benchmarks.bench_idle import WARM_UP, cpu
-from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.cli.demo.scenario import ALL_ACTIVE, IDS
+from flip.cluster.wire.messages import Ack, Ping, decode_datagram, encode
+from flip.cluster.wire.seal import PROTOCOL_VERSION, Seal, Transport
 from flip.process.reactor import daemon_reactor
-from flip.wire.messages import Ack, Ping, decode_datagram, encode
-from flip.wire.seal import PROTOCOL_VERSION, Seal, Transport
 from tests.end_to_end.cluster import LOOPBACK, Cluster
 from tests.ports import free_ports
 

@@ -14,8 +14,8 @@ import time
 
 from benchmarks.bench_idle import cpu
 from benchmarks.failover.flip_program import ROOT
+from flip.cli.demo.scenario import SYSTEM
 from flip.cli.installation.keygen import new_key
-from flip.demo.scenario import SYSTEM
 from tests.end_to_end.cluster import LOOPBACK, Cluster
 from tests.ports import free_ports
 

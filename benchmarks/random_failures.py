@@ -62,8 +62,8 @@ def states(dice: random.Random, means: tuple[float, float]) -> Iterator[bool]:
 
 def measure(seed: int) -> Outcome:
     """Run one seed with the version of flip that is on the path."""
+    from flip.cluster.wire.eligibility import EligibilityState
     from flip.simulation.world import World
-    from flip.wire.eligibility import EligibilityState
 
     servers = {
         id: {"ip": f"10.0.0.{number}", "port": 2200, "systems": ["ip"]}

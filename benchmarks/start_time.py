@@ -18,8 +18,8 @@ from contextlib import ExitStack, contextmanager
 from statistics import median
 
 from benchmarks.failover.intervals import export
+from flip.cli.demo.scenario import IDS
 from flip.cli.installation.keygen import new_key
-from flip.demo.scenario import IDS
 from tests.end_to_end.cluster import Cluster
 from tests.launcher import BIN
 

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from flip.plurals import quantity
+from flip.base.plurals import quantity
 
 if TYPE_CHECKING:
     from flip.config.values import Problem

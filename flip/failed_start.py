@@ -27,7 +27,7 @@ from flip.process import reexec
 from flip.process.reactor import daemon_reactor
 
 if TYPE_CHECKING:
-    from flip.node import Node
+    from flip.node.node import Node
 
 NOT_RELEASED = (
     "The resources may still be active on this host. Stop them by hand, or repair the installation"
@@ -62,15 +62,15 @@ def rehearse_release(reactor: Any, id: str) -> None:
 def _node(reactor: Any, state_dir: Path, id: str) -> Node:
     """Build a node without systems and peers on an existing state directory."""
     # Imported late, so that an error in a broken installation reaches the handler at the end.
-    from flip.checks.probes import Probes
+    from flip.cluster.journal.disk import StateDirectory
+    from flip.cluster.journal.journal import Journal
     from flip.config.loading import OWNERS_ONLY, from_document
     from flip.config.parsing.document import Document
-    from flip.journal.disk import StateDirectory
-    from flip.journal.journal import Journal
     from flip.kernel.linux import LinuxKernel
-    from flip.node import Node
-    from flip.programs.runner import HookRunner
-    from flip.programs.running_hooks import RunningHooks
+    from flip.node.node import Node
+    from flip.process.programs.runner import HookRunner
+    from flip.process.programs.running_hooks import RunningHooks
+    from flip.reconciler.checks.probes import Probes
 
     # The least that passes validation. The real state directory and port 0 (any free port) are set
     # afterwards, because validation could reject them.

@@ -42,7 +42,7 @@ def check(file: str, id: str, running: Predecessor | None) -> None:
     if node.config.id != id:
         raise CannotRestart(f"It would start as {node.config.id}, and abandon what {id} holds.")
 
-    from flip.reconfiguration.rehearsal import rehearse  # after the reactor has been installed
+    from flip.node.reconfiguration.rehearsal import rehearse  # after the reactor has been installed
 
     rehearse(node.config, node.reactor, running)
     rehearse_release(node.reactor, id)

@@ -2,7 +2,7 @@
  * Configuration consensus: no revision number has two values, and the surviving servers can
  * always commit a change.
  *
- * docs/internals/consensus.md has the rules, and flip/consensus implements them. Each rule can be
+ * docs/internals/consensus.md has the rules, and flip/cluster/consensus implements them. Each rule can be
  * disabled (-D NO_...), and Spin must then find a violated assertion.
  *
  * Ballots. A proposer sends each acceptor one request; the request and its response may arrive late

@@ -4,5 +4,5 @@ HEAVY = {
     *("cryptography", "jsonschema", "msgspec", "rich", "twisted", "zope.interface"),
     *("dataclasses", "hashlib", "inspect", "tempfile"),
     *("flip.config.loading", "flip.config.settings", "flip.config.values"),
-    *("flip.membership", "flip.simulation", "flip.wire"),
+    *("flip.cluster.membership", "flip.simulation", "flip.cluster.wire"),
 }

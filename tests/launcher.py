@@ -12,7 +12,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from flip.demo.cluster import environment
+from flip.cli.demo.cluster import environment
 from tests.watchdog import NO_WATCHDOG
 
 BIN = Path(sys.executable).parent  # where pip puts twistd and flip

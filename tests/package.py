@@ -27,10 +27,10 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.base.version import NEXT, RELEASED
 from flip.cli import COMMANDS
 from flip.config.editor_schema import schema_text
 from flip.config.settings import TOP
-from flip.version import NEXT, RELEASED
 from tests.launcher import Process, node_command
 from tests.links import dead_links
 from tests.ports import free_ports
@@ -150,7 +150,7 @@ class ContentTests(SynchronousTestCase):
         assert_that(printed, starts_with(f"flip {NEXT}\n" if RELEASED else f"flip {NEXT}.dev"))
 
     def test_tls_works_and_no_installer_or_test_suite_is_bundled(self):
-        run(self.python, "-IB", "-c", "import flip.web.tls")
+        run(self.python, "-IB", "-c", "import flip.control.web.tls")
         names = {path.name for path in self.site.rglob("*/")}
         assert_that(names & {"pip", "setuptools", "test", "tests"}, empty())
 
@@ -163,7 +163,7 @@ class ContentTests(SynchronousTestCase):
 
     def test_runtime_uses_no_file_of_the_hosts_python_or_the_replaceable_library(self):
         program = (
-            "import flip.daemon, ssl, sys\n"
+            "import flip.node.daemon, ssl, sys\n"
             "for one in list(sys.modules.values()): print(getattr(one, '__file__', None) or '')"
         )
         runtime = self.python.resolve().parents[1]
@@ -172,7 +172,7 @@ class ContentTests(SynchronousTestCase):
 
     def test_bundled_hooks_keep_the_path_that_nodes_have_recorded(self):
         hooks = self.root / HOME / "lib/python3.11/site-packages/flip/hooks"
-        program = "from flip.programs.hooks import OWN; print(OWN)"
+        program = "from flip.process.programs.hooks import OWN; print(OWN)"
         assert_that(run(self.python, "-IB", "-c", program), equal_to(f"{hooks}\n"))
         bundled = {path.name for path in (ROOT / "flip/hooks").glob("*") if path.is_file()}
         programs = {name for name in bundled if not name.endswith(".py")}

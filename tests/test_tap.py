@@ -36,23 +36,23 @@ from twisted.python.usage import UsageError
 from twisted.scripts.twistd import ServerOptions  # type: ignore[attr-defined]  # not in __all__
 from twisted.trial.unittest import SynchronousTestCase
 
-import flip.daemon
-from flip import log
-from flip.checks.resolver import ThreadedResolver
+import flip.node.daemon
+from flip.base import log
+from flip.base.log import LEVELS
+from flip.cluster.journal.disk import DirectoryLock
 from flip.config import load
-from flip.daemon import Daemon
 from flip.errors import CannotListen, StateDirectoryInUse
-from flip.journal.disk import DirectoryLock
-from flip.log import LEVELS
+from flip.node.daemon import Daemon
 from flip.process import realtime
+from flip.process.programs.hooks import Hook
 from flip.process.reactor import use_monotonic_clock
 from flip.process.signals import Signals
-from flip.programs.hooks import Hook
+from flip.reconciler.checks.resolver import ThreadedResolver
 from flip.reconciler.exits.shutdown import Shutdown
 from flip.reconciler.restart_ticket import MutedVips, RestartTicket
 from flip.tap import BAD_CONFIGURATION, Options, makeService
-from tests.cluster.case import EXAMPLE_CONFIG
 from tests.matchers import all_of, not_
+from tests.scenarios.case import EXAMPLE_CONFIG
 
 HOUR = 3600.0
 
@@ -279,7 +279,9 @@ class DaemonTests(TapTestCase):
     def test_startup_error_is_logged_once_and_raised_without_a_traceback(self) -> None:
         self.patch(sys, "excepthook", sys.excepthook)
         logged: list[str] = []
-        self.patch(flip.daemon._log, "critical", lambda format, error: logged.append(str(error)))
+        self.patch(
+            flip.node.daemon._log, "critical", lambda format, error: logged.append(str(error))
+        )
         daemon = self.daemon()
         lock = DirectoryLock(self.directory / "state_dir")
         (self.directory / "state_dir").mkdir()
@@ -354,7 +356,7 @@ class DaemonTests(TapTestCase):
 
     def test_configuration_warnings_are_logged_at_startup(self) -> None:
         output: list[str] = []
-        self.patch(flip.daemon._log, "warn", lambda format, doubt: output.append(str(doubt)))
+        self.patch(flip.node.daemon._log, "warn", lambda format, doubt: output.append(str(doubt)))
         self.patch(sys, "excepthook", sys.excepthook)
         daemon = self.daemon(key="short")
 

@@ -67,7 +67,7 @@ def copy_sources(target: Path) -> None:
     for page in ROOT.glob("*.md"):
         shutil.copy(page, target)
     sys.path.insert(0, str(ROOT))
-    version = run_path(str(ROOT / "flip" / "version.py"))["find"](ROOT)
+    version = run_path(str(ROOT / "flip" / "base" / "version.py"))["find"](ROOT)
     record_version(target, version)
     (target / "debian" / "changelog").write_text(changelog(version, commit_time()))
 

@@ -13,7 +13,7 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from flip.version import version
+from flip.base.version import version
 from tools.deb import CHECKSUMS, ROOT, commit_time, record_version
 
 PRODUCTS = ("flip-*.tar.gz", "flip-*.whl", "flip-ha_*.deb")

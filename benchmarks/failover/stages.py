@@ -17,13 +17,13 @@ SIDES = ("acquires", "releases", "observes")
 OTHER = "the reactor and the rest"
 STAGES = {  # a sample belongs to the stage of its innermost matching function
     "claims: sent and received": (
-        "flip.wire",
-        "flip.membership",
+        "flip.cluster.wire",
+        "flip.cluster.membership",
         "flip.reconciler.cluster.cluster_view:learn",
     ),
     "decisions": ("flip.reconciler", "flip.allocation"),
-    "journal": ("flip.journal",),
-    "events and log": ("flip.control", "flip.monitoring", "flip.log", "flip.process"),
+    "journal": ("flip.cluster.journal",),
+    "events and log": ("flip.control", "flip.monitoring", "flip.base.log", "flip.process"),
     "provider": ("flip.addresses",),
     "Linux: addresses": ("flip.kernel.netlink.exchange:_send",),
     "Linux: connections": ("flip.kernel.connections",),

@@ -32,8 +32,8 @@ def main() -> None:
     reactor = daemon_reactor()
 
     from flip.addresses.assignment.provider import AddressProvider
-    from flip.membership.detector import Detector
-    from flip.membership.member import State
+    from flip.cluster.membership.detector import Detector
+    from flip.cluster.membership.member import State
     from flip.reconciler.reconciler import Reconciler
 
     def note(stage: str, count: int = 0, ago: float = 0.0) -> None:

@@ -10,12 +10,12 @@ from collections.abc import Callable, Mapping
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.timers import Timers
+from flip.cluster.membership.roster import Change, Roster, State
 from flip.config import Config, System
 from flip.config.kernel_expiry import lateness
 from flip.config.sections.address_settings import sweep
-from flip.membership.roster import Change, Roster, State
 from flip.process.memories import Memory
-from flip.timers import Timers
 
 
 class LeaseWaitMemory(Memory, frozen=True):

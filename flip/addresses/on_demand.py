@@ -13,18 +13,18 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.addresses.vips.managed import with_addresses
-from flip.alarms import ReportAlarm
+from flip.base.alarms import ReportAlarm
+from flip.cluster.journal.journal import Journal
+from flip.cluster.membership.service import Membership
 from flip.config import Config
 from flip.config.values import VERIFY_NAME
 from flip.errors import CheckFailed, HookFailed
 from flip.guard.interface import Guard
-from flip.journal.journal import Journal
 from flip.kernel.interface import Kernel
-from flip.membership.service import Membership
-from flip.programs.call import PROBE, HookCall, HookResult, no_executable
-from flip.programs.hooks import Hook
-from flip.programs.runner import HookProcesses, Provider
-from flip.programs.services import run_with_service
+from flip.process.programs.call import PROBE, HookCall, HookResult, no_executable
+from flip.process.programs.hooks import Hook
+from flip.process.programs.runner import HookProcesses, Provider
+from flip.process.programs.services import run_with_service
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
 
@@ -32,14 +32,14 @@ if TYPE_CHECKING:
     from flip.addresses.assignment.provider import Results
     from flip.addresses.draining.reports import DrainingLog
     from flip.addresses.draining.service import ConnectionDraining
-    from flip.addresses.host import HostAddresses
+    from flip.addresses.host_addresses import HostAddresses
     from flip.addresses.service import AddressService
     from flip.addresses.vips.view import ViewHolder
 
 
 def import_provider() -> None:
     """Import what `OnDemandAddresses` will need, while a failure is still harmless."""
-    import_module("flip.addresses.host")
+    import_module("flip.addresses.host_addresses")
     import_module("flip.addresses.service")
 
 
@@ -100,7 +100,7 @@ class OnDemandAddresses:
         }
         if self._kernel is None or not (systems or self._configs):
             return None
-        from flip.addresses.host import HostAddresses
+        from flip.addresses.host_addresses import HostAddresses
 
         self._host = HostAddresses(
             self._clock,
@@ -197,7 +197,7 @@ def _probe_failed(failure: Failure) -> HookResult:
 
 
 class HookDispatcher:
-    """A `flip.programs.runner.HookProcesses` that routes provider calls to a provider.
+    """A `flip.process.programs.runner.HookProcesses` that routes provider calls to a provider.
 
     :ivar provider: None while no system of this node needs one.
     :ivar prober: returns the object that runs `verify` in the form of a TCP or HTTP check.

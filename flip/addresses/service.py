@@ -26,7 +26,7 @@ from flip.addresses.diagnosis.host_subnets import HostSubnets
 from flip.addresses.diagnosis.links import LinkMonitor, SharedLeaseCheck
 from flip.addresses.diagnosis.subnet_mismatch import SubnetMismatchAlarm
 from flip.addresses.draining.progress import DrainingProgress
-from flip.addresses.host import HostAddresses, set_address_alarm
+from flip.addresses.host_addresses import HostAddresses, set_address_alarm
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.neighbours.announcer import Announcer, Reminders
 from flip.addresses.neighbours.conflicts import ConditionLog, ConflictDetector
@@ -42,22 +42,22 @@ from flip.addresses.peers.yielding import Yielding
 from flip.addresses.vips.detection import DetectionReport, InterfaceDetector
 from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.addresses.vips.view import ViewHolder
-from flip.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.event_kinds import EventKind
+from flip.base.log import Logger
+from flip.base.observers import isolated
+from flip.base.points import Point
+from flip.base.timers import Timers
+from flip.cluster.membership.datagram import GossipProtocol
+from flip.cluster.membership.roster import Roster, State
+from flip.cluster.wire.eligibility import ExclusionCause
+from flip.cluster.wire.impairments import Defects
 from flip.config import Config, System
-from flip.event_kinds import EventKind
 from flip.kernel.interface import Address
-from flip.log import Logger
-from flip.membership.datagram import GossipProtocol
-from flip.membership.roster import Roster, State
-from flip.observers import isolated
-from flip.points import Point
 from flip.process.memories import Parts
 from flip.reconciler.cluster.cluster_view import SERVING
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
-from flip.timers import Timers
-from flip.wire.eligibility import ExclusionCause
-from flip.wire.impairments import Defects
 
 if TYPE_CHECKING:
     from flip.addresses.draining.service import ConnectionDraining
@@ -70,7 +70,7 @@ _log = Logger()
 class AddressService:
     """Manages the VIPs of this node's systems that use the "address" provider.
 
-    It is a `flip.addresses.host.HostObserver`.
+    It is a `flip.addresses.host_addresses.HostObserver`.
 
     :param host: has the provider and the guard that `reconciler` was built with.
     :param reconciler: notified of systems whose interface is down, of data points that expired

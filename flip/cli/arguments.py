@@ -209,7 +209,7 @@ def load_json(path: str) -> Mapping[str, Any]:
     :param path: "-" stands for standard input.
     :raises SystemExit: the file is invalid. The errors have been printed.
     """
-    from flip.consensus.revision import LARGEST
+    from flip.cluster.consensus.revision import LARGEST
 
     descriptor = STANDARD_INPUT if path == "-" else None
     name = "standard input" if path == "-" else path

@@ -17,7 +17,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from flip.base.container import Remedy
 from flip.cli.local_nodes import STATUS_TIMEOUT, answering_sockets
+from flip.cluster.consensus.acceptor_store import AGREEMENT, AcceptorState
+from flip.cluster.consensus.active_config import stored
+from flip.cluster.consensus.base import base_of
+from flip.cluster.consensus.replaced_files import was_replaced
+from flip.cluster.consensus.revision import Revision, Values, decode, encode, local, shared
+from flip.cluster.consensus.successors import with_file
 from flip.config import Config
 from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
@@ -27,13 +34,6 @@ from flip.config.loading import OWNERS_ONLY, assemble, read_document, refuse_joi
 from flip.config.parsing.document import Document
 from flip.config.unvalidated import locate, servers_of
 from flip.config.values import Problem
-from flip.consensus.acceptor_store import AGREEMENT, AcceptorState
-from flip.consensus.active_config import stored
-from flip.consensus.base import base_of
-from flip.consensus.replaced_files import was_replaced
-from flip.consensus.revision import Revision, Values, decode, encode, local, shared
-from flip.consensus.successors import with_file
-from flip.container import Remedy
 from flip.control import client
 from flip.control.socket_discovery import directories, discover
 from flip.errors import ConfigError, FlipError

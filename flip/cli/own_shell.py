@@ -7,7 +7,7 @@ import sys
 import time
 from contextlib import suppress
 
-from flip.escaping import escape_line
+from flip.base.escaping import escape_line
 from flip.units.mount_guard import guard_files
 from flip.units.mount_guard.processes import Process, mounts, unit_of
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from typing import Any, NamedTuple, TextIO, cast
 
-from flip.escaping import escape_line, escape_text
+from flip.base.escaping import escape_line, escape_text
 
 NARROWEST = 8  # minimum width of a truncated table column
 _NARROWEST_PARAGRAPH = 40  # columns, even on a narrower terminal

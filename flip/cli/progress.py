@@ -13,8 +13,8 @@ import time
 from collections.abc import Callable
 from typing import Any
 
+from flip.base.escaping import escape_line
 from flip.errors import ControlUnavailable
-from flip.escaping import escape_line
 from flip.monitoring.history.wording import without_countdown
 
 # By final state. Only `flip disable` has "stopped", and "unverified" if it cannot ask a node.

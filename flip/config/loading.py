@@ -17,6 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+from flip.base.container import Remedy
 from flip.config import build
 from flip.config.changes.disclosure import public_path, quoted
 from flip.config.identity import NoMatchingServer, UnidentifiedHost, identify
@@ -45,7 +46,6 @@ from flip.config.validation import rules
 from flip.config.validation.partial import PartialDocument, usable
 from flip.config.validation.warnings import Host, warnings
 from flip.config.values import Config, Problem
-from flip.container import Remedy
 from flip.errors import ConfigError, InvalidDocument
 
 INTERFACES = "/proc/sys/net/ipv4/conf"

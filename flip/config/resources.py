@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, NamedTuple
 
+from flip.base.unit_names import instance
 from flip.config.hosts import host
 from flip.config.values import System
-from flip.unit_names import instance
 
 Resources = Mapping[str, tuple[str, ...]]  # by system
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from flip.container import Remedy
+from flip.base.container import Remedy
 from flip.errors import ControlUnavailable, RequestRefused
 
 MAX_ANSWER = 64 * 1024 * 1024  # bytes

@@ -23,7 +23,7 @@ from flip.monitoring.progress.drain_progress import drain_progress
 from flip.monitoring.reports.draining_status import expected_drain_time
 from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import status
-from flip.programs.queue import ProgramControl
+from flip.process.programs.queue import ProgramControl
 from flip.reconciler.candidacy import pauses
 
 DURABLE_WITHIN = 4.0  # seconds to wait for the disk; the client gives up after 5

@@ -9,13 +9,13 @@ from __future__ import annotations
 
 from typing import Literal, NamedTuple
 
-from flip.abbreviation import few
+from flip.base.abbreviation import few
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause, state_without_setting
 from flip.config import System
 from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.draining_status import awaited_connections, describe_resets
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, ExclusionCause, state_without_setting
 
 EXPIRY = 180.0  # seconds after which a node that was not stopped after all is eligible again
 STEP_ALLOWANCE = 5.0  # seconds for one release or acquisition, in addition to `delay`

@@ -12,10 +12,10 @@ from typing import Any
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import Event
 from flip.errors import BadRequest
-from flip.journal.journal import Event
 from flip.monitoring.history.events import LARGEST, EventLog, plain
-from flip.timers import Timers
 
 LONGEST_WAIT = 60.0  # seconds
 MOST_DATA = 5000  # data points per response, unless a single event has more

@@ -15,10 +15,10 @@ from typing import Any, NamedTuple
 from twisted.internet import tcp, unix
 from twisted.python.failure import Failure
 
-from flip.container import Remedy
+from flip.base.container import Remedy
+from flip.base.service_files import FILE_MODE, hand_over_socket, make_directory
 from flip.errors import CannotListen
 from flip.process.preflight import is_listening
-from flip.service_files import FILE_MODE, hand_over_socket, make_directory
 
 BACKLOG = 50  # connections that wait to be accepted
 

@@ -15,9 +15,9 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.base.timers import Timers
 from flip.errors import LeasesPending, StopInProgress
 from flip.monitoring.history.wording import without_countdown
-from flip.timers import Timers
 
 PAUSE = 1.0  # seconds between attempts
 REMINDER = 10.0  # seconds after which an unchanged wait is reported again

@@ -7,9 +7,9 @@ import stat
 from contextlib import suppress
 from pathlib import Path
 
+from flip.base.service_files import make_directory
 from flip.control.listener import BoundSocket, FileId, bind, file_id
 from flip.control.socket_discovery import create_link, is_registered
-from flip.service_files import make_directory
 
 
 class SocketRepair:

@@ -27,13 +27,13 @@ from twisted.protocols.basic import LineOnlyReceiver
 from twisted.protocols.policies import TimeoutMixin
 from twisted.python.failure import Failure
 
+from flip.base.log import Logger
+from flip.base.timers import Timers
 from flip.control.listener import BoundSocket, ControlPort, bind
 from flip.control.postponement import Postponement
 from flip.control.repair import SocketRepair
 from flip.control.socket_discovery import create_link, remove_link
 from flip.errors import BadRequest, CannotListen, FlipError
-from flip.log import Logger
-from flip.timers import Timers
 
 Command = Callable[[Mapping[str, Any]], Any]
 InThread = Callable[..., Deferred[Any]]

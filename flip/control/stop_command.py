@@ -19,10 +19,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from flip.base.subprocesses import run_command
 from flip.control import client
 from flip.control.socket_discovery import directories, discover
 from flip.errors import FlipError
-from flip.subprocesses import run_command
 
 LIMIT = 65.0  # seconds for the whole wait; the units' TimeoutStopSec is longer
 ANSWER_LIMIT = 3.0  # seconds for one answer of the node or of systemd

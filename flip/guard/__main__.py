@@ -37,7 +37,7 @@ def main() -> None:
     sys.path.insert(0, ROOT)  # -IS omits site-packages, so import flip from this location
     from flip.guard.loop import Loop
     from flip.process import realtime
-    from flip.programs.protection import expose
+    from flip.process.programs.protection import expose
 
     node, lock_path, *priority = sys.argv[1:]
     with suppress(OSError), open("/proc/self/comm", "w", encoding="ascii") as process_name:
@@ -93,7 +93,7 @@ def _restore_limits(niceness: int, limits: tuple[int, int]) -> None:
 
 def _critical_logger(node: str) -> Callable[[str], bool]:
     """Return a function that sends a critical line to journald, if that takes it without a wait."""
-    from flip.escaping import escape_text
+    from flip.base.escaping import escape_text
     from flip.process.systemd import is_journal
 
     def log_critical(text: str) -> bool:
@@ -112,7 +112,7 @@ def _critical_logger(node: str) -> Callable[[str], bool]:
 
 def _log_line(node: str, text: str) -> None:
     """Write to standard error from a thread, because its reader or disk may block."""
-    from flip.escaping import escape_text
+    from flip.base.escaping import escape_text
     from flip.process.systemd import is_journal
 
     # journald adds its own timestamp, and reads the severity "warning" from this prefix.
@@ -130,7 +130,7 @@ def _log_spool() -> Spool[str]:
     """
     from threading import Event
 
-    from flip.plurals import quantity
+    from flip.base.plurals import quantity
     from flip.process.sinks import SharedStream
     from flip.process.spool import Spool
 

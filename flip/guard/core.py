@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import assert_never
 
+from flip.base.points import Point
 from flip.guard.device_keeper import DeviceKeeper
 from flip.guard.expiry import ExpiryWatch, Scan
 from flip.guard.fence import WatchdogDevice
@@ -43,8 +44,7 @@ from flip.guard.messages import (
 )
 from flip.guard.running import PASSED, SLACK, GuardedPoint, HookStarter, RunningCall, extended
 from flip.guard.takeover import LockWaiter
-from flip.points import Point
-from flip.programs.call import HookCall, failed, no_executable, not_started, pause
+from flip.process.programs.call import HookCall, failed, no_executable, not_started, pause
 
 BATCH = 8  # hooks started before orders are read again, so that pings get a prompt reply
 LOST = "the daemon exited"

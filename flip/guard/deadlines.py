@@ -14,11 +14,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from flip.base.points import Point
 from flip.guard.fence import LEFTOVER
 from flip.guard.fencing import Fencing
 from flip.guard.interface import Deadline
-from flip.points import Point
-from flip.programs.call import HookCall
+from flip.process.programs.call import HookCall
 
 
 class ArmedDeadlines:

@@ -16,10 +16,10 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import chain
 
-from flip.container import Remedy
+from flip.base.container import Remedy
+from flip.base.service_files import open_file
+from flip.base.volatile import VolatileFile
 from flip.guard.fence import IN_USE, RECORD, Arming, Inspection, UnusableDevice, evident_problems
-from flip.service_files import open_file
-from flip.volatile import VolatileFile
 
 DEFAULT = "/dev/watchdog"  # the device's path, unless `watchdog_device` or `VARIABLE` gives one
 VARIABLE = "FLIP_WATCHDOG_DEVICE"

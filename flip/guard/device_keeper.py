@@ -31,7 +31,8 @@ from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from enum import Enum, auto
 
-from flip.abbreviation import few
+from flip.base.abbreviation import few
+from flip.base.points import Point
 from flip.guard.drivers import PUNCTUAL
 from flip.guard.fence import (
     IN_USE,
@@ -45,7 +46,6 @@ from flip.guard.fence import (
     WatchdogDevice,
 )
 from flip.guard.notes import CRITICAL
-from flip.points import Point
 
 INSPECTION = 2.0  # seconds between inspections of a device that is not armed
 RETRY = 0.05  # seconds between attempts to open a device that this node has left armed

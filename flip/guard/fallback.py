@@ -16,14 +16,14 @@ from typing import NamedTuple
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.base.points import Point
+from flip.base.timers import Timers
 from flip.guard.fencing import Fencing
 from flip.guard.interface import ForcedRelease, ReleaseStage
 from flip.guard.running import SLACK, extended, grace
 from flip.guard.takeover import POLL, LockWaiter, TakeoverLock
-from flip.points import Point
-from flip.programs.call import HookCall, HookResult, pause
-from flip.programs.runner import Runner
-from flip.timers import Timers
+from flip.process.programs.call import HookCall, HookResult, pause
+from flip.process.programs.runner import Runner
 
 UNRESPONSIVE = "the lease watchdog is not running or does not respond, so the daemon runs the hook"
 TENDING = 0.05  # seconds between looks at the watchdog device

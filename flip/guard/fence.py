@@ -21,8 +21,8 @@ import math
 from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol
 
+from flip.base.points import Point
 from flip.guard.drivers import BY_IDENTITY, Driver, driver_of
-from flip.points import Point
 
 SERVING = 1 / 3  # the part of a fenced lease after which the release starts
 RESET_DELAY = 0.5  # seconds from the expiry of the device until the host has stopped

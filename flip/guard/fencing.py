@@ -10,6 +10,9 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
+from flip.base.log import Logger
+from flip.base.observers import call_each
+from flip.base.points import Point
 from flip.guard.device_keeper import DeviceKeeper
 from flip.guard.fence import (
     IN_USE,
@@ -21,9 +24,6 @@ from flip.guard.fence import (
     wanted_timeout,
 )
 from flip.guard.notes import CRITICAL, INFO, without_severity
-from flip.log import Logger
-from flip.observers import call_each
-from flip.points import Point
 
 _log = Logger()
 

@@ -17,10 +17,17 @@ from contextlib import suppress
 from typing import NoReturn
 
 from flip.guard.messages import OutputLine
-from flip.programs.call import HookCall, arguments, environment, verdict, why_not
-from flip.programs.escalation import kill_group
-from flip.programs.output import CHUNK, FREE_BYTES, STDERR, STDOUT, THROTTLE_INTERVAL, HookOutput
-from flip.programs.spawning import discard_output
+from flip.process.programs.call import HookCall, arguments, environment, verdict, why_not
+from flip.process.programs.escalation import kill_group
+from flip.process.programs.output import (
+    CHUNK,
+    FREE_BYTES,
+    STDERR,
+    STDOUT,
+    THROTTLE_INTERVAL,
+    HookOutput,
+)
+from flip.process.programs.spawning import discard_output
 
 PR_SET_PDEATHSIG = 1  # from <linux/prctl.h>
 CANNOT_EXEC = 127  # the exit status of a child that has not reached the hook, as in a shell

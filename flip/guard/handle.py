@@ -8,11 +8,11 @@ from typing import Protocol
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.points import Point
 from flip.guard import messages
 from flip.guard.interface import Deadline
 from flip.guard.messages import Arm, Begin, Disarm, GuardPing, Order
-from flip.points import Point
-from flip.programs.call import HookCall
+from flip.process.programs.call import HookCall
 
 
 class GuardLink(Protocol):

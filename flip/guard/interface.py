@@ -2,7 +2,7 @@
 
 The guard (lease watchdog) is a process that runs the hooks of exclusive systems. A data point is
 *armed* while the guard has a deadline for it. If that passes, the guard runs `down` unasked, which
-is a *forced release*. `flip.guard.daemon.RemoteGuard` implements the interface.
+is a *forced release*. `flip.guard.remote.RemoteGuard` implements the interface.
 """
 
 from __future__ import annotations
@@ -11,13 +11,13 @@ import enum
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
-from flip.points import Point
+from flip.base.points import Point
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from flip.guard.fencing import Fencing
-    from flip.programs.call import HookCall, HookResult
+    from flip.process.programs.call import HookCall, HookResult
 
 PATIENCE = 0.2  # seconds that a guard may take to respond before it counts as unresponsive
 RESTART = 0.1  # seconds that a new guard needs to become ready on a busy host
@@ -116,7 +116,7 @@ class Guard(Protocol):
     """
 
     def run(self, call: HookCall) -> Deferred[HookResult]:
-        """Run a hook, like `flip.programs.runner.HookRunner.run`.
+        """Run a hook, like `flip.process.programs.runner.HookRunner.run`.
 
         `timeout` includes the grace period: SIGTERM is sent before it expires, SIGKILL when it
         does.

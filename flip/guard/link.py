@@ -19,8 +19,8 @@ from twisted.python.failure import Failure
 
 from flip.guard.messages import Order, Report, decode_report, encode
 from flip.process import realtime
-from flip.programs.escalation import kill_group
-from flip.programs.spawning import above_standard_streams, spawn
+from flip.process.programs.escalation import kill_group
+from flip.process.programs.spawning import above_standard_streams, spawn
 
 PROGRAM = Path(__file__).parent  # Python runs this directory's __main__.py
 LIMIT = 1.0  # seconds allowed for flushing the last orders when closing

@@ -22,10 +22,10 @@ import signal
 from collections.abc import Callable
 from contextlib import suppress
 
+from flip.base.points import Point
+from flip.base.service_files import open_file
+from flip.base.volatile import VolatileFile
 from flip.guard.takeover import OrphanedHook
-from flip.points import Point
-from flip.service_files import open_file
-from flip.volatile import VolatileFile
 
 LARGEST = 1 << 24  # the most bytes read from a record of running hooks
 MOST_LINES = 1000  # obsolete lines allowed before the file is compacted
@@ -46,7 +46,9 @@ class GuardLock:
     def __init__(self, path: str, note: Callable[[str], None], daemon: int | None) -> None:
         self._path = path
         self._daemon = daemon
-        self._daemon_lock = os.path.join(os.path.dirname(path), "lock")  # see flip.journal.disk
+        self._daemon_lock = os.path.join(
+            os.path.dirname(path), "lock"
+        )  # see flip.cluster.journal.disk
         self._note = note
         self._fd = -1  # the locked file; -1 unless this process holds the lock
         self._record = VolatileFile(path)

@@ -9,10 +9,10 @@ from __future__ import annotations
 import json
 from typing import Any, NamedTuple
 
+from flip.base.points import Point
 from flip.guard.fence import DeviceState
 from flip.guard.interface import ForcedRelease, ReleaseStage
-from flip.points import Point
-from flip.programs.call import Hook, HookCall
+from flip.process.programs.call import Hook, HookCall
 
 
 class Begin(NamedTuple):

@@ -10,10 +10,10 @@ from dataclasses import dataclass, field
 
 from twisted.internet.defer import Deferred
 
+from flip.base.points import Point
 from flip.errors import HookFailed
 from flip.guard.messages import Run
-from flip.points import Point
-from flip.programs.call import HookCall, HookResult
+from flip.process.programs.call import HookCall, HookResult
 
 
 @dataclass(slots=True)

@@ -22,11 +22,11 @@ from typing import NamedTuple
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.timers import Timers
 from flip.guard.fence import DeviceState
 from flip.guard.handle import GuardHandle, GuardLink
 from flip.guard.interface import PATIENCE, ForcedRelease
 from flip.guard.messages import Begin, Ended, GuardPong, Note, OutputLine, Report, Started
-from flip.timers import Timers
 
 WorkReport = Started | OutputLine | Ended | ForcedRelease | Note | DeviceState  # all but a pong
 

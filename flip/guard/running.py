@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import Protocol
 
 from flip.guard.messages import Run
-from flip.programs.call import HookCall
-from flip.programs.escalation import GRACE, Escalation, Signal
-from flip.programs.groups import GroupCall
+from flip.process.programs.call import HookCall
+from flip.process.programs.escalation import GRACE, Escalation, Signal
+from flip.process.programs.groups import GroupCall
 
 PART = 4  # the grace period is at most the timeout divided by this
 LEAST = 0.01  # seconds that a group member's hook gets after the group's time is up
@@ -47,7 +47,7 @@ def extended(timeout: float, late: int) -> float:
         failures. A timeout of 2 s becomes 4, 8 and then 10 s.
     """
     # Not `backoff`: a daemon may import this module after an upgrade, and the earlier
-    # `flip.durations` that it has loaded lacks that function.
+    # `flip.base.durations` that it has loaded lacks that function.
     return max(timeout, min(timeout * 2.0 ** min(late, _MOST_DOUBLINGS), LONGEST))
 
 

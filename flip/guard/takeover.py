@@ -11,9 +11,9 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import NamedTuple, Protocol
 
+from flip.base.points import Point
 from flip.guard.notes import INFO
 from flip.guard.running import LONGEST
-from flip.points import Point
 
 POLL = 0.01  # seconds between attempts
 EVICTION = 1.0  # seconds beyond the longest hook_timeout before an earlier guard is killed

@@ -10,11 +10,11 @@ import ipaddress
 import os
 import socket
 
-from flip.advice import command
+from flip.base.advice import command
+from flip.base.subprocesses import run_command
 from flip.errors import NoExitStatus
 from flip.hooks.failure import REFUSED, HookError
 from flip.hooks.request import Address
-from flip.subprocesses import run_command
 
 # Fallback directories, which the PATH of an unprivileged user or a service may lack.
 FALLBACK_DIRECTORIES = ("/sbin", "/usr/sbin", "/usr/local/sbin", "/bin", "/usr/bin")

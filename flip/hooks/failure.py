@@ -9,7 +9,7 @@ REFUSED = 2  # the data point or the config is invalid, so retrying will not hel
 class HookError(Exception):
     """A hook failure, with a one-line message for the operator and an exit status.
 
-    :ivar status: `FAILED`, `REFUSED` or `flip.unit_names.BETWEEN_RUNS`.
+    :ivar status: `FAILED`, `REFUSED` or `flip.base.unit_names.BETWEEN_RUNS`.
     """
 
     def __init__(self, message: str, status: int = FAILED) -> None:

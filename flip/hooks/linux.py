@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from flip.advice import command
+from flip.base.advice import command
 from flip.errors import AddressError
 from flip.hooks import request
 from flip.hooks.failure import FAILED, REFUSED, HookError

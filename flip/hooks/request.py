@@ -5,8 +5,8 @@ from __future__ import annotations
 import ipaddress
 import json
 
+from flip.base.plurals import quantity
 from flip.hooks.failure import REFUSED, HookError
-from flip.plurals import quantity
 
 Address = ipaddress.IPv4Interface | ipaddress.IPv6Interface
 

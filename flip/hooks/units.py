@@ -21,10 +21,10 @@ import os
 import sys
 import time
 
+from flip.base.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, instance
 from flip.hooks import hidden_mounts
 from flip.hooks.failure import FAILED, HookError
 from flip.hooks.guarded_mounts import evictor_of, gate_of
-from flip.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, instance
 
 # Lists of properties, for `systemctl show`.
 STATE = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup"

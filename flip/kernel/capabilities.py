@@ -8,8 +8,8 @@ import re
 import sys
 from collections.abc import Iterable
 
-from flip.advice import sysctl_command
-from flip.container import Remedy
+from flip.base.advice import sysctl_command
+from flip.base.container import Remedy
 from flip.errors import AddressError
 from flip.kernel.interface import Address, is_macvlan
 from flip.kernel.netlink.rtnetlink import RequestResult

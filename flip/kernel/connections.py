@@ -13,6 +13,7 @@ from collections.abc import Callable, Container, Iterator, Sequence
 from contextlib import closing
 from typing import NamedTuple
 
+from flip.base.log import Logger
 from flip.errors import MalformedMessage
 from flip.kernel.netlink.queries import Listing
 from flip.kernel.netlink.rtnetlink import (
@@ -29,7 +30,6 @@ from flip.kernel.netlink.rtnetlink import (
     split,
 )
 from flip.kernel.sockets import LARGEST, Sock
-from flip.log import Logger
 
 # flip's own limits; the kernel has no names for these two.
 MOST = 500  # connections that one call returns; each blocks the reactor for about 10 microseconds

@@ -14,7 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable
 from ipaddress import ip_address, ip_network
 
-from flip.advice import sysctl_name
+from flip.base.advice import sysctl_name
 from flip.kernel.interface import Address, InterfaceVips, Link, Macvlan
 
 # Returns a sysctl, given the IP version, the interface and the name; None if it does not exist.

@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
 
-from flip.advice import sysctl_name
+from flip.base.advice import sysctl_name
+from flip.base.timers import Timers
 from flip.errors import AddressError
 from flip.kernel import capabilities
 from flip.kernel.addressing.changes import Changes
@@ -59,7 +60,6 @@ from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.netlink.rtnetlink import pack
 from flip.kernel.readers import Reader, TimeSlicer
 from flip.kernel.sockets import HostSockets, Sockets, socket_error
-from flip.timers import Timers
 
 if TYPE_CHECKING:
     from flip.kernel.draining.arp import ArpChanges

@@ -15,9 +15,9 @@ from twisted.internet.interfaces import IReactorTime, IReadDescriptor
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from flip.descriptors import free
+from flip.base.descriptors import free
+from flip.base.log import Logger
 from flip.kernel.sockets import LARGEST, Sock
-from flip.log import Logger
 
 SLICE = 0.004  # seconds of work per event-loop iteration; the last batch may overrun it
 LONGEST_SLICE = 0.1  # seconds, for urgent work

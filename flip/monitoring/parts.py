@@ -7,22 +7,22 @@ from typing import TYPE_CHECKING, Protocol
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.checks.health import HealthChecks
+from flip.cluster.consensus.service import ConsensusService
+from flip.cluster.journal.journal import Journal
+from flip.cluster.leases.hold_down import VoterHoldDown
+from flip.cluster.leases.lease_client import LeaseClient
+from flip.cluster.leases.lease_server import LeaseServer
+from flip.cluster.membership.service import Membership
 from flip.config import Config
-from flip.consensus.service import ConsensusService
-from flip.exclusive.hold_down import VoterHoldDown
-from flip.exclusive.lease_client import LeaseClient
-from flip.exclusive.lease_server import LeaseServer
 from flip.guard.interface import Guard
-from flip.journal.journal import Journal
-from flip.membership.service import Membership
 from flip.monitoring.history.alarm_registry import AlarmRegistry
 from flip.monitoring.history.events import EventLog
 from flip.monitoring.history.incidents import Incidents
 from flip.monitoring.history.membership_log import MembershipLogger
 from flip.monitoring.movement.moves import MoveTracker
 from flip.monitoring.unit_watch import UnitWatch
-from flip.programs.queue import ProgramControl
+from flip.process.programs.queue import ProgramControl
+from flip.reconciler.checks.health import HealthChecks
 from flip.reconciler.exits.shutdown import Shutdown
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.supervision.state_hooks import StateHooks

@@ -15,12 +15,12 @@ from collections.abc import Iterator, Mapping
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
-from flip.alarms import Alarm, AlarmCode
+from flip.base.abbreviation import few
+from flip.base.alarms import Alarm, AlarmCode
+from flip.base.unit_names import instance
+from flip.cluster.wire.claims import Phase
 from flip.reconciler.reconciler import Reconciler
-from flip.unit_names import instance
 from flip.units.findings import CrashSource, CrashSourceFactory, RestartingUnit
-from flip.wire.claims import Phase
 
 REPEATED = 3  # restarts within `WINDOW` that raise the alarm
 WINDOW = 300.0  # seconds

@@ -13,18 +13,18 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.abbreviation import few
-from flip.alarms import Alarm, AlarmCode
+from flip.base.abbreviation import few
+from flip.base.alarms import Alarm, AlarmCode
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.base.unit_names import instance
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import ConfigSource, System
-from flip.log import Logger
 from flip.monitoring.unit_restarts import RestartHistory, UnitRestarts
 from flip.process.memories import Memory
 from flip.reconciler.reconciler import Reconciler
-from flip.timers import Timers
-from flip.unit_names import instance
 from flip.units.findings import CrashSourceFactory, Survey, UnitFault
-from flip.wire.claims import Phase
-from flip.wire.eligibility import ExclusionCause
 
 PERIOD = 10.0  # seconds between two surveys
 PERMISSION_PERIOD = 60.0  # the same for permissions, which cost a process per unit

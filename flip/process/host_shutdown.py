@@ -9,10 +9,10 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.log import Logger
+from flip.base.subprocesses import run_command
+from flip.base.timers import Timers
 from flip.errors import NoExitStatus
-from flip.log import Logger
-from flip.subprocesses import run_command
-from flip.timers import Timers
 
 QUERY = ("systemctl", "is-system-running")
 # The answers of `QUERY` that rule out a shutdown.

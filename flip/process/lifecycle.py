@@ -9,7 +9,7 @@ from msgspec import Raw
 from twisted.application.service import MultiService, Service
 from twisted.internet.defer import Deferred, maybeDeferred
 
-from flip.log import Logger
+from flip.base.log import Logger
 from flip.process.memories import Memories, Parts, resume, save
 
 _log = Logger()

@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Protocol, TypeVar
 
 import msgspec
 
-from flip.log import Logger
+from flip.base.log import Logger
 
 Memories = Mapping[str, msgspec.Raw]
 

@@ -11,7 +11,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from flip.log import Logger
+from flip.base.log import Logger
 
 PROC = Path("/proc")
 

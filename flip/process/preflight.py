@@ -12,8 +12,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from flip.advice import command
-from flip.container import OWN_FILES, Remedy, in_container
+from flip.base.advice import command
+from flip.base.container import OWN_FILES, Remedy, in_container
 
 _UCRED = struct.Struct("3i")  # struct ucred; see unix(7)
 

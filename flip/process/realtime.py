@@ -12,7 +12,7 @@ import resource
 import sys
 from contextlib import suppress
 
-from flip.container import Remedy
+from flip.base.container import Remedy
 
 LIMIT = "RLIMIT_RTPRIO"
 TERMINAL = "/dev/tty"

@@ -17,7 +17,7 @@ from typing import Any
 
 from twisted.internet.error import ReactorNotRunning
 
-from flip.log import Logger
+from flip.base.log import Logger
 from flip.process.output import Output
 from flip.process.reexec import accept_signals
 

@@ -12,8 +12,8 @@ import select
 import sys
 from typing import Any
 
+from flip.base.escaping import escape_text
 from flip.errors import FlipError
-from flip.escaping import escape_text
 
 _STARTED = b"0"
 _FAILED = b"1 "  # the reason follows

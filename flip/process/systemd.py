@@ -6,7 +6,7 @@ import os
 import socket
 from collections.abc import Mapping, MutableMapping
 
-from flip.escaping import escape_line
+from flip.base.escaping import escape_line
 
 VARIABLES = ("NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID")
 LONGEST_VALUE = 500  # characters; systemd discards messages of more than 4096 bytes

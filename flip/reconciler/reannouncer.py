@@ -13,13 +13,13 @@ from itertools import filterfalse
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.cluster.membership.detector import rotation
+from flip.cluster.membership.probe import TRIES
+from flip.cluster.membership.roster import Change
+from flip.cluster.wire.claims import Phase
 from flip.config import Config
-from flip.membership.detector import rotation
-from flip.membership.probe import TRIES
-from flip.membership.roster import Change
 from flip.reconciler.cluster.cluster_view import ClusterView, Point, by_system
 from flip.reconciler.per_system.system import SystemReconciler
-from flip.wire.claims import Phase
 
 
 class Reannouncer:

@@ -15,19 +15,22 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.leases.lease_client import LeaseClient
+from flip.cluster.leases.permit import UnrestrictedPermit
+from flip.cluster.leases.voter_poll import VoterPoll
+from flip.cluster.membership.dissemination import SMALL
+from flip.cluster.membership.health import BACKOFF
+from flip.cluster.membership.roster import Change
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.messages import Record, Status
 from flip.config import Config, System
 from flip.errors import CannotRelease
-from flip.exclusive.lease_client import LeaseClient
-from flip.exclusive.permit import UnrestrictedPermit
-from flip.exclusive.voter_poll import VoterPoll
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
-from flip.membership.dissemination import SMALL
-from flip.membership.health import BACKOFF
-from flip.membership.roster import Change
 from flip.process.memories import Parts
-from flip.programs.hooks import Hook
-from flip.programs.runner import Runner
+from flip.process.programs.hooks import Hook
+from flip.process.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.candidacy.damping import record_votes
 from flip.reconciler.candidacy.eligibility import Eligibility
@@ -66,9 +69,6 @@ from flip.reconciler.per_system.system import SystemReconciler
 from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.relay_watch import RelayWatch
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.timers import Timers
-from flip.wire.claims import Phase
-from flip.wire.messages import Record, Status
 
 PASS_SCALE = 30  # servers; beyond this, the pause between passes grows with their cost
 

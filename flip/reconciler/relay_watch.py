@@ -18,20 +18,20 @@ from collections.abc import Mapping
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.cluster.membership.detector import rotation
+from flip.cluster.membership.health import WORST
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import ExclusionCause
+from flip.cluster.wire.messages import Status
 from flip.config import Config
-from flip.log import Logger
-from flip.membership.detector import rotation
-from flip.membership.health import WORST
 from flip.process.memories import Memory
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.local.hook_queue import PassScheduler
 from flip.reconciler.per_system.system import SystemReconciler
 from flip.reconciler.per_system.system_gates import GivingWay
-from flip.timers import Timers
-from flip.wire.claims import Phase
-from flip.wire.eligibility import ExclusionCause
-from flip.wire.messages import Status
 
 PERIOD = 0.5  # seconds between reviews
 CAUSE = ExclusionCause.NOT_READY

@@ -17,17 +17,17 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from flip.alarms import AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.cluster.consensus.proposer import Outcome
+from flip.cluster.consensus.revision import Values, fingerprint, local, shared
 from flip.config.build import layout
 from flip.config.changes.disabled import flags_of, with_flags, with_kept_flags
 from flip.config.resources import system_origins
 from flip.config.values import ERA
-from flip.consensus.proposer import Outcome
-from flip.consensus.revision import Values, fingerprint, local, shared
 from flip.errors import CannotMove, EditConflict, FlipError
-from flip.reconfiguration.config_commands import IN_FORCE
-from flip.reconfiguration.disable_progress import STOPPED
-from flip.reconfiguration.file_watch import summary
+from flip.node.reconfiguration.config_commands import IN_FORCE
+from flip.node.reconfiguration.disable_progress import STOPPED
+from flip.node.reconfiguration.file_watch import summary
 from flip.simulation.daemon import SimulatedNode
 from flip.simulation.environment import Environment
 from flip.simulation.machine import Machine

@@ -16,16 +16,21 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 
-from flip.journal.journal import EventDetails
-from flip.membership.roster import State
+from flip.base.points import Point
+from flip.cluster.journal.journal import EventDetails
+from flip.cluster.membership.roster import State
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import (
+    ROLE_CAUSES,
+    EligibilityState,
+    ExclusionCause,
+    eligibility_state,
+)
+from flip.cluster.wire.messages import Record
+from flip.cluster.wire.roles import RoleReport, Term, role_report
 from flip.monitoring.reports.status import status
-from flip.node import Node
-from flip.points import Point
+from flip.node.node import Node
 from flip.reconciler.local.resource_table import Holding
-from flip.wire.claims import Phase
-from flip.wire.eligibility import ROLE_CAUSES, EligibilityState, ExclusionCause, eligibility_state
-from flip.wire.messages import Record
-from flip.wire.roles import RoleReport, Term, role_report
 
 
 class Beliefs:

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
-from flip.allocation.candidates import Candidates
+from flip.cluster.candidates import Candidates
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.reconciler.cluster.cluster_view import NO_RIVALS, ClusterView, RivalClaims
-from flip.wire.eligibility import EligibilityState
 
 
 class BlindView(ClusterView):

@@ -16,13 +16,14 @@ from twisted.internet.task import deferLater
 from twisted.python.failure import Failure
 
 from flip.addresses.assignment.provider import AddressProvider, Results
-from flip.assembly import NodeEnvironment, ReconfigurableNode
+from flip.cluster.consensus.acceptor_store import AGREEMENT, read
+from flip.cluster.consensus.active_config import ActiveConfig, starting
+from flip.cluster.consensus.revision import Revision
+from flip.cluster.wire.seal import stretch
 from flip.config import Config, Problem
-from flip.consensus.acceptor_store import AGREEMENT, read
-from flip.consensus.active_config import ActiveConfig, starting
-from flip.consensus.revision import Revision
 from flip.errors import ConfigError
-from flip.programs.call import HookCall, HookResult
+from flip.node.assembly import NodeEnvironment, ReconfigurableNode
+from flip.process.programs.call import HookCall, HookResult
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.guard import simulated_guard
 from flip.simulation.health import SimulatedProber
@@ -34,7 +35,6 @@ from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.services import SimulatedCrashSource
-from flip.wire.seal import stretch
 
 
 class SimulatedNode(ReconfigurableNode):
@@ -154,7 +154,7 @@ def _switching(machine: Machine, loaded: ActiveConfig) -> Iterator[None]:
 
 
 def _loaded(config: Config) -> ActiveConfig:
-    """Return the equivalent of `flip.consensus.active_config.read` for a parsed file."""
+    """Return the equivalent of `flip.cluster.consensus.active_config.read` for a parsed file."""
     keys = tuple(map(stretch, config.keys))
     return ActiveConfig(config, found_hooks(config), keys, file={}, shared={})
 

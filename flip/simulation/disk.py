@@ -6,8 +6,8 @@ import random
 import sqlite3
 from collections.abc import Callable
 
+from flip.cluster.journal.disk import REGISTER
 from flip.errors import StateDirectoryInUse
-from flip.journal.disk import REGISTER
 
 
 class _Database(sqlite3.Connection):
@@ -28,7 +28,7 @@ class MemoryDisk:
     :ivar stale: true while the journal (the state database) is marked as out of date.
     :ivar user: the handle of the process that has locked the disk.
     :ivar latency: seconds that a durable write takes.
-    :ivar saved: file contents by name; see `flip.journal.disk.Disk.save`.
+    :ivar saved: file contents by name; see `flip.cluster.journal.disk.Disk.save`.
     :ivar revisions: by number, when each revision of the history was stored, and its document.
     :ivar hung: whether writes block until `resume`, which calls the functions in `blocked`.
     """
@@ -119,7 +119,7 @@ class MemoryDisk:
 
 
 class Mount:
-    """One process's handle to its machine's disk, implementing `flip.journal.disk.Disk`."""
+    """One process's handle to its machine's disk, implementing `flip.cluster.journal.disk.Disk`."""
 
     def __init__(self, disk: MemoryDisk) -> None:
         self._disk = disk

@@ -1,4 +1,4 @@
-"""Simulated pings to witnesses, implementing `flip.membership.witness.Echo`.
+"""Simulated pings to witnesses, implementing `flip.cluster.membership.witness.Echo`.
 
 A witness is an address that belongs to no machine and always replies. To make it unreachable,
 partition it from one machine; to simulate its failure, partition it from all machines.
@@ -10,7 +10,7 @@ import random
 from collections.abc import Callable
 from functools import partial
 
-from flip.membership.witness import Answered
+from flip.cluster.membership.witness import Answered
 from flip.simulation.network import Network
 from flip.simulation.reactor import VirtualReactor
 

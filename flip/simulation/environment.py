@@ -8,10 +8,12 @@ from collections.abc import Callable
 from functools import cache
 from typing import Generic, TypeVar
 
-from flip.membership.roster import Change, State
-from flip.node import Node
-from flip.points import Point
-from flip.programs.call import HookCall
+from flip.base.points import Point
+from flip.cluster.membership.roster import Change, State
+from flip.cluster.wire.eligibility import EligibilityState
+from flip.cluster.wire.seal import Cipher
+from flip.node.node import Node
+from flip.process.programs.call import HookCall
 from flip.simulation.clock import Agenda
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.inbox import Inbox
@@ -19,8 +21,6 @@ from flip.simulation.network import Network
 from flip.simulation.primaries import Primaries
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.services import SimulatedUnit
-from flip.wire.eligibility import EligibilityState
-from flip.wire.seal import Cipher
 
 M = TypeVar("M")  # the machine type; generic because machines depend on this module
 

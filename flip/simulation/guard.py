@@ -13,19 +13,19 @@ from collections.abc import Callable, Mapping
 
 from twisted.internet.defer import Deferred, succeed
 
+from flip.base.points import Point
+from flip.base.timers import Timers
 from flip.guard.core import GuardCore
-from flip.guard.daemon import RemoteGuard
 from flip.guard.fencing import DeviceAccess
 from flip.guard.messages import Order, Report
+from flip.guard.remote import RemoteGuard
 from flip.guard.running import SLACK, grace
 from flip.guard.takeover import LockWaiter, OrphanedHook
-from flip.points import Point
-from flip.programs.call import HookCall
+from flip.process.programs.call import HookCall
 from flip.simulation.hooks import NARROWLY, SimulatedHooks, begin, finish, is_affected, run_units
 from flip.simulation.machine import DAEMON, Machine
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.watchdog import DEVICE, WatchdogHandle
-from flip.timers import Timers
 
 
 def simulated_guard(

@@ -17,18 +17,18 @@ from typing import NamedTuple
 
 from twisted.internet.defer import Deferred
 
-from flip.checks.link import LinkProbe
+from flip.base.points import Point
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState, penalties
+from flip.cluster.wire.roles import ServiceRole, role_report
 from flip.config import Check, Config
 from flip.config.values import VERIFY_NAME
 from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
-from flip.points import Point
+from flip.reconciler.checks.link import LinkProbe
 from flip.simulation.distributions import Uniform
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, penalties
-from flip.wire.roles import ServiceRole, role_report
 
 CHECK_TIME = Uniform(0.0005, 0.02)
 FLAPS = 0.5  # probability that a flapping health check fails

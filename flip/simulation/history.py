@@ -7,7 +7,7 @@ from pathlib import Path
 
 from twisted.internet.defer import maybeDeferred
 
-from flip.consensus.history import MOST, REVISIONS, RevisionHistory
+from flip.cluster.consensus.history import MOST, REVISIONS, RevisionHistory
 from flip.simulation.disk import MemoryDisk
 
 

@@ -17,18 +17,18 @@ from collections.abc import Callable, Container
 
 from twisted.internet.defer import Deferred, fail, succeed
 
-from flip.abbreviation import few
+from flip.base.abbreviation import few
+from flip.base.unit_names import RESTART, instance
 from flip.config.changes.disclosure import public_program
 from flip.config.values import UNLIMITED
 from flip.errors import HookFailed
 from flip.hooks.failure import HookError
 from flip.hooks.units import handle
-from flip.programs.call import EventCall, no_executable, not_started
-from flip.programs.runner import HookCall, HookResult, run_group
+from flip.process.programs.call import EventCall, no_executable, not_started
+from flip.process.programs.runner import HookCall, HookResult, run_group
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.services import Services, UnitState
-from flip.unit_names import RESTART, instance
 
 FLAKY = 0.25  # the failure rate of unreliable state hooks
 FLAKY_TIME = 0.3  # their mean duration, in seconds

@@ -10,20 +10,20 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from flip.cluster.consensus.host import Programs
 from flip.config import Config, Problem, System
 from flip.config.build import seen_by
 from flip.config.loading import OWNERS_ONLY, assemble
 from flip.config.parsing.document import Document
 from flip.config.sections.keepalived_notify import programs_of
 from flip.config.values import UNITS_HOOK, Program
-from flip.consensus.host import Programs
 from flip.errors import ConfigError
 from flip.guard.fence import evident_problems, short_leases
 from flip.kernel.interface import AddAddress, Address, Assigned, Link
 from flip.kernel.subnets import Subnets
-from flip.programs.call import Hook
-from flip.programs.hooks import OWN, missing_hook, wanted_programs, with_built_in
-from flip.reconfiguration.inspection import interfaces_of
+from flip.node.reconfiguration.inspection import interfaces_of
+from flip.process.programs.call import Hook
+from flip.process.programs.hooks import OWN, missing_hook, wanted_programs, with_built_in
 from flip.simulation.draining import SimulatedDraining
 from flip.simulation.machine import Machine
 from flip.simulation.placement import DETECTED, SUBNETS
@@ -36,7 +36,7 @@ STATE = Path("/var/lib/flip")
 
 
 class SimulatedHost:
-    """A machine's implementation of `flip.consensus.host.HostAccess`.
+    """A machine's implementation of `flip.cluster.consensus.host.HostAccess`.
 
     Every program and interface that a configuration names exists, unless a fault removes it.
     """
@@ -186,7 +186,7 @@ def _validated(text: str) -> Config:
 
 
 def found_hooks(config: Config) -> dict[str, dict[str, Hook]]:
-    """Return what `flip.programs.hooks.find_hooks` would find."""
+    """Return what `flip.process.programs.hooks.find_hooks` would find."""
     return {name: _hooks(config.systems[name], config.id) for name in config.me.systems}
 
 

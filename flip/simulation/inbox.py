@@ -9,9 +9,9 @@ from typing import Any, NamedTuple
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
-from flip.alerts.report import Report
 from flip.config import Config
 from flip.errors import DeliveryFailed
+from flip.monitoring.alerts.report import Report
 
 LATENCY = 0.05  # seconds for one delivery
 
@@ -39,7 +39,7 @@ class Inbox:
 
 @dataclass(frozen=True)
 class SimulatedDestination:
-    """A `flip.alerts.report.Destination` that ends in an `Inbox`.
+    """A `flip.monitoring.alerts.report.Destination` that ends in an `Inbox`.
 
     :ivar name: a mail address, "webhook" or "run".
     :ivar now: returns the time of the simulation.

@@ -21,14 +21,15 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from flip.base.points import Point
+from flip.cluster.membership.roster import Change, State
+from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
 from flip.config import Config
 from flip.config.resources import system_origins
 from flip.guard.takeover import OrphanedHook
 from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress, is_macvlan
-from flip.membership.roster import Change, State
-from flip.node import Node
-from flip.points import Point
-from flip.programs.call import HookCall
+from flip.node.node import Node
+from flip.process.programs.call import HookCall
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.simulation.beliefs import Beliefs
 from flip.simulation.clock import Clock
@@ -40,7 +41,6 @@ from flip.simulation.reactor import WORK, VirtualReactor
 from flip.simulation.services import Services, SimulatedUnit, UnitState
 from flip.simulation.stack import Stack
 from flip.simulation.watchdog import Watchdog
-from flip.wire.eligibility import EligibilityState, eligibility_state
 
 START = 1_700_000_000.0  # wall-clock time when the virtual clock reads 0
 DAEMON = "flip"  # the process that runs the node

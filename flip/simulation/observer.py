@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from flip.membership.roster import Change, State
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.base.points import Point
+from flip.cluster.membership.roster import Change, State
+from flip.cluster.wire.eligibility import EligibilityState
+from flip.process.programs.runner import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.machine import Machine
 from flip.simulation.services import SimulatedUnit
-from flip.wire.eligibility import EligibilityState
 
 
 class WorldObserver:

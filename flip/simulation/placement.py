@@ -14,13 +14,13 @@ from typing import Any
 
 from flip.addresses.vips.detection import vips_of
 from flip.addresses.vips.managed import macvlan_of
+from flip.base.points import Point
+from flip.base.unit_names import instance
 from flip.config import Config
 from flip.config.build import seen_by
 from flip.config.values import System
 from flip.kernel.interface import Address
-from flip.points import Point
 from flip.simulation.stack import Stack
-from flip.unit_names import instance
 
 DETECTED = "eth0"  # where every machine finds the VIPs whose config names no interface
 # Each host's own addresses. With a prefix length of 0, their subnets contain any VIP.

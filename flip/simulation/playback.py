@@ -13,7 +13,7 @@ from typing import NamedTuple, Protocol
 
 from twisted.python.failure import Failure
 
-from flip.journal.journal import Journal
+from flip.cluster.journal.journal import Journal
 from flip.simulation.distributions import Distribution
 from flip.simulation.faults import Fault, schedule_faults
 from flip.simulation.invariants import Invariants

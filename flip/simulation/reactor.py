@@ -25,7 +25,7 @@ _Call = Callable[[], object]
 
 @implementer(IReactorTime)
 class VirtualReactor:
-    """The subset of a Twisted reactor that `flip.node.Node` needs, for one simulated process.
+    """The subset of a Twisted reactor that `flip.node.node.Node` needs, for one simulated process.
 
     Like a real reactor, each iteration runs the due timers and then reads pending input. The
     reactor schedules its next iteration on the world's agenda. A frozen process neither reads its

@@ -14,8 +14,8 @@ import random
 from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
-from flip.points import Point
-from flip.programs.call import HookCall
+from flip.base.points import Point
+from flip.process.programs.call import HookCall
 from flip.simulation.clock import Clock
 from flip.simulation.distributions import Uniform
 from flip.simulation.reactor import VirtualReactor

@@ -24,7 +24,7 @@ from twisted.internet.interfaces import ITCPTransport
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from flip.durations import backoff
+from flip.base.durations import backoff
 from flip.simulation.network import Address, Network, Reactor
 
 RETRANSMISSION = 0.2  # seconds, as in Linux; doubles with each retry

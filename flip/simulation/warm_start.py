@@ -11,9 +11,9 @@ from __future__ import annotations
 import random
 from collections.abc import Collection
 
-from flip.membership.service import Membership
+from flip.cluster.membership.service import Membership
+from flip.cluster.wire.messages import Update
 from flip.simulation.machine import Machine
-from flip.wire.messages import Update
 
 
 def introduce(machines: Collection[Machine], rng: random.Random) -> None:

@@ -17,10 +17,10 @@ from typing import Any
 from msgspec import structs
 from twisted.internet.defer import Deferred
 
+from flip.cluster.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
+from flip.cluster.consensus.revision import encode, first, shared
 from flip.config import Config
 from flip.config.build import seen_by, with_revision
-from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
-from flip.consensus.revision import encode, first, shared
 from flip.errors import ConfigError
 from flip.simulation.administrator import Administrator
 from flip.simulation.daemon import SimulatedNode

@@ -22,7 +22,7 @@ from jeepney import (
 from twisted.internet.endpoints import UNIXClientEndpoint, connectProtocol
 from twisted.python.failure import Failure
 
-from flip.log import Logger
+from flip.base.log import Logger
 from flip.units.bus import SYSTEMD, BusConnection
 from flip.units.findings import CrashObserver
 

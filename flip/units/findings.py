@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Mapping
 from typing import NamedTuple, Protocol
 
-from flip.alarms import with_remedy
+from flip.base.alarms import with_remedy
+from flip.base.unit_names import instance
 from flip.config import System
 from flip.hooks.guarded_mounts import gate_of
-from flip.unit_names import instance
 
 
 class UnitFault(NamedTuple):

@@ -11,12 +11,12 @@ import shlex
 from collections.abc import Iterator, Sequence
 from itertools import filterfalse
 
+from flip.base.unit_names import instance, is_template
 from flip.config import System
 from flip.config.sections.exclusive import hook_timeout_advice
 from flip.errors import SystemdUnavailable
 from flip.hooks.guarded_mounts import is_helper
 from flip.hooks.units import Unit
-from flip.unit_names import instance, is_template
 from flip.units.dependencies import BOOT as BOOT
 from flip.units.dependencies import STARTERS, STARTS, boot_starter, related
 from flip.units.mount_guard import coverage

@@ -8,9 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from flip.base.unit_names import instance
 from flip.config import System
 from flip.hooks.units import Unit
-from flip.unit_names import instance
 from flip.units.dependencies import STARTERS, STARTS, boot_starter, pulled_in
 from flip.units.systemd import Systemd
 

@@ -14,8 +14,8 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from flip.base.unit_names import ORDERING_TARGET
 from flip.hooks.guarded_mounts import evictor_of, gate_of, is_helper
-from flip.unit_names import ORDERING_TARGET
 from flip.units.mount_guard import guard_files
 
 # Relative to the root directory. debian/flip-ha.postrm deletes the same files.

@@ -10,8 +10,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.protocol import ClientCreator
 from twisted.python.failure import Failure
 
+from flip.base.timers import Timers
 from flip.hooks.units import ACTIVE_STATES
-from flip.timers import Timers
 from flip.units.bus import SYSTEMD, BusConnection
 
 TIMEOUT = 25.0  # seconds; as long as systemctl waits

@@ -1,4 +1,4 @@
-"""Tests a configuration file as flip's service would run it, by means of `flip.service_check`."""
+"""Tests a configuration file as flip's service would run it, through `flip.node.service_check`."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from typing import NamedTuple
 
 import msgspec
 
+from flip.base.subprocesses import run_command
 from flip.config import Problem
 from flip.errors import NoExitStatus
 from flip.hooks.units import Unit
-from flip.subprocesses import run_command
 from flip.units import clone
 from flip.units.systemd import Systemd, former_user_id
 
-PROGRAM = ("-P", "-m", "flip.service_check")
+PROGRAM = ("-P", "-m", "flip.node.service_check")
 CHECK_LIMIT = 60.0  # seconds for a health check, whatever its timeout
 TIMEOUT = CHECK_LIMIT + 60  # seconds for the whole program
 
@@ -115,7 +115,7 @@ def _interpreter(service: Unit) -> str:
 
 
 def _report(process: CompletedProcess[str], user: str) -> Rehearsal:
-    """Parse the output of `flip.service_check`; if there is none, report why as a problem."""
+    """Parse the output of `flip.node.service_check`; if there is none, report why as a problem."""
     try:
         return msgspec.json.decode(process.stdout, type=Rehearsal)
     except msgspec.DecodeError:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable
 
+from flip.base.unit_names import ORDERING_TARGET, is_template
 from flip.hooks.guarded_mounts import is_helper
 from flip.hooks.units import STATE
-from flip.unit_names import ORDERING_TARGET, is_template
 from flip.units.permissions import CONTROL, STARTER_SERVICE, STOP
 from flip.units.systemd import ANY_INSTANCE, Systemd
 

@@ -6,12 +6,12 @@ import getpass
 import shlex
 from collections.abc import Iterator, Sequence
 
+from flip.base.container import Remedy
+from flip.base.unit_names import instance, is_template
 from flip.config import System
-from flip.container import Remedy
 from flip.errors import SystemdUnavailable
 from flip.hooks.guarded_mounts import gate_of
 from flip.hooks.units import RESTART_RULES, STATE, Unit
-from flip.unit_names import instance, is_template
 from flip.units.findings import RestartingUnit, Survey, UnitFault
 from flip.units.mount_guard.coverage import blocked_units, installed
 from flip.units.systemd import Systemd

@@ -8,10 +8,10 @@ from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import NamedTuple
 
+from flip.base.subprocesses import run_command
+from flip.base.unit_names import instance, is_template
 from flip.errors import NoExitStatus, SystemdUnavailable
 from flip.hooks.units import Unit, first_line
-from flip.subprocesses import run_command
-from flip.unit_names import instance, is_template
 
 ANY_INSTANCE = "flip_probe"  # stands for all instances of a template; systemd shows no template
 MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1")  # bus name, object path

@@ -9,8 +9,8 @@ import os
 import sys
 from pathlib import Path
 
+from flip.base.unit_names import ORDERING_TARGET
 from flip.errors import SystemdUnavailable
-from flip.unit_names import ORDERING_TARGET
 from flip.units import permissions
 from flip.units.systemd import Systemd
 

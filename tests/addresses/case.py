@@ -20,11 +20,11 @@ from flip.addresses.assignment.repair import Repair
 from flip.addresses.neighbours.announcer import Announcer
 from flip.addresses.vips.lifetimes import Lifetimes
 from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
+from flip.base.points import Point
 from flip.config import System
 from flip.config.values import Addressing
 from flip.errors import HookFailed
-from flip.points import Point
-from flip.programs.call import Hook, HookCall, HookResult
+from flip.process.programs.call import Hook, HookCall, HookResult
 from tests.configuration import system
 from tests.kernel.fake import FakeKernel
 

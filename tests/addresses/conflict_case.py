@@ -8,8 +8,8 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.neighbours.conflicts import ConflictDetector
+from flip.cluster.wire.claims import Phase
 from flip.config import System
-from flip.wire.claims import Phase
 from tests.configuration import config
 from tests.kernel.fake import FakeKernel
 from tests.reconciler.fakes import FakePeers, roster_of

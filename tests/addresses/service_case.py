@@ -10,12 +10,12 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.host import HostAddresses
+from flip.addresses.host_addresses import HostAddresses
 from flip.addresses.on_demand import HookDispatcher
 from flip.addresses.service import AddressService
-from flip.alarms import AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.cluster.journal.journal import Held
 from flip.config import System
-from flip.journal.journal import Held
 from flip.reconciler.reconciler import Reconciler
 from tests.addresses.case import ADDRESS, addresses
 from tests.configuration import config

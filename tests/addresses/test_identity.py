@@ -13,8 +13,8 @@ from flip.addresses.neighbours.gate import AnnouncementGate
 from flip.addresses.neighbours.unmanaged import UnmanagedAddressCheck
 from flip.addresses.vips.managed import ManagedAddresses
 from flip.addresses.vips.view import ViewHolder
-from flip.cutover import preflight
 from flip.kernel.interface import Assigned, is_copy
+from flip.migration.cutover import preflight
 from tests.addresses.case import ProviderCase, addresses
 from tests.configuration import config
 from tests.kernel.fake import ETH0, FakeKernel, on

@@ -11,9 +11,9 @@ from hamcrest import (
 )
 
 from flip.addresses.lease_wait import LeaseWait
-from flip.membership.roster import State
-from flip.wire.claims import Phase
-from flip.wire.messages import Status
+from flip.cluster.membership.roster import State
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.messages import Status
 from tests.addresses.case import addresses
 from tests.addresses.conflict_case import RosterCase
 

@@ -4,7 +4,7 @@ from errno import EPERM
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
 
-from flip.addresses.host import KernelGuard
+from flip.addresses.host_addresses import KernelGuard
 from flip.guard.interface import Deadline
 from tests.addresses.case import ProviderCase, addresses, call
 from tests.kernel.fake import on

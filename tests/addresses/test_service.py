@@ -9,12 +9,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.assignment.repair import RECHECK
 from flip.addresses.service import RETRY
-from flip.alarms import AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.cluster.journal.journal import Held
+from flip.cluster.wire.claims import Phase
 from flip.config.values import RouteOrRule
-from flip.journal.journal import Held
 from flip.kernel.fib.routing import Route
-from flip.programs.call import Hook
-from flip.wire.claims import Phase
+from flip.process.programs.call import Hook
 from tests.addresses.service_case import ONE, THREE, TWO, AddressesCase
 from tests.configuration import system
 from tests.kernel.fake import ETH0, on

@@ -9,7 +9,7 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, equal_to, has_item, none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.workspace import TRACEBACK
 from tests.arm import tree
 from tests.launcher import node_command
 from tests.network.addresses import FOUR, SIX, AddressLan

@@ -65,7 +65,7 @@ def main() -> None:
         shutil.copy(Path(directory, "usr/bin/qemu-aarch64-static"), EMULATOR)
     version = INTERPRETER.resolve().name.removeprefix("python")
     bundle.install(bundle.locked().values(), version, LIBRARY, MACHINE)
-    subprocess.check_call([*PYTHON, "-c", "import flip.node"])  # also caches the bytecode
+    subprocess.check_call([*PYTHON, "-c", "import flip.node.node"])  # also caches the bytecode
 
 
 if __name__ == "__main__":

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from copy import deepcopy
 
-from flip.consensus.voters import awaits_leases
+from flip.cluster.consensus.voters import awaits_leases
 from tests.chaos import edits
 from tests.chaos.clusters import NODE_LOCAL, Json, Kind
 from tests.chaos.faults import neighbours

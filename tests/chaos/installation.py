@@ -10,7 +10,7 @@ import shutil
 from pathlib import Path
 from typing import NamedTuple
 
-from flip.version import version
+from flip.base.version import version
 from tests.end_to_end.releases import ROOT
 
 
@@ -23,8 +23,8 @@ class Defect(NamedTuple):
 
 
 DEFECTS = {
-    "ignored-grants": Defect("flip.exclusive.voter", "_Ledger.is_free", True),
-    "no-failover": Defect("flip.membership.roster", "Roster.accuse", None),
+    "ignored-grants": Defect("flip.cluster.leases.voter", "_Ledger.is_free", True),
+    "no-failover": Defect("flip.cluster.membership.roster", "Roster.accuse", None),
     "no-deadline": Defect("flip.addresses.draining.copies", "LoopbackCopies._seconds_left", 1.0),
     "hasty-voters": Defect("flip.reconciler.exits.voter_exit", "VoterExit._find_dependents", ()),
     "hasty-commands": Defect("flip.cli.progress", "follow", {"state": "served", "text": ""}),

@@ -10,7 +10,7 @@ import threading
 from contextlib import suppress
 from pathlib import Path
 
-from flip.volatile import VolatileFile
+from flip.base.volatile import VolatileFile
 from tests.chaos.clusters import CLIENT
 from tests.chaos.observers import NoVerdict, Observers
 from tests.chaos.switch import Switch

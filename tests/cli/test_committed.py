@@ -10,15 +10,15 @@ from unittest.mock import patch
 from hamcrest import assert_that, contains_string, equal_to, not_
 
 from flip.cli import committed
+from flip.cluster.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
+from flip.cluster.consensus.revision import encode, first, shared
+from flip.cluster.consensus.successors import with_file
 from flip.config.paths import Paths
-from flip.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
-from flip.consensus.revision import encode, first, shared
-from flip.consensus.successors import with_file
 from flip.control import client
 from flip.errors import RequestRefused
 from tests.cli.case import CommandCase
-from tests.cluster.case import larger
-from tests.reconfiguration.case import data_of, with_data
+from tests.node.reconfiguration.case import data_of, with_data
+from tests.scenarios.case import larger
 
 
 class CommittedTests(CommandCase):

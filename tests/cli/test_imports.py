@@ -78,10 +78,10 @@ class ImportTests(SynchronousTestCase):
             assert_that((unwanted | others) & {*done.stderr.split()}, empty(), str(selection))
 
     def test_health_imports_nothing_heavy_and_does_not_determine_the_version(self) -> None:
-        self.check("health", prints="| servers=", unwanted=HEAVY | {"flip.version"})
+        self.check("health", prints="| servers=", unwanted=HEAVY | {"flip.base.version"})
 
     def test_json_status_imports_nothing_heavy_and_does_not_determine_the_version(self) -> None:
-        self.check("status", "--json", prints='"members"', unwanted=HEAVY | {"flip.version"})
+        self.check("status", "--json", prints='"members"', unwanted=HEAVY | {"flip.base.version"})
 
     def test_status_imports_nothing_heavy(self) -> None:
         """It needs the version, to report that the node runs a different one."""

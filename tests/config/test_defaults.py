@@ -8,10 +8,10 @@ from pathlib import Path
 
 from hamcrest import assert_that, calling, contains_string, equal_to, none, raises
 
+from flip.cluster.consensus.revision import encode, fingerprint, first, shared
 from flip.config.loading import assemble, load_cluster, read_document
 from flip.config.paths import default_file
 from flip.config.unvalidated import locate
-from flip.consensus.revision import encode, fingerprint, first, shared
 from flip.errors import ConfigError
 from tests.config.case import ENVIRON, ConfigurationCase
 

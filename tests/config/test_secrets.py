@@ -17,10 +17,10 @@ from flip.config.loading import read_document
 from flip.control.commands import commands
 from flip.errors import ConfigError, FlipError
 from flip.simulation.world import World
-from tests.checks.case import ProbeCase
 from tests.cli.case import CommandCase
 from tests.config.typos import LEAK, mistyped, settings
-from tests.reconfiguration.case import Operator
+from tests.node.reconfiguration.case import Operator
+from tests.reconciler.checks.case import ProbeCase
 from tests.samples import sampled
 
 SEEDS = range(int(os.environ.get("FLIP_TYPOS", "300")))

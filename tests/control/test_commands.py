@@ -7,8 +7,8 @@ from twisted.logger import capturedLogs, formatEvent
 
 from flip.errors import BadRequest, CannotRelease
 from flip.simulation.world import World
-from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, holdings
 from tests.control.requests import ask
+from tests.scenarios.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, holdings
 
 
 class CommandTests(ClusterTestCase):

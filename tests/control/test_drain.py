@@ -8,8 +8,8 @@ from hamcrest import assert_that, calling, contains_string, equal_to, has_entrie
 
 from flip.errors import BadRequest
 from flip.simulation.world import World
-from tests.cluster.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, holdings
 from tests.control.requests import ask
+from tests.scenarios.case import ALL_ACTIVE, ONE, TWO, ClusterTestCase, holdings
 
 DRAINED = {"flip": {ONE, TWO}, "flip1": set[str](), "flip2": set[str]()}
 

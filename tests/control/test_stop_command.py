@@ -29,7 +29,7 @@ def unit_text(name):
 
 
 class WaitTests(SynchronousTestCase):
-    """tests.cluster.test_early_handover has the waits for real answers."""
+    """tests.scenarios.test_early_handover has the waits for real answers."""
 
     def wait(self, *answers):
         """Return the seconds of a wait in which each answer lasts 4 s, and the last one stays."""

@@ -7,9 +7,9 @@ from typing import Any
 from hamcrest import assert_that, empty
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.records import overlaps
-from flip.demo.scenario import ALL_ACTIVE, IDS
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.records import overlaps
+from flip.cli.demo.scenario import ALL_ACTIVE, IDS
+from flip.cli.demo.workspace import TRACEBACK
 from tests.end_to_end.cluster import LOOPBACK, QUICK_GOSSIP, Cluster
 
 LONG_TIMEOUT = 60_000  # a `ping_timeout` in milliseconds that a busy machine never reaches

@@ -15,11 +15,11 @@ from collections.abc import Collection, Mapping, Sequence, Set
 from pathlib import Path
 from typing import Any, Self
 
+from flip.cli.demo.cluster import environment
+from flip.cli.demo.records import HookRun
+from flip.cli.demo.scenario import CONFIGURATION, IDS, SYSTEM, Observation, Row
+from flip.cli.demo.workspace import Workspace
 from flip.control.client import request
-from flip.demo.cluster import environment
-from flip.demo.records import HookRun
-from flip.demo.scenario import CONFIGURATION, IDS, SYSTEM, Observation, Row
-from flip.demo.workspace import Workspace
 from flip.errors import ControlUnavailable
 from tests.end_to_end.processes import running_hooks
 from tests.end_to_end.settling import Placement, Snapshot, is_ready

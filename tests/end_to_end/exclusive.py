@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, NamedTuple
 
-from flip.demo.scenario import SYSTEM
+from flip.cli.demo.scenario import SYSTEM
 from tests.end_to_end.cluster import LOOPBACK, QUICK_GOSSIP, Cluster
 from tests.end_to_end.processes import command_lines
 from tests.waiting import wait_until

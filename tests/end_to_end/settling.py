@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterator, Mapping, Set
 from dataclasses import dataclass
 from typing import Any
 
-from flip.demo.scenario import SYSTEM, words
+from flip.cli.demo.scenario import SYSTEM, words
 
 Status = Mapping[str, Any]
 Placement = Mapping[str, Set[str]]  # the data points of each node

@@ -5,7 +5,7 @@ import socket
 
 from hamcrest import assert_that, equal_to, string_contains_in_order
 
-from flip.demo.scenario import ALL_ACTIVE
+from flip.cli.demo.scenario import ALL_ACTIVE
 from tests.end_to_end.case import DaemonTestCase
 
 

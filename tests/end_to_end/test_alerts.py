@@ -6,7 +6,7 @@ from signal import SIGTERM
 
 from hamcrest import assert_that, empty, equal_to
 
-from flip.demo.scenario import ALL_ACTIVE, DATA, IDS
+from flip.cli.demo.scenario import ALL_ACTIVE, DATA, IDS
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import LOOPBACK
 from tests.end_to_end.prometheus import PROGRAM, Prometheus

@@ -15,7 +15,7 @@ from hamcrest import (
 )
 
 from flip.cli.changes.apply import OUTCOMES
-from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from tests import phrases
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import Cluster

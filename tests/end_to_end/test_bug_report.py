@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 from hamcrest import assert_that, contains_string, empty
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.cluster import environment
+from flip.cli.demo.cluster import environment
 from tests.launcher import BIN, Process, node_command
 from tests.ports import free_ports
 from tests.waiting import wait_until

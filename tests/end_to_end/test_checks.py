@@ -9,7 +9,7 @@ from typing import Any
 
 from hamcrest import assert_that, contains_string, equal_to
 
-from flip.demo.scenario import ALL_ACTIVE
+from flip.cli.demo.scenario import ALL_ACTIVE
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import Cluster
 from tests.quiet import quiet_nodes

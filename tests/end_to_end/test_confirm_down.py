@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hamcrest import assert_that, contains_string, equal_to, has_entries
 
-from flip.demo.scenario import ALL_ACTIVE
+from flip.cli.demo.scenario import ALL_ACTIVE
 from tests import phrases
 from tests.end_to_end.case import DaemonTestCase
 from tests.matchers import has_item

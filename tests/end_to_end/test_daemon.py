@@ -23,9 +23,9 @@ from hamcrest import (
     has_length,
 )
 
-from flip.demo.cluster import environment
-from flip.demo.scenario import ALL_ACTIVE, FLIP1_BACK, FLIP1_KILLED, IDS
-from flip.volatile import VolatileFile
+from flip.base.volatile import VolatileFile
+from flip.cli.demo.cluster import environment
+from flip.cli.demo.scenario import ALL_ACTIVE, FLIP1_BACK, FLIP1_KILLED, IDS
 from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
 from tests.end_to_end.cluster import Cluster
 from tests.launcher import BIN, FOREGROUND, node_command, tie_to_parent

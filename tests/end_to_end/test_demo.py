@@ -57,7 +57,9 @@ class DemoTests(SynchronousTestCase):
         command = ["ps", "-eo", "pid=,args="]
         listed = subprocess.run(command, capture_output=True, text=True, check=True)
         lines = listed.stdout.splitlines()
-        return [line for line in lines if str(self.directory) in line and "-m flip.demo" in line]
+        return [
+            line for line in lines if str(self.directory) in line and "-m flip.cli.demo" in line
+        ]
 
     def wait_for_nodes(self, count: int) -> None:
         """Wait until exactly `count` nodes run."""

@@ -9,7 +9,7 @@ import subprocess
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.cluster import environment
+from flip.cli.demo.cluster import environment
 from tests.end_to_end.single_node import ID, SingleNode
 from tests.launcher import BIN
 from tests.required import require

@@ -22,8 +22,8 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import IDS
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.scenario import IDS
+from flip.cli.demo.workspace import TRACEBACK
 from flip.guard.core import LOST
 from flip.guard.interface import RESOLUTION
 from flip.guard.running import PASSED

@@ -11,8 +11,8 @@ from functools import partial
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_length, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import IDS
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.scenario import IDS
+from flip.cli.demo.workspace import TRACEBACK
 from tests.end_to_end.exclusive import DATA, SYSTEM, ExclusiveCluster, now
 from tests.required import require
 from tests.watchdog.stand_in import StandIn

@@ -17,7 +17,7 @@ from tests.end_to_end.single_node import ID, SingleNode
 from tests.matchers import has_entries, raises
 from tests.ports import free_ports
 
-WEB_MODULES = ("twisted.web", "prometheus_client", "flip.web.site")
+WEB_MODULES = ("twisted.web", "prometheus_client", "flip.control.web.site")
 TIMEOUT = 60.0  # seconds, even on a busy machine
 
 
@@ -48,7 +48,7 @@ class HttpTests(SynchronousTestCase):
             self.node.launch("-n")
         self.node.await_served()
         assert_that(self.node.status(ID), not_none())
-        assert_that(self.imported(), has_item("flip.web.service"))
+        assert_that(self.imported(), has_item("flip.control.web.service"))
         assert_that(self.imported() & {*WEB_MODULES}, empty())
         self.reload({"listen": f"{LOOPBACK}:{free_ports(LOOPBACK, 1)[0]}"})
         assert_that(self.imported(), has_items(*WEB_MODULES))

@@ -7,7 +7,7 @@ import signal
 
 from hamcrest import assert_that, contains_string, equal_to, has_entries
 
-from flip.demo.scenario import ALL_ACTIVE, FLIP1_KILLED
+from flip.cli.demo.scenario import ALL_ACTIVE, FLIP1_KILLED
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import Cluster
 from tests.matchers import has_item

@@ -7,7 +7,7 @@ from typing import Any
 
 from hamcrest import assert_that, equal_to
 
-from flip.demo.scenario import DATA, IDS
+from flip.cli.demo.scenario import DATA, IDS
 from tests.end_to_end.browser import PROGRAM, Browser
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import LOOPBACK

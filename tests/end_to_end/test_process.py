@@ -11,8 +11,8 @@ import subprocess
 from hamcrest import assert_that, empty, equal_to, matches_regexp
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cli.demo.cluster import environment
 from flip.config import load
-from flip.demo.cluster import environment
 from tests.end_to_end.single_node import ID, SingleNode
 from tests.launcher import node_command
 

@@ -16,7 +16,7 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from flip.process import realtime
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import Cluster

@@ -7,7 +7,7 @@ import time
 
 from hamcrest import assert_that, contains_string, empty, equal_to
 
-from flip.demo.scenario import ALL_ACTIVE, IDS
+from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
 from tests.end_to_end.cluster import Cluster
 from tests.end_to_end.exclusive import CLOCK, ExclusiveCluster, overlaps

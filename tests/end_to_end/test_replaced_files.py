@@ -9,8 +9,8 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, not_
 
 import flip
-from flip.demo.scenario import IDS
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.scenario import IDS
+from flip.cli.demo.workspace import TRACEBACK
 from tests.end_to_end.exclusive import ExclusiveCluster, overlaps
 from tests.end_to_end.release_case import ReleaseTestCase
 from tests.end_to_end.releases import LAST_RELEASE, ROOT, VERSIONS, install, installed_release

@@ -26,7 +26,7 @@ from flip.guard.messages import (
     encode,
 )
 from flip.guard.notes import CRITICAL
-from flip.programs.call import Hook, HookCall
+from flip.process.programs.call import Hook, HookCall
 from tests.required import require
 from tests.waiting import LIMIT, wait_until
 from tests.watchdog.stand_in import StandIn

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, is_not
 
+from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from flip.control.client import request
-from flip.demo.scenario import ALL_ACTIVE, IDS
 from flip.errors import RequestRefused
 from tests import phrases
 from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
@@ -64,16 +64,16 @@ class RestartTests(DaemonTestCase):
 
     def test_old_process_continues_if_the_new_version_crashes(self):
         """The output of the failed check does not matter."""
-        action = "print(repr('restart'), file=sys.stderr); sys.modules['flip.node'] = None"
+        action = "print(repr('restart'), file=sys.stderr); sys.modules['flip.node.node'] = None"
         nodes = self.begin("True", action)
         ended = self.restart()
         assert_that(ended.returncode, equal_to(1))
         assert_that(ended.stderr, contains_string("The installed version cannot start"))
-        assert_that(ended.stderr, contains_string("flip.node"))
+        assert_that(ended.stderr, contains_string("flip.node.node"))
         assert_that(nodes.status("flip1"), has_entries(boot=self.before["boot"], status="active"))
 
     def test_restart_needs_a_working_fallback(self):
-        nodes = self.begin("True", "import flip.node; flip.node.Reconciler.start = None")
+        nodes = self.begin("True", "import flip.node.node; flip.node.node.Reconciler.start = None")
         control = nodes.workspace.control("flip1")
         error = self.assertRaises(RequestRefused, request, control, "restart", timeout=60)
         assert_that(str(error), contains_string("TypeError"))
@@ -166,7 +166,7 @@ class RestartTests(DaemonTestCase):
 
     def test_log_says_that_resources_remain_if_their_release_cannot_start(self):
         break_file = "open(sys.orig_argv[-3], 'w').close()"
-        break_code = "sys.modules.update({'flip.node': None})"
+        break_code = "sys.modules.update({'flip.node.node': None})"
         action = f"{break_code} if 'flip.failed_start' in sys.orig_argv else {break_file}"
         nodes = self.begin(
             "'FLIP_RESTART' in os.environ or 'flip.failed_start' in sys.orig_argv", action

@@ -8,7 +8,7 @@ from signal import SIGTERM
 
 from hamcrest import assert_that, empty, equal_to, has_item, less_than, string_contains_in_order
 
-from flip.demo.scenario import IDS, SYSTEM
+from flip.cli.demo.scenario import IDS, SYSTEM
 from flip.guard.fence import SERVING
 from tests import phrases
 from tests.end_to_end.exclusive import DATA, ExclusiveCluster, overlaps

@@ -8,9 +8,9 @@ from dataclasses import replace
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cli.demo.scenario import IDS
+from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config.settings import ping_timeout
-from flip.demo.scenario import IDS
-from flip.wire.eligibility import ExclusionCause
 from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
 from tests.end_to_end.processes import running_hooks
 from tests.end_to_end.settling import Snapshot

@@ -11,10 +11,10 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, equal_to, has_entries
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cluster.wire.messages import RESTART_GRACE
 from flip.config.settings import USUAL
 from flip.monitoring.reports.systemd_reporter import INTERVAL, STARTUP_LIMIT
 from flip.tap import BAD_CONFIGURATION, Options
-from flip.wire.messages import RESTART_GRACE
 from tests.launcher import BIN
 from tests.required import require
 

@@ -4,10 +4,10 @@ from collections.abc import Callable, Iterable, Mapping
 
 from twisted.internet.defer import Deferred, succeed
 
+from flip.base.points import Point
 from flip.guard.interface import Deadline, ForcedRelease, GuardHealth
 from flip.guard.messages import GuardPing, GuardPong, Order, Report
-from flip.points import Point
-from flip.programs.call import HookCall, HookResult
+from flip.process.programs.call import HookCall, HookResult
 
 
 class FakeGuard:

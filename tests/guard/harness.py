@@ -7,12 +7,12 @@ from collections.abc import Mapping
 
 from twisted.internet.task import Clock
 
+from flip.base.points import Point
 from flip.guard.core import GuardCore
 from flip.guard.interface import ForcedRelease, ReleaseStage
 from flip.guard.messages import Arm, Begin, Ended, Note, Report, Run
 from flip.guard.takeover import LockWaiter, OrphanedHook
-from flip.points import Point
-from flip.programs.call import Hook, HookCall
+from flip.process.programs.call import Hook, HookCall
 
 TIMEOUT = 1.0  # seconds of every hook; TERM comes after three quarters of it
 A, B = ("ip", "a"), ("ip", "b")

@@ -27,7 +27,7 @@ from flip.guard.messages import (
 )
 from flip.guard.running import LONGEST, PASSED, SLACK, extended
 from flip.guard.takeover import EVICTION, OrphanedHook
-from flip.programs.call import UNITS_PROGRAM, Hook
+from flip.process.programs.call import UNITS_PROGRAM, Hook
 from tests import phrases
 from tests.guard.harness import TIMEOUT, A, B, GuardHarness, call
 from tests.samples import examples

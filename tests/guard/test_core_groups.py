@@ -5,11 +5,11 @@ from __future__ import annotations
 from hamcrest import assert_that, close_to, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.base.points import Point
 from flip.guard.interface import ReleaseStage
 from flip.guard.messages import Arm, Run
 from flip.guard.running import PASSED, SLACK
-from flip.points import Point
-from flip.programs.call import Hook, HookCall
+from flip.process.programs.call import Hook, HookCall
 from tests import phrases
 from tests.guard.harness import TIMEOUT, GuardHarness
 

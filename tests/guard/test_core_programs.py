@@ -4,7 +4,7 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.guard.messages import Run
-from flip.programs.call import Hook
+from flip.process.programs.call import Hook
 from tests.guard.harness import A, GuardHarness, call
 
 

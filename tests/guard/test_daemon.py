@@ -10,7 +10,6 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import HookFailed
-from flip.guard.daemon import ABSENCE, CHECK_INTERVAL, STANDBY_AFTER, RemoteGuard, longest_hook
 from flip.guard.interface import (
     PATIENCE,
     RESOLUTION,
@@ -31,8 +30,9 @@ from flip.guard.messages import (
     Started,
     WatchExpiry,
 )
+from flip.guard.remote import ABSENCE, CHECK_INTERVAL, STANDBY_AFTER, RemoteGuard, longest_hook
 from flip.guard.takeover import OrphanedHook
-from flip.programs.call import HookCall, HookResult
+from flip.process.programs.call import HookCall, HookResult
 from tests import phrases
 from tests.configuration import config, system
 from tests.guard.fakes import FakeLink

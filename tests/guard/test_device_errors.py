@@ -4,9 +4,9 @@ from hamcrest import assert_that, contains_string, equal_to, has_key, none
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.guard.daemon import RemoteGuard
 from flip.guard.fence import DeviceState, UnusableDevice
 from flip.guard.fencing import DeviceAccess, Fencing
+from flip.guard.remote import RemoteGuard
 from flip.simulation.watchdog import DEVICE, WatchdogHandle
 from tests.guard.fakes import FakeLink
 from tests.guard.fenced_host import LEASE, TIMEOUT, Host

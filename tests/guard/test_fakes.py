@@ -2,12 +2,12 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.exclusive.voter import Grants
+from flip.cluster.leases.voter import Grants
 from flip.guard.handle import GuardLink
 from flip.guard.interface import Guard
 from flip.guard.running import HookStarter
 from flip.guard.takeover import TakeoverLock
-from tests.exclusive.voter_case import Disk
+from tests.cluster.leases.voter_case import Disk
 from tests.guard.fakes import FakeGuard, FakeLink
 from tests.guard.harness import FakeHooks, FakeLock
 from tests.interfaces import verify

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.guard.forked import CANNOT_EXEC, ForkedHooks
 from flip.guard.messages import OutputLine
-from flip.programs.call import Hook, HookCall
+from flip.process.programs.call import Hook, HookCall
 
 
 class ForkedTests(SynchronousTestCase):

@@ -21,7 +21,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.guard.link import LIMIT, ProcessLink
 from flip.guard.messages import Begin, GuardPing, GuardPong, Report, encode
 from tests import waiting
-from tests.programs.sessions import expected_session
+from tests.process.programs.sessions import expected_session
 from tests.waiting import wait_until
 
 

@@ -14,8 +14,8 @@ from unittest.mock import Mock
 from hamcrest import assert_that, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cluster.journal.disk import DirectoryLock
 from flip.guard.lock import MOST_LINES, GuardLock
-from flip.journal.disk import DirectoryLock
 
 POINT = ("ip", "a\nb")
 

@@ -26,7 +26,7 @@ from flip.guard.messages import (
     decode_report,
     encode,
 )
-from flip.programs.call import Hook, HookCall
+from flip.process.programs.call import Hook, HookCall
 from tests.samples import examples
 
 # Any string: a data point may contain newlines, and a path may not be valid UTF-8.

@@ -15,6 +15,7 @@ from hamcrest import assert_that, empty, equal_to, greater_than, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip.guard
+from flip.base.points import Point
 from flip.guard.core import LOST
 from flip.guard.interface import ForcedRelease, ReleaseStage
 from flip.guard.messages import (
@@ -34,10 +35,9 @@ from flip.guard.messages import (
     encode,
 )
 from flip.guard.running import PASSED
-from flip.points import Point
-from flip.programs.call import Hook, HookCall
+from flip.process.programs.call import Hook, HookCall
 from tests import phrases
-from tests.programs.protection import protect
+from tests.process.programs.protection import protect
 from tests.waiting import LIMIT, wait_until
 
 PROGRAM = str(Path(flip.guard.__file__).parent)

@@ -17,7 +17,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.hooks import bsd
 from flip.hooks.command import main
-from flip.programs.hooks import OWN
+from flip.process.programs.hooks import OWN
 from tests.matchers import all_of
 
 CONFIG = json.dumps({"interface": "em0"})

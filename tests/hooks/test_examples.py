@@ -11,7 +11,7 @@ from tempfile import TemporaryDirectory
 from hamcrest import assert_that, contains_string, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.programs.hooks import find_hook
+from flip.process.programs.hooks import find_hook
 
 ETC = Path(__file__).resolve().parents[2] / "etc"
 

@@ -10,9 +10,9 @@ from tempfile import TemporaryDirectory
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.journal.journal import Event, EventDetails
+from flip.cluster.journal.journal import Event, EventDetails
 from flip.monitoring.history.notify import variables
-from flip.programs.hooks import find_hook
+from flip.process.programs.hooks import find_hook
 
 ETC = Path(__file__).resolve().parents[2] / "etc"
 DATA = ("192.0.2.1", "192.0.2.2")

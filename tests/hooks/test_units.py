@@ -9,8 +9,8 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.base.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, escape
 from flip.hooks import units
-from flip.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, escape
 from tests.required import require
 from tests.units.fake import FakeSystemd
 

@@ -4,7 +4,7 @@ import shutil
 
 from hamcrest import assert_that, contains_string, equal_to
 
-from flip.version import NEXT, RELEASED
+from flip.base.version import NEXT, RELEASED
 from tests.hosts import pip_install
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import ROOT, output

@@ -4,8 +4,8 @@ import json
 
 from hamcrest import assert_that, contains_string, equal_to, has_key, is_not
 
+from flip.cluster.consensus.revision import local
 from flip.config.parsing.document import parse
-from flip.consensus.revision import local
 from tests import manual
 from tests.hosts.cluster import VIPS
 from tests.hosts.procedures import FILE, KEY, ProcedureCase

@@ -5,8 +5,8 @@ import shutil
 
 from hamcrest import assert_that, contains_string, equal_to, is_not
 
+from flip.base.version import NEXT
 from flip.config.parsing.document import parse
-from flip.version import NEXT
 from tests import manual
 from tests.config import pins
 from tests.hosts import packages

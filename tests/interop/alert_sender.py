@@ -24,11 +24,11 @@ def getaddrinfo(name, port, type):
 async def main(reactor):
     from twisted.internet.tcp import Client
 
-    from flip.alerts.destinations.configured import destinations_of
-    from flip.alerts.report import Report
-    from flip.checks.resolver import ThreadedResolver
     from flip.config.values import Alert
-    from flip.programs.runner import HookRunner
+    from flip.monitoring.alerts.destinations.configured import destinations_of
+    from flip.monitoring.alerts.report import Report
+    from flip.process.programs.runner import HookRunner
+    from flip.reconciler.checks.resolver import ThreadedResolver
     from tests.configuration import config
     from tests.waiting import wait_in_reactor
 

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from hamcrest import assert_that, contains_string, empty, not_
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import IDS
+from flip.cli.demo.scenario import IDS
 from tests.interop.postgres_servers import Patroni
 from tests.interop.primary_lab import ARBITER, VIP, A, B, open_lab
 from tests.interop.redis_servers import SentinelRedis

@@ -11,8 +11,8 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, equal_to, not_
 from twisted.trial.unittest import SkipTest
 
-from flip.demo.scenario import IDS, SYSTEM
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.scenario import IDS, SYSTEM
+from flip.cli.demo.workspace import TRACEBACK
 from tests.network.addresses import AddressLan
 from tests.network.namespaces import unavailable
 from tests.waiting import SELDOM

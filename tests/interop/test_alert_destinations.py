@@ -27,9 +27,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.cli.installation import init_trials
 from flip.cli.installation.init_trials import mail_problem
 from flip.config.values import Alert
+from tests.control.web.certificates import write_pem
 from tests.required import require
 from tests.waiting import LIMIT, wait_until
-from tests.web.certificates import write_pem
 
 ROOT = Path(__file__).resolve().parents[2]
 

@@ -2,7 +2,7 @@
 
 from hamcrest import assert_that, contains_string, equal_to, is_not
 
-from flip.cutover.preflight import GUARD
+from flip.migration.cutover.preflight import GUARD
 from tests.interop.cutover_case import CutoverCase
 from tests.interop.cutover_lab import (
     REMOTE,

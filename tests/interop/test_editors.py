@@ -22,8 +22,8 @@ from flip.cli.installation import invitation
 from flip.config.parsing.document import parse
 from tests.cli.init_case import PAIR, THREE, InitCase
 from tests.documents import JSON_BLOCK, ROOT, completed, documents, printed
-from tests.importer.case import NODES, SCRIPT, halves
 from tests.interop.language_server import CURSOR, PROGRAM, LanguageServer
+from tests.migration.importer.case import NODES, SCRIPT, halves
 from tests.required import require
 
 # A file with each kind of object. It has one setting per line, so that a line identifies it.

@@ -7,10 +7,10 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from hamcrest import assert_that, contains_string, equal_to
 
+from tests.control.web.certificates import write_pem
 from tests.end_to_end.prometheus import Prometheus
 from tests.interop.http_case import HttpCase, curl
 from tests.required import require
-from tests.web.certificates import write_pem
 
 
 class HttpsTests(HttpCase):

@@ -14,12 +14,12 @@ from twisted.internet import reactor
 from twisted.internet.tcp import Client
 from twisted.trial.unittest import TestCase
 
-from flip.checks import authorities
-from flip.checks.http import HttpProbe
 from flip.config import Check
 from flip.errors import CheckFailed
+from flip.reconciler.checks import authorities
+from flip.reconciler.checks.http import HttpProbe
+from tests.control.web.certificates import write_pem
 from tests.waiting import wait_in_reactor
-from tests.web.certificates import write_pem
 
 NAME = "www.example.com"
 TIMEOUT = 60.0  # seconds; never reached
@@ -155,7 +155,7 @@ class HttpsCheckTests(TestCase):
             assert_that(await self.reason(ca_file=None), contains_string("unknown CA"))
 
     def test_unchanged_authorities_are_shared_for_a_limited_time(self):
-        from flip.checks import tls
+        from flip.reconciler.checks import tls
 
         self.patch(tls, "_loaded", {})
         for ca_file in (None, self.folder / "ca.pem"):

@@ -6,8 +6,8 @@ from unittest import SkipTest
 
 from hamcrest import assert_that, equal_to
 
-from flip.importer.syntax import parse
-from tests.importer.files import FileTestCase
+from flip.migration.importer.syntax import parse
+from tests.migration.importer.files import FileTestCase
 from tests.network.namespaces import unavailable
 from tests.required import require
 from tests.waiting import LIMIT, wait_until

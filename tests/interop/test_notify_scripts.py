@@ -6,7 +6,7 @@ from collections import defaultdict
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.importer import notify
+from flip.migration.importer import notify
 from tests.end_to_end.cluster import Cluster
 from tests.launcher import node_command
 from tests.network.namespaces import Lan, unavailable

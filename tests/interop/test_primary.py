@@ -6,7 +6,7 @@
 from hamcrest import assert_that, empty, not_
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import IDS
+from flip.cli.demo.scenario import IDS
 from tests.interop.postgres_servers import Patroni, Postgres
 from tests.interop.primary_lab import A, B, open_lab
 from tests.interop.redis_servers import SentinelRedis

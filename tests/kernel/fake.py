@@ -13,6 +13,7 @@ from types import SimpleNamespace
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock, deferLater
 
+from flip.base.timers import Timers
 from flip.errors import AddressError
 from flip.kernel.fib.routing import Reroute, Route, Rule
 from flip.kernel.interface import (
@@ -29,7 +30,6 @@ from flip.kernel.interface import (
 from flip.simulation.clock import Agenda
 from flip.simulation.kernel import PROBE_LIMIT, SimulatedRoutes, StackClient
 from flip.simulation.stack import Stack
-from flip.timers import Timers
 from tests.kernel.scripted import MACS
 
 ETH0 = Link(2, "eth0", MACS["eth0"], up=True, announces=True)

@@ -1,4 +1,4 @@
-"""Finding the interface of a group; tests.addresses.test_detection covers single addresses."""
+"""Finding the interface of a group; tests.addresses.vips.test_detection covers single addresses."""
 
 from hamcrest import assert_that, contains_string, equal_to
 from twisted.trial.unittest import SynchronousTestCase

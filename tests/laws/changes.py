@@ -5,11 +5,11 @@ from typing import Any, NamedTuple
 
 from twisted.python.failure import Failure
 
+from flip.cluster.consensus.revision import OWN
 from flip.config.declarations import REQUIRED
 from flip.config.reference import SECTIONS
 from flip.config.sections.address_settings import ANNOUNCE
 from flip.config.sections.points import id_of
-from flip.consensus.revision import OWN
 from flip.errors import ConfigError, FlipError
 from flip.simulation.host import validated
 from tests.laws import states

@@ -2,9 +2,9 @@
 
 from collections import defaultdict
 
+from flip.base.unit_names import RESTART, instance
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import addresses_in, has_service, units_of
-from flip.unit_names import RESTART, instance
 
 
 class Resources(WorldObserver):

@@ -12,12 +12,12 @@ from contextlib import closing
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.host import validated
 from flip.simulation.world import World
-from flip.wire.eligibility import EligibilityState, ExclusionCause
 from tests.laws import changes, derived, states
 from tests.laws.campaign import check, main
 from tests.laws.hosts import Resources, running, terms

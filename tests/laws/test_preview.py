@@ -9,12 +9,12 @@ import sys
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cluster.wire.eligibility import eligibility_state, penalties
 from flip.config.resources import slots
 from flip.errors import CannotAgree, FlipError
 from flip.simulation.distributions import Uniform
 from flip.simulation.host import validated
 from flip.simulation.observer import WorldObserver
-from flip.wire.eligibility import eligibility_state, penalties
 from tests.laws import campaign, changes, states
 from tests.samples import sampled
 

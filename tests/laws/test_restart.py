@@ -13,17 +13,17 @@ from typing import Any, NamedTuple
 from twisted.internet.task import LoopingCall
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.base.timers import Timers
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.monitoring.reports.status import status
+from flip.node.reconfiguration.restart_command import decode_ticket, encode_ticket
 from flip.reconciler.candidacy.eligibility import Exclusion
 from flip.reconciler.candidacy.quarantine import Quarantine
 from flip.reconciler.exits.restart import GracefulRestart, must_hand_over
 from flip.reconciler.per_system.system import SystemReconciler
-from flip.reconfiguration.restart_command import decode_ticket, encode_ticket
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.observer import WorldObserver
-from flip.timers import Timers
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
 from tests.laws import changes, states
 from tests.laws.campaign import check, forked, main
 from tests.laws.hosts import running

@@ -9,9 +9,9 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.world import World
-from tests.cluster.case import larger
-from tests.reconfiguration.case import Operator, data_of, with_data, with_servers, with_system
+from tests.node.reconfiguration.case import Operator, data_of, with_data, with_servers, with_system
 from tests.samples import sampled
+from tests.scenarios.case import larger
 
 SAVER = "n1"
 FILE = larger(4, 3)

@@ -22,7 +22,7 @@ from tools.maintainer.runtime import (
 )
 
 ROOT = Path(__file__).resolve().parents[2]
-MODULE = "flip/daemon.py"
+MODULE = "flip/node/daemon.py"
 
 
 def install(path, text=""):

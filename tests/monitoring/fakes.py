@@ -3,7 +3,7 @@
 from twisted.internet.defer import Deferred, succeed
 
 from flip.errors import HookFailed
-from flip.programs.call import EventCall, HookResult
+from flip.process.programs.call import EventCall, HookResult
 
 
 class FakePrograms:

@@ -5,8 +5,8 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import IDS
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.scenario import IDS
+from flip.cli.demo.workspace import TRACEBACK
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.end_to_end.exclusive import format_measurements
 from tests.network.addresses import AddressLan

@@ -10,7 +10,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from flip.demo.scenario import IDS
+from flip.cli.demo.scenario import IDS
 from tests.network.cluster import NamespaceCluster
 
 FOUR, SIX = ("10.77.0.101", "10.77.0.102"), ("fd77::101", "fd77::102")

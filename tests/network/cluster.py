@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, Self
 
-from flip.demo.scenario import IDS
+from flip.cli.demo.scenario import IDS
 from tests.end_to_end.cluster import Cluster
 from tests.network.namespaces import Lan
 

@@ -8,7 +8,7 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.workspace import TRACEBACK
 from flip.kernel.interface import link_problem
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.lan import DEFAULT_VIP, PORT, LanCluster

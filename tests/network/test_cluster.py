@@ -8,8 +8,8 @@ import time
 from hamcrest import assert_that, equal_to, not_none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import PARTITION_TIME
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.scenario import PARTITION_TIME
+from flip.cli.demo.workspace import TRACEBACK
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.lan import DEFAULT_VIP, LanCluster
 from tests.network.namespaces import unavailable

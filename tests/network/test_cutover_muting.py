@@ -16,7 +16,7 @@ ABSENT = "10.77.0.102", "fd77::102"  # muted VIPs that the host does not take
 MUTE = f"""
 import sys
 from contextlib import ExitStack
-from flip.cutover.host import LinuxHost
+from flip.migration.cutover.host import LinuxHost
 with ExitStack() as cleanup:
     LinuxHost(None).mute({ABSENT + MUTED_IPS}, cleanup, [{MUTED_MAC!r}])
     print("muted", flush=True)
@@ -24,7 +24,7 @@ with ExitStack() as cleanup:
 """
 HOLD = """
 from contextlib import ExitStack
-from flip.cutover.hold import hold
+from flip.migration.cutover.hold import hold
 with ExitStack() as cleanup:
     hold([], cleanup)
 """

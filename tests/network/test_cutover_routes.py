@@ -10,7 +10,7 @@ from tests.network.namespaces import Lan, unavailable
 
 DESCRIBE = """
 import json
-from flip.cutover.routes import keepalived_routes, lasting_routes
+from flip.migration.cutover.routes import keepalived_routes, lasting_routes
 print(json.dumps({"keepalived": [*keepalived_routes()], "lasting": [*lasting_routes()]}))
 """
 

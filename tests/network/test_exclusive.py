@@ -8,8 +8,8 @@ import sys
 from hamcrest import assert_that, empty, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import IDS
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.scenario import IDS
+from flip.cli.demo.workspace import TRACEBACK
 from tests.end_to_end.exclusive import format_measurements, now, overlaps
 from tests.network.lans import ExclusiveLan
 from tests.network.namespaces import unavailable

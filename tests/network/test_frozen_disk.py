@@ -5,8 +5,8 @@ import signal
 from hamcrest import assert_that, contains_string
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.alarms import AlarmCode
-from flip.demo.scenario import ALL_ACTIVE
+from flip.base.alarms import AlarmCode
+from flip.cli.demo.scenario import ALL_ACTIVE
 from tests.end_to_end.cluster import Cluster
 from tests.network.freezing import LoopDisk
 from tests.network.namespaces import unavailable

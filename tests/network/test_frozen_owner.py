@@ -6,7 +6,7 @@ import signal
 from hamcrest import assert_that, empty
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import IDS
+from flip.cli.demo.scenario import IDS
 from flip.guard.core import LOST
 from tests.end_to_end.exclusive import now, overlaps
 from tests.network.freezing import LoopDisk

@@ -7,8 +7,8 @@ from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.sections.route_syntax import READERS
-from tests.importer.case import INSTALLED, instance
 from tests.launcher import Process
+from tests.migration.importer.case import INSTALLED, instance
 from tests.network.namespaces import Lan, unavailable
 from tests.required import require
 from tests.waiting import wait_until

@@ -1,4 +1,4 @@
-"""`flip.consensus.host.LocalHost` on a real kernel."""
+"""`flip.cluster.consensus.host.LocalHost` on a real kernel."""
 
 import json
 import os
@@ -26,7 +26,7 @@ class InspectionTests(SynchronousTestCase):
         if os.geteuid():
             raise SkipTest("network namespaces need root")
         code = (
-            "import json; from flip.consensus.host import LocalHost; host = LocalHost('');"
+            "import json; from flip.cluster.consensus.host import LocalHost; host = LocalHost('');"
             f" print(json.dumps({expression}))"
         )
         args = ["unshare", "--net", "sh", "-ec", f'{SETUP} "$0" -c "$1"', sys.executable, code]

@@ -17,7 +17,7 @@ from hamcrest import assert_that, contains_string, equal_to, has_item, has_items
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.kernel.arp_ndp import frames
-from flip.programs.hooks import OWN
+from flip.process.programs.hooks import OWN
 from tests.matchers import all_of, contains_exactly, not_
 from tests.network.namespaces import Host, Lan, unavailable
 from tests.waiting import wait_until

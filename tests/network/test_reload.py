@@ -8,9 +8,9 @@ import time
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cli.demo.scenario import IDS
+from flip.cli.demo.workspace import TRACEBACK
 from flip.control.client import request
-from flip.demo.scenario import IDS
-from flip.demo.workspace import TRACEBACK
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.addresses import DATA, AddressLan
 from tests.network.namespaces import unavailable

@@ -7,8 +7,8 @@ from functools import partial
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import IDS
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.scenario import IDS
+from flip.cli.demo.workspace import TRACEBACK
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.addresses import DATA, AddressLan
 from tests.network.namespaces import unavailable

@@ -8,7 +8,7 @@ import sys
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import IDS
+from flip.cli.demo.scenario import IDS
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.addresses import FOUR, AddressLan
 from tests.network.namespaces import unavailable

@@ -4,7 +4,7 @@ from itertools import product
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 
-from flip.demo.scenario import IDS
+from flip.cli.demo.scenario import IDS
 from tests.network import matrix
 from tests.network.address_case import AddressTestCase
 from tests.network.virtual_mac_lan import FIRST, SECOND, VirtualMacLan

@@ -7,7 +7,7 @@ import shutil
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.demo.scenario import IDS
+from flip.cli.demo.scenario import IDS
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.end_to_end.settling import held
 from tests.network.addresses import FOUR, AddressLan

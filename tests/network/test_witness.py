@@ -12,7 +12,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip
-from flip.demo.workspace import TRACEBACK
+from flip.cli.demo.workspace import TRACEBACK
 from tests.end_to_end.cluster import QUICK_GOSSIP
 from tests.network.lan import DEFAULT_VIP, LanCluster
 from tests.network.namespaces import Host, Lan, unavailable
@@ -28,7 +28,7 @@ ASK = """
 import random, sys
 sys.path.insert(0, sys.argv.pop(1))
 from twisted.internet import reactor
-from flip.membership.ping import Pinger
+from flip.cluster.membership.ping import Pinger
 ping, replies = Pinger(reactor, random.Random(1)), []
 ping.start(lambda address, nonce: replies.append((address, nonce)))
 for nonce, address in enumerate(sys.argv[1:]):

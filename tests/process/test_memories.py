@@ -4,10 +4,10 @@ import msgspec
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.node.reconfiguration.restart_command import decode_ticket, encode_ticket
 from flip.process.lifecycle import Component, OrderedService
 from flip.process.memories import Memory
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.reconfiguration.restart_command import decode_ticket, encode_ticket
 
 
 class Count(Memory, frozen=True):

@@ -9,11 +9,11 @@ from hamcrest import assert_that, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.wire.messages import Status
 from flip.config import Config
-from flip.journal.journal import Held, Journal
-from flip.programs.hooks import Hook
+from flip.process.programs.hooks import Hook
 from flip.reconciler.reconciler import Reconciler
-from flip.wire.messages import Status
 from tests.configuration import config, system
 from tests.guard.fakes import FakeGuard
 from tests.reconciler.fakes import (

@@ -8,14 +8,14 @@ from hamcrest import assert_that
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cluster.leases.permit import Permit, UnrestrictedPermit
+from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
-from flip.exclusive.permit import Permit, UnrestrictedPermit
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.local.hook_queue import PassScheduler
 from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.per_system.system import SystemReconciler
-from flip.wire.claims import Phase
 from tests.configuration import config, system
 from tests.matchers import has_entries
 from tests.reconciler.fakes import HOOKS, FakePeers, Hooks, open_journal, roster_of

@@ -7,15 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.allocation.candidates import (
+from flip.cluster.candidates import (
     Candidates,
     PlacementMode,
     candidates,
     keeps_replica,
     retaining_node,
 )
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState
 
 FIT, RETURNED, DRAINED, FAILING, UNFIT, UNKNOWN, EXCLUDED = EligibilityState
 SERVERS = ("a", "b", "c")

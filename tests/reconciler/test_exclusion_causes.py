@@ -9,12 +9,8 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.allocation.candidates import Candidates, candidates
-from flip.monitoring.movement.move_causes import Cause, MoveCauses
-from flip.reconciler.candidacy.eligibility import Eligibility
-from flip.reconciler.local.hook_queue import PassScheduler
-from flip.web.metrics import MOVE_REASONS
-from flip.wire.eligibility import (
+from flip.cluster.candidates import Candidates, candidates
+from flip.cluster.wire.eligibility import (
     ROLE_CAUSES,
     EligibilityState,
     ExclusionCause,
@@ -25,6 +21,10 @@ from flip.wire.eligibility import (
     penalties,
     state_without_setting,
 )
+from flip.control.web.metrics import MOVE_REASONS
+from flip.monitoring.movement.move_causes import Cause, MoveCauses
+from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.local.hook_queue import PassScheduler
 from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership
 

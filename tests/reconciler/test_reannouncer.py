@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from hamcrest import assert_that, empty, equal_to, has_item
 
-from flip.wire.claims import Phase
-from flip.wire.messages import Status
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.messages import Status
 from tests.configuration import config
 from tests.matchers import not_
 from tests.reconciler.case import DELAY, ReconcilerTestCase

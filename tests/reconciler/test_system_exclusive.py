@@ -6,9 +6,9 @@ from typing import ClassVar
 
 from hamcrest import assert_that, contains_inanyorder, empty, equal_to, has_length
 
+from flip.cluster.wire.claims import Phase
 from flip.errors import HookFailed
-from flip.programs.call import Hook, HookCall
-from flip.wire.claims import Phase
+from flip.process.programs.call import Hook, HookCall
 from tests.reconciler.fakes import HOOKS
 from tests.reconciler.system_case import SystemTestCase
 

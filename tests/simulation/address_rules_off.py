@@ -10,14 +10,14 @@ from flip.addresses.diagnosis.links import LinkMonitor
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.neighbours.announcer import Announcer
 from flip.addresses.vips.lifetimes import Lifetimes
-from flip.allocation.candidates import Candidates, candidates
-from flip.checks.health import HealthCheck
-from flip.exclusive import lease
-from flip.points import Point
-from flip.programs.groups import GroupCall
+from flip.base.points import Point
+from flip.cluster.candidates import Candidates, candidates
+from flip.cluster.leases import lease
+from flip.cluster.wire.eligibility import EligibilityState
+from flip.process.programs.groups import GroupCall
 from flip.reconciler.candidacy.failback import Failback
+from flip.reconciler.checks.health import HealthCheck
 from flip.reconciler.cluster import cluster_view as cluster_view
-from flip.wire.eligibility import EligibilityState
 from tests.simulation.rule import Rule, Settings, false, nothing
 
 LONGER = 3  # seconds

@@ -4,26 +4,26 @@
 # schedule fails without them. Each maps to a test that does fail.
 DIRECTED = {
     "D10": (
-        "tests.cluster.test_evidence.DelayedRefutationTests"
+        "tests.scenarios.test_evidence.DelayedRefutationTests"
         ".test_peer_votes_at_once_against_a_relayed_refutation"
     ),
     "D3": (
-        "tests.cluster.test_evidence.OldVotesTests"
+        "tests.scenarios.test_evidence.OldVotesTests"
         ".test_isolated_node_suspects_no_peer_even_after_healing"
     ),
     "D4": (
-        "tests.membership.test_detector.VoteTests.test_vote_targets_the_incarnation_that_was_probed"
+        "tests.cluster.membership.test_detector.VoteTests.test_vote_targets_the_incarnation_that_was_probed"
     ),
     "D5": (
-        "tests.cluster.test_process_faults.StallTests"
+        "tests.scenarios.test_process_faults.StallTests"
         ".test_stalled_node_regains_quorum_promptly_from_fresh_responses"
     ),
     "R7": (
-        "tests.cluster.test_changes.DisagreementTests"
+        "tests.scenarios.test_changes.DisagreementTests"
         ".test_higher_config_version_decides_the_placement"
     ),
     "R7-heir": (
-        "tests.reconciler.test_cluster_view.EligibilityTests"
+        "tests.reconciler.cluster.test_cluster_view.EligibilityTests"
         ".test_outdated_peer_is_ready_only_for_what_it_holds"
     ),
     "R7-deputies": (
@@ -31,11 +31,11 @@ DIRECTED = {
         ".test_node_serves_for_an_outdated_peer_until_it_catches_up"
     ),
     "R4-newcomer": (
-        "tests.reconciler.test_system.RecoveryTests"
+        "tests.reconciler.per_system.test_system.RecoveryTests"
         ".test_unrecorded_claim_yields_to_a_peer_even_without_quorum"
     ),
     "K7": (
-        "tests.cluster.test_failover.StartTests"
+        "tests.scenarios.test_failover.StartTests"
         ".test_restarted_owner_keeps_the_resources_of_a_dead_member"
     ),
     "K8": (
@@ -43,110 +43,110 @@ DIRECTED = {
         ".test_forced_release_drops_the_claim_and_records_an_event"
     ),
     "K5": (
-        "tests.cluster.test_changes.RollingChangeTests"
+        "tests.scenarios.test_changes.RollingChangeTests"
         ".test_removed_data_point_is_released_after_a_rolling_restart"
     ),
     "M5": (
-        "tests.cluster.test_process_faults.DuplicateIdTests"
+        "tests.scenarios.test_process_faults.DuplicateIdTests"
         ".test_younger_duplicate_exits_and_the_older_raises_an_alarm"
     ),
     "E9-list": (
-        "tests.exclusive.test_voter.ScopeTests.test_request_with_a_different_voter_list_is_ignored"
+        "tests.cluster.leases.test_voter.ScopeTests.test_request_with_a_different_voter_list_is_ignored"
     ),
     "R3-out": (
-        "tests.cluster.test_quarantine.HookTests"
+        "tests.scenarios.test_quarantine.HookTests"
         ".test_permanently_broken_node_does_not_disturb_the_owner"
     ),
     "R8": (
-        "tests.cluster.test_process_faults.FlappingTests"
+        "tests.scenarios.test_process_faults.FlappingTests"
         ".test_flapping_member_is_ineligible_for_increasing_periods"
     ),
     "S1": (
-        "tests.cluster.test_process_faults.LargeClusterTests"
+        "tests.scenarios.test_process_faults.LargeClusterTests"
         ".test_one_failure_causes_no_lasting_probe_storm"
     ),
-    "S2": "tests.cluster.test_network.LossTests.test_thirty_percent_loss_causes_no_false_verdict",
+    "S2": "tests.scenarios.test_network.LossTests.test_thirty_percent_loss_causes_no_false_verdict",
     "M1": (
-        "tests.membership.test_roster.VoteTests"
+        "tests.cluster.membership.test_roster.VoteTests"
         ".test_votes_count_before_the_record_of_their_incarnation_arrives"
     ),
-    "M2": "tests.membership.test_roster.TieTests.test_same_record_wins_in_either_order",
+    "M2": "tests.cluster.membership.test_roster.TieTests.test_same_record_wins_in_either_order",
     "M3": (
-        "tests.membership.test_roster.PacketIncarnationTests"
+        "tests.cluster.membership.test_roster.PacketIncarnationTests"
         ".test_higher_incarnation_ends_the_left_state"
     ),
     "M4": (
-        "tests.membership.test_datagram.PingTests"
+        "tests.cluster.membership.test_datagram.PingTests"
         ".test_sender_with_a_lower_incarnation_gets_its_record_once_a_second"
     ),
     "M6": (
-        "tests.reconciler.test_cluster_view.EligibilityTests"
+        "tests.reconciler.cluster.test_cluster_view.EligibilityTests"
         ".test_unreachable_next_owner_is_not_ready"
     ),
     "R1+": (
-        "tests.membership.test_quorum.ReadyTests"
+        "tests.cluster.membership.test_quorum.ReadyTests"
         ".test_miss_begun_before_gaining_quorum_does_not_count"
     ),
     "R2-first": (
-        "tests.reconciler.test_system.SimultaneousClaimTests"
+        "tests.reconciler.per_system.test_system.SimultaneousClaimTests"
         ".test_later_server_withdraws_until_the_rival_does"
     ),
     "R2-unheard": (
-        "tests.reconciler.test_cluster_view.ClaimTests"
+        "tests.reconciler.cluster.test_cluster_view.ClaimTests"
         ".test_peer_without_a_record_may_claim_anything"
     ),
     "anti-entropy": (
-        "tests.membership.test_anti_entropy.AntiEntropyTests"
+        "tests.cluster.membership.test_anti_entropy.AntiEntropyTests"
         ".test_isolated_node_tries_one_peer_per_interval"
     ),
     "nonce": (
-        "tests.membership.test_exchange.AckTests"
+        "tests.cluster.membership.test_exchange.AckTests"
         ".test_ack_proves_liveness_as_of_when_the_ping_was_sent"
     ),
     "suspect": (
-        "tests.membership.test_dissemination.PendingUpdateTests"
+        "tests.cluster.membership.test_dissemination.PendingUpdateTests"
         ".test_packet_to_a_suspect_begins_with_the_votes_against_it"
     ),
     "votes": (
-        "tests.membership.test_roster.PacketIncarnationTests"
+        "tests.cluster.membership.test_roster.PacketIncarnationTests"
         ".test_higher_incarnation_revives_a_down_member"
     ),
     "E2-quorum": (
-        "tests.exclusive.test_claimant.QuorumTests.test_deadline_follows_the_newest_quorum"
+        "tests.cluster.leases.test_claimant.QuorumTests.test_deadline_follows_the_newest_quorum"
     ),
     "E3-number": (
-        "tests.exclusive.test_voter.ReleaseTests.test_late_release_does_not_end_a_later_claim"
+        "tests.cluster.leases.test_voter.ReleaseTests.test_late_release_does_not_end_a_later_claim"
     ),
     "E3-record": (
-        "tests.cluster.test_exclusive.VoterTests.test_record_without_claims_frees_no_grant"
+        "tests.scenarios.test_exclusive.VoterTests.test_record_without_claims_frees_no_grant"
     ),
     "E5-age": (
-        "tests.exclusive.test_claimant.QuorumTests"
+        "tests.cluster.leases.test_claimant.QuorumTests"
         ".test_grants_read_after_a_long_stall_permit_nothing"
     ),
     "E6": (
-        "tests.exclusive.test_claimant.WithdrawalTests.test_backoff_is_growing_bounded_and_random"
+        "tests.cluster.leases.test_claimant.WithdrawalTests.test_backoff_is_growing_bounded_and_random"
     ),
     "A-back": (
-        "tests.addresses.test_repair.LinkTests"
+        "tests.addresses.assignment.test_repair.LinkTests"
         ".test_address_is_silently_restored_when_its_interface_returns"
     ),
     "H-stay": (
-        "tests.cluster.test_checks.NoHealthyNodeTests.test_resources_stay_on_the_last_node_to_fail"
+        "tests.scenarios.test_checks.NoHealthyNodeTests.test_resources_stay_on_the_last_node_to_fail"
     ),
     "AE-late": (
-        "tests.simulation.test_address_invariants.ExclusiveTests"
+        "tests.simulation.invariants.test_address_invariants.ExclusiveTests"
         ".test_lease_margin_exceeds_the_kernels_lateness"
     ),
     "AE-by": (
-        "tests.addresses.test_maintainer.ExclusiveTests.test_deadline_is_passed_to_the_kernel_layer"
+        "tests.addresses.assignment.test_maintainer.ExclusiveTests.test_deadline_is_passed_to_the_kernel_layer"
     ),
     "G-undo": (
-        "tests.programs.test_group_call.AliveTests"
+        "tests.process.programs.test_group_call.AliveTests"
         ".test_undo_uses_the_undo_hook_with_a_fresh_timeout"
     ),
     "G-all": (
-        "tests.programs.test_group_call.AliveTests"
+        "tests.process.programs.test_group_call.AliveTests"
         ".test_failure_undoes_the_failed_member_and_its_predecessors"
     ),
     "E11-turn": (
@@ -155,7 +155,7 @@ DIRECTED = {
     ),
     "E11-left": "tests.guard.test_core.LockTests.test_orphaned_hook_delays_only_its_own_data_point",
     "E7": (
-        "tests.exclusive.test_lease_server.AnswerTests"
+        "tests.cluster.leases.test_lease_server.AnswerTests"
         ".test_conflicting_request_is_refused_and_the_owner_queried"
     ),
 }

@@ -21,10 +21,10 @@ from rich.console import Console
 from rich.table import Table
 
 from flip.simulation.schedules import Schedule, play
-from flip.simulation.schedules.generator import generate
-from flip.simulation.schedules.shrinking import broken, shrink
 from flip.simulation.workers import worker_processes
 from flip.simulation.world import Violation
+from tests.campaign.generator import generate
+from tests.campaign.shrinking import broken, shrink
 from tests.simulation.rules_off import RULES, switched_off
 
 

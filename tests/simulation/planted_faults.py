@@ -4,7 +4,7 @@ from hamcrest import assert_that
 
 from flip.kernel.interface import Address
 from flip.simulation.world import Violation
-from tests.cluster.case import ClusterTestCase, system
+from tests.scenarios.case import ClusterTestCase, system
 
 
 def vip_config(**settings: object) -> dict[str, object]:

@@ -14,34 +14,36 @@ from dataclasses import replace
 from typing import Any
 from unittest.mock import patch
 
-import flip.membership.probe
-import flip.membership.roster
-import flip.node
+import flip.cluster.membership.probe
+import flip.cluster.membership.roster
+import flip.node.node
 import flip.reconciler.candidacy.damping
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import Held
+from flip.cluster.leases import hold_down, lease, promises
+from flip.cluster.leases.claimant import Claimant
+from flip.cluster.leases.hold_down import VoterHoldDown
+from flip.cluster.leases.lease import LeaseTerms
+from flip.cluster.leases.lease_server import LeaseServer
+from flip.cluster.leases.transport import LeaseTransport
+from flip.cluster.leases.voter import PendingGrant, Voter
+from flip.cluster.membership.anti_entropy import AntiEntropy
+from flip.cluster.membership.datagram import GossipProtocol
+from flip.cluster.membership.detector import Detector
+from flip.cluster.membership.dissemination import Dissemination
+from flip.cluster.membership.member import Member
+from flip.cluster.membership.own_record import OwnRecord
+from flip.cluster.membership.quorum import QuorumTracker
+from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.service import Membership
+from flip.cluster.membership.triggered_probes import Sweep
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.messages import ClaimNumber, GrantRequest, Record, Status, Update
 from flip.config import Config
-from flip.exclusive import hold_down, lease, promises
-from flip.exclusive.claimant import Claimant
-from flip.exclusive.hold_down import VoterHoldDown
-from flip.exclusive.lease import LeaseTerms
-from flip.exclusive.lease_server import LeaseServer
-from flip.exclusive.transport import LeaseTransport
-from flip.exclusive.voter import PendingGrant, Voter
 from flip.guard.core import GuardCore
 from flip.guard.fallback import FallbackGuard
 from flip.guard.handle import GuardHandle
 from flip.guard.takeover import LockWaiter
-from flip.journal.journal import Journal
-from flip.journal.store import Held
-from flip.membership.anti_entropy import AntiEntropy
-from flip.membership.datagram import GossipProtocol
-from flip.membership.detector import Detector
-from flip.membership.dissemination import Dissemination
-from flip.membership.member import Member
-from flip.membership.own_record import OwnRecord
-from flip.membership.quorum import QuorumTracker
-from flip.membership.roster import Change, Roster
-from flip.membership.service import Membership
-from flip.membership.triggered_probes import Sweep
 from flip.reconciler.candidacy.quarantine import Quarantine
 from flip.reconciler.candidacy.readiness import Readiness
 from flip.reconciler.changes.orphaned import OrphanedResources
@@ -55,8 +57,6 @@ from flip.reconciler.per_system.placement import SystemPlacement
 from flip.reconciler.per_system.situations import Situations
 from flip.reconciler.reannouncer import Reannouncer
 from flip.reconciler.reconciler import Reconciler
-from flip.wire.claims import Phase
-from flip.wire.messages import ClaimNumber, GrantRequest, Record, Status, Update
 from tests.simulation.address_rules_off import ADDRESS_RULES
 from tests.simulation.rule import Rule, Settings, false, nothing
 
@@ -462,7 +462,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "merge": Rule(
         "The record with the higher incarnation and version wins.",
-        [(flip.membership.roster, "supersedes", _outdated_record_wins)],
+        [(flip.cluster.membership.roster, "supersedes", _outdated_record_wins)],
     ),
     "M1": Rule(
         "Failure votes that arrive before the record count.",
@@ -470,7 +470,7 @@ RULES: Mapping[str, Rule] = {
     ),
     "M2": Rule(
         "Of two records with equal stamps, the one with the greater bytes wins.",
-        [(flip.membership.roster, "supersedes", _tie_stays)],
+        [(flip.cluster.membership.roster, "supersedes", _tie_stays)],
     ),
     "M3": Rule(
         "A packet's incarnation counts before the record arrives.",
@@ -517,8 +517,8 @@ RULES: Mapping[str, Rule] = {
     "S2": Rule(
         "A probe tries six times, and once more when the ack is overdue.",
         [
-            (flip.membership.probe, "TRIES", 3),
-            (flip.membership.probe, "ENOUGH", 3),
+            (flip.cluster.membership.probe, "TRIES", 3),
+            (flip.cluster.membership.probe, "ENOUGH", 3),
             (Detector, "_ack_overdue_after", lambda *_: math.inf),
         ],
     ),

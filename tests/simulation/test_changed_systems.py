@@ -5,10 +5,11 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 import flip.reconciler.per_system.situations
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.vips.lifetimes import Lifetimes
+from flip.cluster.membership.roster import Roster
+from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config.resources import ResourceSlot
 from flip.kernel.interface import AddAddress
-from flip.membership.roster import Roster
-from flip.programs.call import Hook, HookCall
+from flip.process.programs.call import Hook, HookCall
 from flip.reconciler.changes.former_holders import FormerHolders
 from flip.reconciler.changes.succession import Succession
 from flip.reconciler.outdated.caretaking import Caretaking
@@ -17,9 +18,8 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants.convergence import state_hook_mismatches
 from flip.simulation.invariants.owners import Exclusive
-from flip.wire.eligibility import ExclusionCause
-from tests.cluster.case import ALL_ACTIVE, ONE, TWO, system
-from tests.reconfiguration.case import renamed
+from tests.node.reconfiguration.case import renamed
+from tests.scenarios.case import ALL_ACTIVE, ONE, TWO, system
 from tests.simulation.planted_faults import PlantedFaultCase, address, vips
 from tests.simulation.rule import nothing
 from tests.simulation.violations import violation_of

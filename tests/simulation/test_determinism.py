@@ -11,16 +11,16 @@ from pathlib import Path
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.membership.roster import State
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.base.points import Point
+from flip.cluster.membership.roster import State
+from flip.process.programs.runner import HookCall
 from flip.simulation.distributions import LogNormal
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants import Invariants
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
-from tests.cluster.case import larger
+from tests.scenarios.case import larger
 
 ROOT = Path(__file__).parent.parent.parent
 FAULTS = (

@@ -8,11 +8,11 @@ from functools import partial
 from hamcrest import assert_that, calling, equal_to, none, not_none
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.journal.store import Store
+from flip.cluster.wire.claims import Phase
 from flip.errors import StateDirectoryInUse
-from flip.journal.journal import Held, Journal
-from flip.journal.store import Store
 from flip.simulation.disk import MemoryDisk, Mount
-from flip.wire.claims import Phase
 from tests.matchers import raises
 
 HELD = Held("ip", "192.168.0.1", Phase.HELD, ("down",), "{}", ("192.168.0.1",))

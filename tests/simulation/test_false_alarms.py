@@ -13,7 +13,7 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.playback import record_run
 from flip.simulation.report.series import Interval
 from flip.simulation.schedules import Schedule
-from tests.cluster.case import TWO, system
+from tests.scenarios.case import TWO, system
 
 SERVERS: dict[str, Any] = {
     f"n{number}": {"ip": f"10.0.0.{number + 1}", "port": 2200, "systems": ["ip"]}

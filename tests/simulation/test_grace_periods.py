@@ -2,15 +2,15 @@
 
 from twisted.internet.defer import Deferred
 
+from flip.cluster.membership import detector
+from flip.cluster.membership.quorum import QuorumTracker
+from flip.cluster.membership.roster import Roster
 from flip.kernel.interface import AddAddress
-from flip.membership import detector
-from flip.membership.quorum import QuorumTracker
-from flip.membership.roster import Roster
 from flip.reconciler.exits.shutdown import Shutdown
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.schedules.stops import LEAVING, StopLimit
 from flip.simulation.world import Violation
-from tests.cluster.case import ONE, TWO, larger, system
+from tests.scenarios.case import ONE, TWO, larger, system
 from tests.simulation.planted_faults import PlantedFaultCase, address, vips
 from tests.simulation.rule import nothing
 from tests.simulation.violations import violation_of

@@ -6,13 +6,13 @@ import copy
 
 from hamcrest import assert_that, close_to, empty, equal_to, greater_than, has_length, less_than
 
-from flip.guard.daemon import ABSENCE, STANDBY_AFTER
 from flip.guard.interface import RESOLUTION
+from flip.guard.remote import ABSENCE, STANDBY_AFTER
 from flip.guard.running import grace
 from flip.guard.takeover import EVICTION
 from flip.simulation.hooks import NARROWLY
 from flip.simulation.machine import Machine
-from tests.cluster.case import ClusterTestCase
+from tests.scenarios.case import ClusterTestCase
 from tests.simulation.guarded import DESCRIPTION
 
 HOOK_TIMEOUT = 1.0

@@ -11,8 +11,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.playback import interruptible
 from flip.simulation.world import World
-from tests.cluster.case import EXAMPLE_CONFIG
 from tests.matchers import raises
+from tests.scenarios.case import EXAMPLE_CONFIG
 
 
 class InterruptibleTests(SynchronousTestCase):

@@ -12,7 +12,7 @@ from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address, Assigned, Kernel, Link, RemoveAddress
 from flip.simulation.kernel import AT_ONCE, PROBE_LIMIT, SimulatedKernel
 from flip.simulation.world import World
-from tests.cluster.case import EXAMPLE_CONFIG
+from tests.scenarios.case import EXAMPLE_CONFIG
 
 ONE, TWO = Address("eth0", "10.9.0.1", 32), Address("eth0", "10.9.0.2", 32)
 MANY = [Address("eth0", f"10.9.1.{number}", 32) for number in range(AT_ONCE + 5)]

@@ -6,7 +6,7 @@ from twisted.internet.task import Clock
 from flip.reconciler.local.holding import Holding
 from flip.simulation.faults import language
 from flip.simulation.world import Violation
-from tests.cluster.case import ClusterTestCase
+from tests.scenarios.case import ClusterTestCase
 from tests.simulation.violations import violation_of
 
 

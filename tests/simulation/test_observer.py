@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from hamcrest import assert_that, empty, equal_to, greater_than, has_length
 
-from flip.membership.roster import State
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.base.points import Point
+from flip.cluster.membership.roster import State
+from flip.process.programs.runner import HookCall
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
-from tests.cluster.case import EXAMPLE_CONFIG, ONE, TWO, ClusterTestCase
 from tests.matchers import contains_exactly, has_item, has_items, is_not
+from tests.scenarios.case import EXAMPLE_CONFIG, ONE, TWO, ClusterTestCase
 
 
 class EventRecorder(WorldObserver):

@@ -10,8 +10,8 @@ from flip.simulation.playback import record_run
 from flip.simulation.report.series import Interval, total
 from flip.simulation.report.timeline import timeline
 from flip.simulation.schedules import Schedule
-from tests.cluster.case import CHECK, ONE, system
 from tests.matchers import has_item, has_properties
+from tests.scenarios.case import CHECK, ONE, system
 
 VIP = {"provider": "address", "config": {"interface": "eth0"}}
 UNIT = {"units": ["db.service"]}

@@ -7,7 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.placement import uplink
 from flip.simulation.scaling import configured
-from tests.cluster.case import EXAMPLE_CONFIG, system
+from tests.scenarios.case import EXAMPLE_CONFIG, system
 
 
 class UplinkTests(SynchronousTestCase):

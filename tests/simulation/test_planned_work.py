@@ -6,16 +6,16 @@ from dataclasses import replace
 from hamcrest import assert_that, empty, equal_to, has_items, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.node.reconfiguration import config_commands, disable_command, disabled_review
 from flip.reconciler.exits import shutdown, voter_exit
 from flip.reconciler.per_system.system_gates import SystemGates
-from flip.reconfiguration import config_commands, disable_command, disabled_review
 from flip.simulation.scaling import configured
 from flip.simulation.schedules import Schedule, play
-from flip.simulation.schedules.fenced_changes import edited, fenced_cluster
-from flip.simulation.schedules.generator import PLANNED_WORK, generate
 from flip.simulation.schedules.maintenance_reach import Reached
 from flip.simulation.world import Violation
-from tests.cluster.service_case import UNITS
+from tests.campaign.fenced_changes import edited, fenced_cluster
+from tests.campaign.generator import PLANNED_WORK, generate
+from tests.scenarios.service_case import UNITS
 from tests.simulation.violations import violation_of
 
 SLOW_STOP = "slow-stop n0,n1/db.service:6s@6-30"  # longer than the lease

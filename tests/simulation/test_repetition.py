@@ -11,7 +11,7 @@ from flip.simulation.playback import record_run
 from flip.simulation.repetition import AnswerDistribution, repeated, spread, spreads
 from flip.simulation.report.answers import Answers
 from flip.simulation.schedules import Schedule
-from tests.cluster.case import DETECTION, EXAMPLE_CONFIG
+from tests.scenarios.case import DETECTION, EXAMPLE_CONFIG
 
 SCHEDULE = Schedule(EXAMPLE_CONFIG, 3, 30, ("kill flip1@10",))
 

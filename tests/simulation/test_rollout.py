@@ -11,8 +11,8 @@ from flip.simulation.invariants import Invariants
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
-from tests.cluster.case import SETTLING, ClusterTestCase, larger
-from tests.cluster.reload_case import planned
+from tests.scenarios.case import SETTLING, ClusterTestCase, larger
+from tests.scenarios.reload_case import planned
 
 
 class Log(WorldObserver):

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hamcrest import assert_that, calling, close_to, empty, equal_to
 
 from flip.simulation.world import Violation, World
-from tests.cluster.case import ALL_ACTIVE, EXAMPLE_CONFIG, TWO, ClusterTestCase, system
 from tests.matchers import raises
+from tests.scenarios.case import ALL_ACTIVE, EXAMPLE_CONFIG, TWO, ClusterTestCase, system
 
 
 class TimeTests(ClusterTestCase):

@@ -2,8 +2,8 @@
 
 from pathlib import Path
 
+from flip.base.unit_names import ORDERING_TARGET
 from flip.config import load
-from flip.unit_names import ORDERING_TARGET
 from flip.units import permissions
 from flip.units.mount_guard import guard_files
 from flip.units.permissions import CONTROL, POLKIT_RULE, STARTER_SERVICE, STOP, SYSTEMD, Permissions

@@ -3,8 +3,8 @@
 import os
 from pathlib import Path
 
-from flip.subprocesses import run_command
-from flip.unit_names import instance
+from flip.base.subprocesses import run_command
+from flip.base.unit_names import instance
 from flip.units import systemd
 
 # A later line overrides a property. A job appends NAME.VERB, and fails if that has "Fails".

@@ -13,9 +13,9 @@ from hamcrest import assert_that, contains_exactly, contains_string, empty, equa
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
-from flip import service_check
 from flip.config import Problem, load
 from flip.errors import SystemdUnavailable
+from flip.node import service_check
 from flip.units import clone
 from flip.units.rehearsal import CHECK_LIMIT, FailedCheck, Rehearsal, own_user, rehearse
 from tests.cli.case import CommandCase
@@ -38,7 +38,7 @@ class RehearsalCase(CommandCase):
 
 
 class ProgramTests(RehearsalCase):
-    """`flip.service_check`."""
+    """`flip.node.service_check`."""
 
     def test_failed_checks_and_missing_permissions_are_reported(self):
         self.description["state_dir"] = "/dev/null/state"
@@ -55,7 +55,7 @@ class ProgramTests(RehearsalCase):
     def test_check_that_hides_the_complaint_of_sudo_gets_the_cause(self):
         require("setpriv")
         self.system["check"] = {"run": ["sh", "-c", "sudo -n false 2>/dev/null"]}
-        program = [sys.executable, "-m", "flip.service_check", self.write()]
+        program = [sys.executable, "-m", "flip.node.service_check", self.write()]
         printed = subprocess.check_output(["setpriv", "--no-new-privs", *program], text=True)
         assert_that(printed, contains_string("denies sudo"))
 

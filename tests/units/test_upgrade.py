@@ -7,7 +7,7 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to, none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.unit_names import ORDERING_TARGET
+from flip.base.unit_names import ORDERING_TARGET
 from flip.units import permissions
 from flip.units.permissions import POLKIT_RULE
 from flip.units.upgrade import BOOTED, upgrade

@@ -22,10 +22,10 @@ SITE = "lib/python3/dist-packages"  # where Debian's Python finds libraries, bel
 # Where the first packages had the bundled hooks. Nodes record that path, and would release and
 # reacquire their resources if it changed.
 HOOKS = "lib/python3.11/site-packages/flip/hooks"
-HOOKS_LINK = "flip/hooks/location"  # tells `flip.programs.hooks` that path
+HOOKS_LINK = "flip/hooks/location"  # tells `flip.process.programs.hooks` that path
 # Loads every extension module, and writes Twisted's plugin cache, which the service cannot write.
 SELF_TEST = """
-import flip.cli, flip.daemon, flip.web.tls, jsonschema, twisted.plugin
+import flip.cli, flip.node.daemon, flip.control.web.tls, jsonschema, twisted.plugin
 list(twisted.plugin.getPlugins(twisted.plugin.IPlugin))
 """
 

@@ -5,7 +5,7 @@ from pygments.lexers.special import TextLexer
 from sphinx import addnodes
 from sphinx.application import Sphinx
 
-from flip.version import version as flip_version
+from flip.base.version import version as flip_version
 
 project = "flip"
 release = flip_version()

@@ -12,7 +12,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.vips.lifetimes import SHORTEST, Lifetimes
 from flip.addresses.vips.managed import ManagedAddresses
-from flip.timers import Timers
+from flip.base.timers import Timers
 
 INTERVAL = SHORTEST / 2  # seconds between updates, so that a healthy node never reaches its window
 OVERRUN = 0.2  # seconds; more than a lifetime can exceed its deadline by
@@ -22,7 +22,7 @@ HEADROOM = 1.0  # further seconds, so that not every grant needs an update
 class ExpiryWindow:
     """The period that includes the end of every exclusive lifetime, even if the daemon stops now.
 
-    :param send: see `flip.guard.daemon.RemoteGuard.watch_expiry`.
+    :param send: see `flip.guard.remote.RemoteGuard.watch_expiry`.
     """
 
     def __init__(

@@ -24,14 +24,14 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.abbreviation import LISTED
 from flip.addresses.vips.lifetimes import Lifetimes, RequestedLifetime
 from flip.addresses.vips.managed import LifetimeGroup, LifetimeTerm, ManagedAddresses, ManagedPoint
+from flip.base.abbreviation import LISTED
+from flip.base.log import Logger
+from flip.base.points import Point
+from flip.base.timers import Timers
 from flip.errors import AddressError, HookFailed
 from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress, Renewal
-from flip.log import Logger
-from flip.points import Point
-from flip.timers import Timers
 
 RETRY = 0.5  # seconds before a failed renewal is retried
 EARLY = 0.05  # seconds by which the kernel may expire an address early

@@ -25,6 +25,8 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from flip.addresses.vips.detection import NOWHERE
 from flip.addresses.vips.jobs import AddressJob
 from flip.addresses.vips.managed import Assignment, ManagedAddresses, default_label
+from flip.base.log import Logger
+from flip.base.points import Point
 from flip.errors import AddressError
 from flip.kernel.capabilities import marks
 from flip.kernel.interface import (
@@ -36,9 +38,7 @@ from flip.kernel.interface import (
     is_copy,
     is_link_local,
 )
-from flip.log import Logger
-from flip.points import Point
-from flip.programs.call import HookCall
+from flip.process.programs.call import HookCall
 
 _log = Logger(namespace="flip.addresses.assignment.provider")  # on whose behalf this module warns
 

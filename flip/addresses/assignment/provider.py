@@ -43,12 +43,12 @@ from flip.addresses.vips.managed import (
     ManagedPoint,
     assignment,
 )
+from flip.base.log import Logger
+from flip.base.points import Point
+from flip.base.timers import Timers
 from flip.errors import AddressError, HookFailed
 from flip.kernel.interface import AddAddress, Address, Kernel, RemoveAddress
-from flip.log import Logger
-from flip.points import Point
-from flip.programs.call import CONTINUITY, HookCall, HookResult
-from flip.timers import Timers
+from flip.process.programs.call import CONTINUITY, HookCall, HookResult
 
 Results = list[HookResult | HookFailed]
 
@@ -117,7 +117,7 @@ class _Successes(NamedTuple):
 
 
 class AddressProvider:
-    """A `flip.programs.runner.Provider` that adds and removes the addresses of data points.
+    """A `flip.process.programs.runner.Provider` that adds and removes the addresses of data points.
 
     `open` and `stop` set the state:
 

@@ -18,11 +18,11 @@ from twisted.internet.task import LoopingCall
 from flip.addresses.assignment.maintainer import EARLY, AddressMaintainer
 from flip.addresses.vips.lifetimes import Lifetimes
 from flip.addresses.vips.managed import LifetimeGroup, ManagedAddresses, ManagedPoint
+from flip.base.observers import isolated
+from flip.base.points import Point
+from flip.base.timers import Timers
+from flip.cluster.membership.repeat import repeating
 from flip.errors import HookFailed
-from flip.membership.repeat import repeating
-from flip.observers import isolated
-from flip.points import Point
-from flip.timers import Timers
 
 MIN_GAIN = 0.25  # minimum seconds by which a renewal must extend a lifetime
 _EXACT_MIN_GAIN = EARLY  # the same for `_schedule_exact`; less is within the kernel's imprecision

@@ -12,15 +12,15 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
 from flip.addresses.assignment.maintainer import AddressMaintainer, PointObserver
 from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
-from flip.durations import backoff
-from flip.event_kinds import EventKind
+from flip.base.abbreviation import few
+from flip.base.durations import backoff
+from flip.base.event_kinds import EventKind
+from flip.base.points import Point
+from flip.base.timers import Timers
 from flip.kernel.addressing.subnet_routes import has_route
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan
-from flip.points import Point
-from flip.timers import Timers
 
 FIRST_PAUSE = 0.1  # seconds of backoff for an address that keeps vanishing
 LONGEST_PAUSE = 10.0  # seconds

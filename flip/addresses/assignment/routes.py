@@ -24,18 +24,18 @@ from errno import EEXIST
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
 from flip.addresses.neighbours.virtual_macs import macvlan_to
+from flip.base.abbreviation import few
+from flip.base.event_kinds import EventKind
+from flip.base.log import Logger
+from flip.base.timers import Timers
 from flip.config import System
 from flip.config.sections.routes import former, no_table
 from flip.config.values import RouteOrRule
 from flip.errors import AddressError
-from flip.event_kinds import EventKind
 from flip.kernel.fib.route_plan import identity, installed_as, plan_changes, variants
 from flip.kernel.fib.routing import Entry, Reroute, Route, Routing, RoutingState, Rule
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_macvlan, parent_of
-from flip.log import Logger
-from flip.timers import Timers
 
 CHECK_INTERVAL = 10.0  # seconds between checks, because Linux does not report every change
 PASSES = 3  # corrections in a row before an entry counts as failed

@@ -10,9 +10,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from flip.abbreviation import few
 from flip.addresses.draining.interfaces import ReleaseCheck, configured_vips
 from flip.addresses.vips.view import AddressView
+from flip.base.abbreviation import few
 from flip.config import Config, System
 
 if TYPE_CHECKING:

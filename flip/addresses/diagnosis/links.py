@@ -18,7 +18,10 @@ from flip.addresses.diagnosis.reply_routes import ReplyRoutes, RouteNeed, route_
 from flip.addresses.neighbours.conflicts import ConditionLog
 from flip.addresses.vips.lifetimes import Lifetimes
 from flip.addresses.vips.managed import assignment
-from flip.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.timers import Timers
+from flip.cluster.membership.repeat import repeating
+from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import System
 from flip.errors import HookFailed
 from flip.kernel.interface import (
@@ -30,12 +33,9 @@ from flip.kernel.interface import (
     Macvlan,
     link_problem,
 )
-from flip.membership.repeat import repeating
 from flip.process.memories import Memory
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.local.acquisitions import as_json
-from flip.timers import Timers
-from flip.wire.eligibility import ExclusionCause
 
 INTERVAL = 2.0  # seconds; Linux sends no notification when these settings change
 

@@ -19,13 +19,13 @@ from twisted.internet.interfaces import IReactorTime
 from flip.addresses.diagnosis.host_needs import HostNeeds
 from flip.addresses.diagnosis.links import is_unwatched
 from flip.addresses.vips.view import ViewHolder
-from flip.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.cluster.membership.roster import Roster
+from flip.cluster.wire.subnets import decode_subnets
 from flip.config import Config, System
 from flip.kernel.interface import Address, Assigned, InterfaceVips, Kernel, Link, is_link_local
 from flip.kernel.subnets import Network
-from flip.membership.roster import Roster
 from flip.process.memories import Memory
-from flip.wire.subnets import decode_subnets
 
 SETTLING = 30.0  # seconds for a booting host, this one or a peer, to get its addresses
 REMEMBERED = 20  # alarms that survive a restart; the others are found again

@@ -5,10 +5,10 @@ from __future__ import annotations
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.vips.view import ViewHolder
-from flip.points import Point
+from flip.base.points import Point
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.reconciler.reconciler import Reconciler
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
 
 # Seconds for which a node may lack quorum or the newest configuration. Each short stall costs it
 # the former for a moment, and each change the latter.

@@ -21,6 +21,10 @@ from flip.addresses.draining.offers import PeerOffers
 from flip.addresses.draining.progress import DrainingVips
 from flip.addresses.draining.reports import DrainingReports
 from flip.addresses.vips.jobs import AddressJob
+from flip.base.log import Logger
+from flip.base.points import Point
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.draining import MOST_IPS, DrainingOffer, encode_draining
 from flip.config.packet_size import DRAINING_SIZE
 from flip.errors import AddressError
 from flip.kernel.draining.interface import DrainingKernel
@@ -31,10 +35,6 @@ from flip.kernel.interface import (
     Kernel,
     RemoveAddress,
 )
-from flip.log import Logger
-from flip.points import Point
-from flip.wire.claims import Phase
-from flip.wire.draining import MOST_IPS, DrainingOffer, encode_draining
 
 # Seconds that a copy stays after the new owner's start, even without connections: a handshake with
 # a SYN cookie has no socket, and a neighbour may miss the first announcement.

@@ -17,9 +17,9 @@ from flip.addresses.draining.offers import OldOwner, PeerOffers
 from flip.addresses.draining.progress import ForwardedVips
 from flip.addresses.draining.reports import DrainingReports
 from flip.addresses.vips.jobs import AddressJob
+from flip.base.points import Point
 from flip.errors import AddressError
 from flip.kernel.draining.interface import DrainingKernel, Forward
-from flip.points import Point
 
 # Seconds after the deadline, at which the kernel stops by itself. That must be before the old
 # owner's copy expires, or clients would hang in between.

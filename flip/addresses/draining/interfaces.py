@@ -10,12 +10,12 @@ from typing import Protocol
 from flip.addresses.vips.jobs import AddressJob
 from flip.addresses.vips.managed import placed
 from flip.addresses.vips.view import AddressView, ViewHolder
+from flip.base.log import Logger
 from flip.config import System
 from flip.errors import AddressError
 from flip.kernel.draining.interface import DrainingKernel
 from flip.kernel.interface import Address, Assigned, Kernel, Link, link_problem
 from flip.kernel.subnets import Attachment, attachments
-from flip.log import Logger
 
 _log = Logger()
 

@@ -10,9 +10,9 @@ from collections.abc import Sequence
 
 from flip.addresses.draining.offers import PeerOffers
 from flip.addresses.vips.jobs import AddressJob
+from flip.base.log import Logger
 from flip.errors import AddressError
 from flip.kernel.draining.interface import DrainingKernel
-from flip.log import Logger
 
 _log = Logger()
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from flip.membership.roster import Roster
-from flip.wire.draining import DrainingOffer, decode_draining
+from flip.cluster.membership.roster import Roster
+from flip.cluster.wire.draining import DrainingOffer, decode_draining
 
 
 class OldOwner(NamedTuple):

@@ -8,11 +8,11 @@ from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
-from flip.event_kinds import EventKind
-from flip.journal.journal import EventDetails
-from flip.plurals import quantity
-from flip.points import Point
+from flip.base.abbreviation import few
+from flip.base.event_kinds import EventKind
+from flip.base.plurals import quantity
+from flip.base.points import Point
+from flip.cluster.journal.journal import EventDetails
 
 DRAINED: EventKind = "connections-drained"
 FAILED: EventKind = "draining-failed"

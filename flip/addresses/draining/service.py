@@ -23,12 +23,12 @@ from flip.addresses.draining.progress import DrainingProgress
 from flip.addresses.draining.reports import DrainingLog, DrainingReports
 from flip.addresses.vips.jobs import AddressJob
 from flip.addresses.vips.view import ViewHolder, data_of
+from flip.base.log import Logger
+from flip.base.points import Point
+from flip.base.timers import Timers
+from flip.cluster.membership.roster import Roster
 from flip.kernel.interface import Kernel
-from flip.log import Logger
-from flip.membership.roster import Roster
-from flip.points import Point
 from flip.reconciler.reconciler import Reconciler
-from flip.timers import Timers
 
 INTERVAL = 0.5  # seconds between reviews
 

@@ -23,12 +23,12 @@ from twisted.python.failure import Failure
 
 from flip.addresses.neighbours.gate import Transmitter
 from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
+from flip.base.log import Logger
+from flip.base.throttle import Throttle
+from flip.base.timers import Timers
+from flip.cluster.membership.repeat import repeating
 from flip.config import System
 from flip.kernel.interface import Address, AnnouncementKind
-from flip.log import Logger
-from flip.membership.repeat import repeating
-from flip.throttle import Throttle
-from flip.timers import Timers
 
 # Late repeats, in seconds after an address is added; they outlast any switch's forwarding delay.
 LATE = (10.0, 15.0, 20.0, 25.0, 30.0, 35.0, 45.0, 60.0)

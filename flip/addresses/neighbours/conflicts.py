@@ -24,18 +24,18 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.abbreviation import few
 from flip.addresses.neighbours.gate import Transmitter
 from flip.addresses.vips.managed import assignment
+from flip.base.abbreviation import few
+from flip.base.event_kinds import EventKind
+from flip.base.log import Logger
+from flip.base.points import Point
+from flip.base.timers import Timers
+from flip.cluster.membership.roster import NO_CLAIMS, Change, Roster, State
 from flip.config import System
 from flip.errors import HookFailed
-from flip.event_kinds import EventKind
 from flip.kernel.interface import Address
-from flip.log import Logger
-from flip.membership.roster import NO_CLAIMS, Change, Roster, State
-from flip.points import Point
 from flip.process.memories import Memory
-from flip.timers import Timers
 
 SUSPECTED = (State.PROBABLY_DOWN, State.DOWN)
 FRESH = 1.0  # seconds for which an unanswered probe permits an acquisition

@@ -20,6 +20,9 @@ from twisted.internet.interfaces import IReactorTime
 from flip.addresses.neighbours.passive_link import NeighbourCheck, PassiveLink
 from flip.addresses.neighbours.unmanaged import listed_as
 from flip.addresses.vips.view import ViewHolder
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.cluster.wire.messages import RESTART_GRACE
 from flip.errors import AddressError
 from flip.kernel.interface import (
     Address,
@@ -32,10 +35,7 @@ from flip.kernel.interface import (
     is_link_local,
     parent_of,
 )
-from flip.log import Logger
 from flip.reconciler.restart_ticket import MutedVips
-from flip.timers import Timers
-from flip.wire.messages import RESTART_GRACE
 
 RETRY = 2.0  # seconds between attempts to mute
 LISTED = 1000  # IPs in a restart ticket, which must fit into an environment variable

@@ -22,15 +22,15 @@ from twisted.internet.protocol import Factory
 from twisted.protocols.basic import LineOnlyReceiver
 
 from flip.addresses.vips.view import ViewHolder
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.base.unexpected import UnexpectedErrors
 from flip.config import Config, System
 from flip.errors import AddressError, FlipError
 from flip.kernel.interface import Address, Kernel
-from flip.log import Logger
-from flip.programs.hooks import OWN
+from flip.process.programs.hooks import OWN
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
-from flip.timers import Timers
-from flip.unexpected import UnexpectedErrors
 
 if TYPE_CHECKING:
     from flip.addresses.neighbours.gate import AnnouncementGate

@@ -13,12 +13,12 @@ from typing import ClassVar
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.log import Logger
+from flip.base.timers import Timers
 from flip.errors import AddressError
 from flip.kernel.interface import Address, Kernel, Macvlan
-from flip.log import Logger
 from flip.process.memories import Memory
-from flip.timers import Timers
 
 SIGHTINGS = 10  # polls with a foreign frame that raise the alarm; a move causes one or two
 SILENCE = 15.0  # seconds without one that end it; longer than the other host's graceful restart

@@ -21,11 +21,11 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.addresses.vips.view import ViewHolder
+from flip.base.log import Logger
+from flip.base.throttle import Throttle
+from flip.base.timers import Timers
 from flip.errors import AddressError
 from flip.kernel.interface import Address, AnnouncementKind, Kernel, Macvlan, is_macvlan
-from flip.log import Logger
-from flip.throttle import Throttle
-from flip.timers import Timers
 
 ROUNDS = 2  # probes per address and check
 AT_ONCE = 20  # addresses per check

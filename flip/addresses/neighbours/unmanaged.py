@@ -15,10 +15,11 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
 from flip.addresses.vips.managed import ManagedAddresses, default_label, placed
 from flip.addresses.vips.view import ConfiguredVip, ViewHolder, data_of, has_virtual_mac
-from flip.advice import command
+from flip.base.abbreviation import few
+from flip.base.advice import command
+from flip.base.timers import Timers
 from flip.config import System
 from flip.errors import HookFailed
 from flip.kernel.addressing.scope import answers_for_other_interfaces
@@ -27,7 +28,6 @@ from flip.kernel.addressing.table import Table
 from flip.kernel.blocking import listed
 from flip.kernel.capabilities import marks
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_copy, is_macvlan
-from flip.timers import Timers
 
 CHECK_DELAY = 1.0  # seconds before a new address is checked; by then flip has recorded its own
 CUTOVER_INTERFACE = "flip-cutover"  # has a copy of each VIP while `flip cutover` runs

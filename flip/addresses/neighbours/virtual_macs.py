@@ -14,11 +14,11 @@ from twisted.python.failure import Failure
 
 from flip.addresses.neighbours.gate import Transmitter
 from flip.addresses.vips.managed import ManagedAddresses
+from flip.base.log import Logger
+from flip.base.points import Point
+from flip.base.throttle import Throttle
+from flip.base.timers import Timers
 from flip.kernel.interface import Address, Kernel, Macvlan, is_macvlan, parent_of
-from flip.log import Logger
-from flip.points import Point
-from flip.throttle import Throttle
-from flip.timers import Timers
 
 INTERVAL = 1.0  # seconds between two frames from a virtual MAC, as in VRRP
 LOG_INTERVAL = 60.0  # minimum seconds between two logged failures

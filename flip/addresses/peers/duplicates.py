@@ -17,19 +17,19 @@ from itertools import islice
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
 from flip.addresses.neighbours.conflicts import AT_ONCE, ConflictDetector, Duplicates
 from flip.addresses.neighbours.gate import AnnouncementGate
 from flip.addresses.peers.peer_probes import PeerProbes
 from flip.addresses.vips.managed import ManagedAddresses
 from flip.addresses.vips.view import ViewHolder
-from flip.alarms import AlarmCode, ReportAlarm
+from flip.base.abbreviation import few
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.log import Logger
+from flip.base.points import Point
+from flip.base.timers import Timers
+from flip.cluster.membership.roster import Roster
 from flip.errors import AddressError
 from flip.kernel.interface import Kernel
-from flip.log import Logger
-from flip.membership.roster import Roster
-from flip.points import Point
-from flip.timers import Timers
 
 SWEEP = 5.0  # seconds between two steps of the sweep
 NAMED = 3  # the most hosts that one alarm names

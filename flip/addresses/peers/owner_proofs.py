@@ -21,13 +21,11 @@ from twisted.python.failure import Failure
 
 from flip.addresses.vips.managed import Assignment, ManagedAddresses, ManagedPoint
 from flip.addresses.vips.view import ViewHolder
-from flip.kernel.interface import Kernel
-from flip.log import Logger
-from flip.points import Point
-from flip.reconciler.reconciler import Reconciler
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, ExclusionCause
-from flip.wire.proofs import (
+from flip.base.log import Logger
+from flip.base.points import Point
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
+from flip.cluster.wire.proofs import (
     HIGHEST_PENALTY,
     LONGEST_TENURE,
     NONCE_BITS,
@@ -37,6 +35,8 @@ from flip.wire.proofs import (
     sign,
     verified,
 )
+from flip.kernel.interface import Kernel
+from flip.reconciler.reconciler import Reconciler
 
 _log = Logger()
 

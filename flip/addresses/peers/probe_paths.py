@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from flip.addresses.peers.resolution import MISSES, Evidence, RoundOutcome
-from flip.points import Point
+from flip.base.points import Point
 
 STALE = 25.0  # seconds without a reply, after which the next step of the sweep probes a path
 Bundle = tuple[str, int, str]  # an interface, an IP version and a peer

@@ -15,10 +15,10 @@ from flip.addresses.peers.probe_paths import ProbePath, ProbePaths
 from flip.addresses.peers.resolution import UNHEARD, is_on_link, source_for
 from flip.addresses.vips.managed import assignment
 from flip.addresses.vips.view import ViewHolder, is_probed
+from flip.base.log import Logger
+from flip.cluster.wire.messages import ProbeReport, ProbeRequest
 from flip.errors import HookFailed
 from flip.kernel.interface import Address, Kernel, Link, can_probe
-from flip.log import Logger
-from flip.wire.messages import ProbeReport, ProbeRequest
 
 _log = Logger()
 

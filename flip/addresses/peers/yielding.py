@@ -18,7 +18,6 @@ from random import Random
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
 from flip.addresses.neighbours.conflicts import (
     HELD_INTERVAL,
     ConditionLog,
@@ -28,13 +27,14 @@ from flip.addresses.neighbours.conflicts import (
 from flip.addresses.peers.owner_proofs import OwnerProofs
 from flip.addresses.vips.managed import Assignment, assignment
 from flip.addresses.vips.view import ViewHolder
+from flip.base.abbreviation import few
+from flip.base.points import Point
+from flip.base.timers import Timers
+from flip.cluster.membership.roster import Roster, State
 from flip.config.kernel_expiry import lateness
 from flip.config.sections.address_settings import sweep
-from flip.membership.roster import Roster, State
-from flip.points import Point
 from flip.process.memories import Memory
 from flip.reconciler.cluster.cluster_view import ClusterView, by_system
-from flip.timers import Timers
 
 MISSES = 10  # unanswered challenges in a row, over one `ping_timeout`, that mean silence
 SHORTEST_PAUSE = 0.05  # seconds between two rounds

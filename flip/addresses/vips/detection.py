@@ -22,21 +22,21 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
 from flip.addresses.vips.managed import ManagedAddresses, placed
-from flip.alarms import AlarmCode, ReportAlarm
+from flip.base.abbreviation import few
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.log import Logger
+from flip.base.points import Point
+from flip.base.timers import Timers
+from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import System, values
 from flip.config.sections.address_settings import UNDETECTED
 from flip.errors import HookFailed, InterfaceUndetected
 from flip.kernel.interface import Address, Assigned, Kernel, Link, link_problem
 from flip.kernel.subnets import Subnets, attaches, subnets_of
-from flip.log import Logger
-from flip.points import Point
 from flip.process.memories import Memory
-from flip.programs.call import HookCall
+from flip.process.programs.call import HookCall
 from flip.reconciler.candidacy.eligibility import Eligibility
-from flip.timers import Timers
-from flip.wire.eligibility import ExclusionCause
 
 GRACE = 2.0  # seconds for which a subnet may be missing, as while DHCP or networkd reconfigures it
 RECHECK = 2.0  # seconds between route lookups while an interface without carrier shares a subnet

@@ -15,10 +15,10 @@ from twisted.internet.defer import Deferred
 
 from flip.addresses.vips.lifetimes import RequestedLifetime
 from flip.addresses.vips.managed import Assignment
+from flip.base.points import Point
 from flip.errors import AddressError, HookFailed
 from flip.kernel.interface import AddAddress, Address, RemoveAddress
-from flip.points import Point
-from flip.programs.call import HookCall, HookResult
+from flip.process.programs.call import HookCall, HookResult
 
 
 class CallBatch:

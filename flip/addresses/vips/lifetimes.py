@@ -26,11 +26,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
 from typing import NamedTuple
 
+from flip.base.points import Point
+from flip.cluster.leases.lease import LeaseTerms
 from flip.config import System
 from flip.config.sections.address_settings import sweep
 from flip.errors import HookFailed
-from flip.exclusive.lease import LeaseTerms
-from flip.points import Point
 
 LEAD = 0.05  # seconds by which a timer fires early, so as not to miss a whole-second boundary
 SHORTEST = 1  # second; 0 would be invalid

@@ -27,6 +27,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_interface
 from itertools import chain
 from typing import NamedTuple
 
+from flip.base.points import Point
 from flip.config import Config, System
 from flip.config.sections.address_settings import DEFAULT_LABEL, VIRTUAL_MAC
 from flip.config.validation.conformance import conforms
@@ -40,7 +41,6 @@ from flip.kernel.interface import (
     label_fits,
     room_for_label,
 )
-from flip.points import Point
 
 CACHE_SIZE = 10_000  # cached assignments; parsing one takes longer than applying it
 _BYTE = "(?:25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"

@@ -28,6 +28,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from flip.base.escaping import escape_line
 from flip.cli.arguments import add_node, control_socket, invalid, load_json, socket_in_settings
 from flip.cli.help_text import add_command
 from flip.cli.installation.private_files import warn_if_output_is_public
@@ -36,7 +37,6 @@ from flip.cli.progress import print_interruption, print_wait
 from flip.config.locations import printable
 from flip.control import client
 from flip.errors import ControlUnavailable, RequestRefused
-from flip.escaping import escape_line
 
 # Exit statuses.
 REFUSED = 1
@@ -367,7 +367,7 @@ def _print_history(revisions: list[dict[str, Any]]) -> int:
 
 def _describe(answer: dict[str, Any]) -> None:
     """Print the changed settings, the warnings, and the resources that would move."""
-    from flip.reconfiguration.summary import move_lines, release_lines
+    from flip.node.reconfiguration.summary import move_lines, release_lines
 
     for change in answer["changes"]:
         print(escape_line(change))

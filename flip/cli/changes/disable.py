@@ -12,6 +12,7 @@ import sys
 from functools import partial
 from typing import Any
 
+from flip.base.escaping import escape_line
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.changes.apply import (
     REFUSED,
@@ -23,7 +24,6 @@ from flip.cli.changes.apply import (
 from flip.cli.help_text import add_command
 from flip.cli.progress import EXIT_STATUSES, Progress, follow
 from flip.control import client
-from flip.escaping import escape_line
 
 POLL = 0.5  # seconds between requests for the progress; each may query systemd on every host
 

@@ -12,6 +12,7 @@ import sys
 from collections.abc import Callable, Collection, Mapping
 from typing import Any
 
+from flip.base.escaping import escape_line
 from flip.cli.arguments import add_node, control_socket, invalid
 from flip.cli.changes.apply import OVERTAKEN, add_answers, earlier, propose
 from flip.cli.help_text import add_command
@@ -21,7 +22,6 @@ from flip.config.settings import PORT
 from flip.config.validation.partial import listed
 from flip.control import client
 from flip.errors import BAD_CONFIGURATION, FlipError
-from flip.escaping import escape_line
 
 TRIES = 10  # attempts when concurrent changes conflict
 

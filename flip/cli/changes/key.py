@@ -12,6 +12,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from flip.base.escaping import escape_text
 from flip.cli.arguments import add_node, control_socket, invalid, or_exit
 from flip.cli.changes import saved_key
 from flip.cli.changes.apply import (
@@ -31,7 +32,6 @@ from flip.config.parsing.encoding import UndecodableFile
 from flip.config.sections import key_file
 from flip.control import client
 from flip.errors import NotWritten, RequestRefused
-from flip.escaping import escape_text
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

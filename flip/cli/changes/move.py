@@ -13,13 +13,13 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from flip.base.escaping import escape_line
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.changes.apply import REQUEST_TIMEOUT, report_outcome
 from flip.cli.help_text import add_command
 from flip.cli.progress import EXIT_STATUSES, follow
 from flip.control import client
 from flip.errors import ControlUnavailable
-from flip.escaping import escape_line
 
 
 def add(subparsers: Any) -> None:
@@ -78,8 +78,8 @@ def run(args: argparse.Namespace) -> int:
 
 def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
     """Print the changes, the warnings, and whether the move was committed."""
-    from flip.abbreviation import few
-    from flip.reconfiguration.summary import move_lines
+    from flip.base.abbreviation import few
+    from flip.node.reconfiguration.summary import move_lines
 
     # The answer also has the moves that would follow if a silent node were lost.
     moved = {(answer["system"], datum) for datum in answer["data"]}

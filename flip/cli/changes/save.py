@@ -1,7 +1,7 @@
 """``flip config --save``: write the committed settings to this host's file.
 
-`flip.reconfiguration.save_command` describes the two requests, between which the file is written.
-A *plan* is the response to the first.
+`flip.node.reconfiguration.save_command` describes the two requests, between which the file is
+written. A *plan* is the response to the first.
 """
 
 from __future__ import annotations
@@ -15,10 +15,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from flip.abbreviation import few
+from flip.base.abbreviation import few
+from flip.base.container import Remedy, in_container
+from flip.base.escaping import escape_line
 from flip.cli.arguments import control_socket, or_exit
 from flip.cli.changes import saved_key
 from flip.cli.installation import private_files
+from flip.cluster.consensus.revision import keyless_digest, local
 from flip.config.loading import read_document
 from flip.config.ordering import ordered
 from flip.config.parsing.document import parse
@@ -27,11 +30,8 @@ from flip.config.parsing.rewriting import Rewritten, rewrite
 from flip.config.sections import key_file
 from flip.config.settings import PORT
 from flip.config.unvalidated import servers_of
-from flip.consensus.revision import keyless_digest, local
-from flip.container import Remedy, in_container
 from flip.control import client
 from flip.errors import FlipError, NotWritten
-from flip.escaping import escape_line
 
 NOT_ACCEPTED = 3  # exit status: the file is written, but the node may not have accepted it
 REQUEST_TIMEOUT = 120.0  # seconds

@@ -13,13 +13,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
+from flip.base.container import Remedy, in_container
 from flip.cli.installation import private_files
 from flip.cli.installation.private_files import Account
 from flip.config.loading import read_document
 from flip.config.parsing.encoding import plain
 from flip.config.parsing.rewriting import ItemSpan, items_at
 from flip.config.sections import key_file
-from flip.container import Remedy, in_container
 from flip.errors import NotWritten
 
 

@@ -12,9 +12,9 @@ from flip.cli.help_text import add_command
 from flip.cli.page import CLEAR_LINE, Cell, Page, unescaped
 
 if TYPE_CHECKING:
-    from flip.demo.scenario import Observation, Row
-    from flip.demo.session import DemoOutcome
-    from flip.demo.steps import DemoEvent
+    from flip.cli.demo.scenario import Observation, Row
+    from flip.cli.demo.session import DemoOutcome
+    from flip.cli.demo.steps import DemoEvent
 
 
 def add(subparsers: Any) -> None:
@@ -36,7 +36,7 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.demo.session import perform
+    from flip.cli.demo.session import perform
 
     with open(os.devnull, "w") as devnull:
         is_silent = args.json or not sys.stdout  # it is None if the shell has closed it
@@ -53,7 +53,7 @@ def run(args: argparse.Namespace) -> int:
 class Screen:
     """The demo's output, on a terminal or as plain text.
 
-    It implements `flip.demo.session.DemoDisplay`, which documents the methods.
+    It implements `flip.cli.demo.session.DemoDisplay`, which documents the methods.
     """
 
     def __init__(self, file: TextIO) -> None:
@@ -140,7 +140,7 @@ class Screen:
 
 def _cell(seen: Observation, id: str) -> Cell:
     """Return the table cell with what a node holds, or "x" if it is down."""
-    from flip.demo.scenario import ARBITERS
+    from flip.cli.demo.scenario import ARBITERS
 
     held = seen.held(id)
     if held is None:

@@ -13,16 +13,16 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from flip.abbreviation import few
+from flip.base.abbreviation import few
+from flip.base.container import Remedy
+from flip.base.plurals import portion, quantity
 from flip.cli.arguments import add_config, add_placement, load_placed, or_exit
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, listing
 from flip.config.locations import shown, suggestion
 from flip.config.quorum import nodes_needed
-from flip.container import Remedy
 from flip.control import client
 from flip.errors import BAD_CONFIGURATION, ControlUnavailable, RequestRefused
-from flip.plurals import portion, quantity
 
 if TYPE_CHECKING:
     from flip.allocation import Plan

@@ -17,12 +17,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+from flip.base.plurals import quantity
 from flip.cli.arguments import load_placed
 from flip.config import Config, load_cluster
 from flip.config.locations import shown, suggestion
 from flip.config.paths import default_file
 from flip.errors import BadFault, UnusableOption
-from flip.plurals import quantity
 from flip.simulation.distributions import Distribution, Uniform
 from flip.simulation.faults import Fault, check, notation, parse
 from flip.simulation.faults.changes import Apply

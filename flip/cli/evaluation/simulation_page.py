@@ -19,8 +19,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from flip.base.plurals import quantity
 from flip.cli.page import Cell, Page, Row, unescaped
-from flip.plurals import quantity
 from flip.simulation.observer import WorldObserver
 from flip.simulation.playback import RecordedRun
 from flip.simulation.repetition import AnswerDistribution, RepeatedRuns

@@ -29,7 +29,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
 import flip
-from flip.abbreviation import few
+from flip.base.abbreviation import few
+from flip.base.plurals import quantity
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
@@ -38,7 +39,6 @@ from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.monitoring.assessment.check_status import checks_of, demotion, title
 from flip.monitoring.history.wording import countdown
-from flip.plurals import quantity
 
 if TYPE_CHECKING:
     from flip.monitoring.assessment.status_types import NodeStatus
@@ -157,7 +157,7 @@ def show(status: Status, page: Page, *, verbose: bool = False) -> None:
 
 def _show_verdict(status: Status, page: Page, *, verbose: bool) -> None:
     """Print that the cluster is healthy, or each problem with its remedy, worst first."""
-    from flip.alarms import Severity
+    from flip.base.alarms import Severity
     from flip.monitoring.assessment.problems import check_reminder, find_problems, headline
 
     problems = find_problems(status)
@@ -495,7 +495,7 @@ def _show_verified(name: str, managed: Mapping[str, Any], page: Page) -> None:
     """Print the VIPs that have answered a peer's probe, and the age of the oldest answer."""
     ages = {ip: age for entry in managed.values() for ip, age in entry.get("verified", {}).items()}
     if ages:
-        from flip.abbreviation import few
+        from flip.base.abbreviation import few
 
         text = f"a peer has verified {few(list(ages), MOST_LINES)} in the last"
         page.paragraph(Cell(f"{name}:"), f"{text} {math.ceil(max(ages.values()))} s")

@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flip.addresses.diagnosis import witness_routes
+from flip.cluster.consensus.host import LocalHost
 from flip.config import Config
 from flip.config.locations import ValidationIssue
 from flip.config.lost_address import KEEP_ADDRESS
-from flip.consensus.host import LocalHost
 from flip.errors import AddressError
 from flip.kernel.addressing.table import Table
 from flip.kernel.blocking import listed
 from flip.kernel.interface import Address
-from flip.reconfiguration.inspection import detected_systems, interfaces_of
+from flip.node.reconfiguration.inspection import detected_systems, interfaces_of
 
 
 def address_warnings(config: Config) -> Iterator[ValidationIssue]:

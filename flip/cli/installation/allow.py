@@ -15,6 +15,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from flip.base.subprocesses import run_command
+from flip.base.unit_names import LONGEST_NAME, ORDERING_TARGET
 from flip.cli.arguments import add_config, invalid, or_exit
 from flip.cli.help_text import add_command
 from flip.cli.installation import guard_choice, setup
@@ -24,8 +26,6 @@ from flip.config import Config, System, paths
 from flip.config.locations import shown
 from flip.config.sections.units import NAME
 from flip.errors import ConfigError, NoExitStatus, NotAllowed
-from flip.subprocesses import run_command
-from flip.unit_names import LONGEST_NAME, ORDERING_TARGET
 from flip.units.mount_guard import guard_files
 
 if TYPE_CHECKING:
@@ -155,7 +155,7 @@ def _needed_by(configs: Iterable[Config]) -> tuple[list[str], bool]:
 
 
 def _systems_with_users(configs: Iterable[Config]) -> list[str]:
-    from flip.programs.hooks import script_users
+    from flip.process.programs.hooks import script_users
 
     served = ((config.systems[name], config.id) for config in configs for name in config.me.systems)
     return [system.name for system, id in served if script_users(system, id)]

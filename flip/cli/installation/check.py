@@ -18,6 +18,8 @@ from ipaddress import ip_address
 from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
 
+from flip.base.container import Remedy
+from flip.base.plurals import portion
 from flip.cli.arguments import add_config
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
@@ -27,15 +29,13 @@ from flip.config.locations import ValidationIssue
 from flip.config.lost_address import lost_address_advice
 from flip.config.sections.routes import unknown_sources, unknown_tables
 from flip.config.validation.insecure_keys import published_key_note
-from flip.container import Remedy
 from flip.errors import BAD_CONFIGURATION, AddressError, ConfigError, SystemdUnavailable
-from flip.plurals import portion
+from flip.node.service_check import missing_permissions, tls_warnings, unit_faults
 from flip.process import realtime
-from flip.service_check import missing_permissions, tls_warnings, unit_faults
 from flip.units.systemd import Systemd
 
 if TYPE_CHECKING:
-    from flip.programs.hooks import Hook
+    from flip.process.programs.hooks import Hook
 
 
 def add(subparsers: Any) -> None:
@@ -55,7 +55,7 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.programs.hooks import find_hooks
+    from flip.process.programs.hooks import find_hooks
 
     config = None  # stays None if the file cannot be loaded
     try:
@@ -85,7 +85,7 @@ def run(args: argparse.Namespace) -> int:
 def _purpose(config: Config) -> str:
     """Describe the node that a valid file configures."""
     if config.joining:
-        from flip.abbreviation import few
+        from flip.base.abbreviation import few
 
         others = few([id for id in config.servers if id != config.id])
         return f"joining: node {config.id} fetches the cluster configuration from {others}"
@@ -108,7 +108,7 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     from flip.addresses.diagnosis.witness_routes import witness_warnings
     from flip.cli.installation.address_warnings import address_warnings
     from flip.cli.installation.subnet_warnings import subnet_warnings
-    from flip.programs.hooks import alert_warnings
+    from flip.process.programs.hooks import alert_warnings
 
     address = config.bind or config.me.ip
     try:
@@ -170,10 +170,10 @@ def _validate_start(path: str, config: Config) -> Config:
     # The file is read again below, which is not possible with a pipe.
     if not (os.path.lexists(config.state_dir) and config.path.is_file()):
         return config
+    from flip.cluster.consensus.active_config import starting, stored
+    from flip.cluster.consensus.host import LocalHost
+    from flip.cluster.consensus.revision import decode
     from flip.config.build import layout
-    from flip.consensus.active_config import starting, stored
-    from flip.consensus.host import LocalHost
-    from flip.consensus.revision import decode
 
     try:
         # `fresh` makes the ID of a new state. That is never written here, so "" will do.
@@ -204,7 +204,7 @@ def _validate_start(path: str, config: Config) -> Config:
 
 def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each unit that the service may not control, or that is unsafe to use."""
-    from flip.reconfiguration.inspection import with_units
+    from flip.node.reconfiguration.inspection import with_units
     from flip.units.hazards import hazards
     from flip.units.mount_guard.coverage import exclusive_mounts, installed
 
@@ -278,7 +278,7 @@ def _ip_up_problems(config: Config) -> Iterator[ValidationIssue]:
 def _watchdog_problems(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each fenced system that this host's watchdog device cannot protect."""
     if config.fenced_leases:
-        from flip.consensus.host import LocalHost
+        from flip.cluster.consensus.host import LocalHost
 
         host = LocalHost(str(config.path))
         problems = host.watchdog_problems(config)
@@ -296,9 +296,9 @@ def _watchdog_problems(config: Config) -> Iterator[ValidationIssue]:
 
 def _vip_problems(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each host setting, interface or address that keeps VIPs from working."""
-    from flip.abbreviation import few
-    from flip.consensus.host import LocalHost
-    from flip.reconfiguration.inspection import detected_systems, rejections, sets_addresses
+    from flip.base.abbreviation import few
+    from flip.cluster.consensus.host import LocalHost
+    from flip.node.reconfiguration.inspection import detected_systems, rejections, sets_addresses
 
     host = LocalHost(str(config.path))
     detected = detected_systems(host, config)
@@ -318,8 +318,8 @@ def _unmanaged_addresses(systems: Collection[System]) -> Iterator[ValidationIssu
     """Yield a warning for configured VIPs that are on this host but were not added by flip."""
     from flip.addresses.neighbours.unmanaged import is_identical, unmanaged_here, unmanaged_warning
     from flip.addresses.vips.view import data_of
-    from flip.cutover.daemons import PROGRAMS, runs_here
     from flip.kernel.blocking import listed
+    from flip.migration.cutover.daemons import PROGRAMS, runs_here
 
     if not systems:
         return
@@ -358,8 +358,8 @@ def _exposed_routes(config: Config) -> list[ValidationIssue]:
 def draining_problems(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each reason why connections could not drain on this host."""
     from flip.addresses.diagnosis.draining_obstacles import draining_obstacles, draining_warnings
-    from flip.consensus.host import LocalHost
-    from flip.reconfiguration.inspection import detected_systems
+    from flip.cluster.consensus.host import LocalHost
+    from flip.node.reconfiguration.inspection import detected_systems
 
     # With a wildcard or `ip_nonlocal_bind`, binding succeeds on any host.
     ips = (ip for ip in (config.me.ip, config.bind) if ip and not ip_address(ip).is_unspecified)

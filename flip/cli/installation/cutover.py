@@ -1,7 +1,8 @@
 """``flip cutover``: replace keepalived or vippy with flip, or the reverse, without an outage.
 
-This module reads the options and reports the result; `flip.cutover` has the checks and the
-procedure. The command runs on all hosts at once, and its instances keep in step over UDP (`peers`).
+This module reads the options and reports the result; `flip.migration.cutover` has the checks and
+the procedure. The command runs on all hosts at once, and its instances keep in step over UDP
+(`peers`).
 
 `config` is this node's file, and `cluster` is the same with the committed placement. `old` is the
 daemon to stop, and `new` the one to start. Of the options `args.old` (``--from``) and `args.new`
@@ -19,6 +20,7 @@ import time
 from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Any
 
+from flip.base.plurals import portion
 from flip.cli.arguments import add_config, load_config, load_placed, or_exit
 from flip.cli.help_text import add_command
 from flip.errors import (
@@ -29,17 +31,16 @@ from flip.errors import (
     RollbackFailed,
     SystemdUnavailable,
 )
-from flip.plurals import portion
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from flip.config import Config, Server
-    from flip.cutover.daemons import ManagedDaemon
-    from flip.cutover.host import LinuxHost
-    from flip.cutover.peers import CutoverPeers
-    from flip.cutover.preflight import CutoverScope
-    from flip.cutover.procedure import Cutover
+    from flip.migration.cutover.daemons import ManagedDaemon
+    from flip.migration.cutover.host import LinuxHost
+    from flip.migration.cutover.peers import CutoverPeers
+    from flip.migration.cutover.preflight import CutoverScope
+    from flip.migration.cutover.procedure import Cutover
 
 OTHERS = ("keepalived", "vippy")
 TIMEOUT = 100  # seconds; more than the TimeoutStartSec of flip's unit
@@ -134,10 +135,10 @@ def _positive(text: str) -> int:
 
 def run(args: argparse.Namespace) -> int:
     from flip.config.loading import refuse_join_file
-    from flip.cutover.checklist import Checklist
-    from flip.cutover.host import LinuxHost
-    from flip.cutover.preflight import CutoverScope
-    from flip.cutover.procedure import Cutover
+    from flip.migration.cutover.checklist import Checklist
+    from flip.migration.cutover.host import LinuxHost
+    from flip.migration.cutover.preflight import CutoverScope
+    from flip.migration.cutover.procedure import Cutover
 
     if sys.platform != "linux" or os.geteuid() != 0:
         raise CutoverFailed("It needs root on Linux. Run it with sudo.")
@@ -212,7 +213,7 @@ def _run_check(
     :param alone: whether no other host is involved, as with ``--check``.
     :raises FlipError: the check has failed. The reason has been printed.
     """
-    from flip.cutover.procedure import vet
+    from flip.migration.cutover.procedure import vet
 
     if not alone:
         return vet(check, peers, host, time.monotonic, refused=_refused)
@@ -225,7 +226,7 @@ def _run_check(
 
 def _flip_unit(args: argparse.Namespace, config: Config) -> tuple[str | None, bool]:
     """Return the name of flip's systemd unit if it is known, and whether systemd starts flip."""
-    from flip.cutover.daemons import unit_started_by
+    from flip.migration.cutover.daemons import unit_started_by
     from flip.units.rehearsal import service_of
 
     unit = args.unit or unit_started_by(args.start_flip or ())
@@ -241,7 +242,7 @@ def _daemons(
     args: argparse.Namespace, config: Config, cluster: Config, unit: str | None
 ) -> tuple[ManagedDaemon, ManagedDaemon]:
     """Return the daemon to stop, and the one to start."""
-    from flip.cutover.daemons import FlipDaemon, ManagedDaemon
+    from flip.migration.cutover.daemons import FlipDaemon, ManagedDaemon
 
     # The units that may keep running without flip. Those of exclusive systems need its leases.
     spared = {
@@ -271,7 +272,7 @@ def _peers(
     :param plan: a description of the cutover, which must be the same on all hosts.
     :param port: None selects the port above the highest one of the servers.
     """
-    from flip.cutover.peers import CutoverPeers, CutoverState
+    from flip.migration.cutover.peers import CutoverPeers, CutoverState
 
     port = port or default_port(cluster.servers.values())
     own_address = (config.bind or config.me.ip, port)
@@ -297,7 +298,7 @@ def _refused(error: FlipError) -> None:
 
 def _remove_leftovers() -> int:
     """Delete the nftables tables of an earlier command; return the exit status."""
-    from flip.cutover.firewall import remove_leftover_tables
+    from flip.migration.cutover.firewall import remove_leftover_tables
 
     try:
         remove_leftover_tables()

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
+from flip.base.container import in_container
 from flip.config import System, paths
-from flip.container import in_container
 from flip.errors import NotAllowed
 from flip.hooks.guarded_mounts import gate_of
 from flip.units.mount_guard import guard_files

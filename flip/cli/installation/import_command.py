@@ -7,12 +7,12 @@ import shutil
 import sys
 from typing import TYPE_CHECKING, Any
 
+from flip.base.container import Remedy
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
 from flip.cli.installation import init, init_permissions
 from flip.cli.installation.keygen import new_key
 from flip.config import paths
-from flip.container import Remedy
 from flip.errors import UnusableOption
 
 if TYPE_CHECKING:
@@ -92,8 +92,8 @@ def add(subparsers: Any) -> None:
 def run(args: argparse.Namespace) -> int:
     from flip.cli.installation.import_settings import convert
     from flip.cli.installation.init_settings import KEY_FILE, commented
-    from flip.importer import report
-    from flip.importer.source import ImportRefused
+    from flip.migration.importer import report
+    from flip.migration.importer.source import ImportRefused
 
     file = args.directory / paths.SYSTEM_FILE.name
     key_file = file.with_name(KEY_FILE)
@@ -134,7 +134,7 @@ def run(args: argparse.Namespace) -> int:
 def _print_summary(cluster: ImportedCluster, file: Path, report_file: Path) -> None:
     """Print what was converted and written; standard output is kept for the command line."""
     from flip.cli.installation.init_settings import KEY_FILE
-    from flip.importer import report
+    from flip.migration.importer import report
 
     width = min(max(shutil.get_terminal_size().columns, NARROWEST), report.WIDTH)
     print(report.summary(cluster.conversion, width), file=sys.stderr)

@@ -1,7 +1,7 @@
 """The validated settings of a new cluster, from the files and options of ``flip import``.
 
-`flip.importer` converts the files. This module adds the servers and the witness, and checks the
-result on this host. An `Obstacle` is a reason to refuse the import.
+`flip.migration.importer` converts the files. This module adds the servers and the witness, and
+checks the result on this host. An `Obstacle` is a reason to refuse the import.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import flip.importer.keepalived.conversion
+import flip.migration.importer.keepalived.conversion
 from flip.cli.installation.init_settings import (
     KEY_FILE,
     SYSTEM_COMMENTS,
@@ -34,18 +34,24 @@ from flip.config.sections.points import members_at, written_points
 from flip.config.sections.routes import unknown_tables
 from flip.config.settings import LARGEST_PACKET, PORT
 from flip.errors import ConfigError, HookNotFound, UnusableOption
-from flip.importer import vippy
-from flip.importer.keepalived.scripts import COST
-from flip.importer.model import Conversion, ImportOptions, ReportNote
-from flip.importer.script_effects import why_closed
-from flip.importer.source import FileFormat, ImportRefused, Location, Obstacle, importable_format
 from flip.kernel.fib.table_names import table_number
-from flip.programs.hooks import find_hook
+from flip.migration.importer import vippy
+from flip.migration.importer.keepalived.scripts import COST
+from flip.migration.importer.model import Conversion, ImportOptions, ReportNote
+from flip.migration.importer.script_effects import why_closed
+from flip.migration.importer.source import (
+    FileFormat,
+    ImportRefused,
+    Location,
+    Obstacle,
+    importable_format,
+)
+from flip.process.programs.hooks import find_hook
 
 UDP_HEADERS = 48  # bytes of the UDP and IPv6 headers; IPv4 needs fewer
 ETHERNET_MTU = 1500
 CONVERTERS = {
-    FileFormat.KEEPALIVED: flip.importer.keepalived.conversion.convert,
+    FileFormat.KEEPALIVED: flip.migration.importer.keepalived.conversion.convert,
     FileFormat.VIPPY: vippy.convert,
 }
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
+from flip.base.escaping import escape_line
 from flip.config import Config
 from flip.config.sections.keepalived_notify import programs_of
 from flip.errors import UnusableOption
-from flip.escaping import escape_line
-from flip.importer import report, script_effects, script_review
-from flip.importer.model import ReportNote
+from flip.migration.importer import report, script_effects, script_review
+from flip.migration.importer.model import ReportNote
 
 
 def reviewed_scripts(config: Config) -> list[str]:

@@ -6,14 +6,14 @@ import os
 import sys
 from functools import partial
 
+from flip.base.container import in_container
 from flip.cli.installation import guard_choice, private_files
 from flip.config import Config, paths
-from flip.container import in_container
 from flip.errors import UnusableOption
 
 
 def _has_script_users(config: Config) -> bool:
-    from flip.programs.hooks import script_users
+    from flip.process.programs.hooks import script_users
 
     return any(script_users(config.systems[name], config.id) for name in config.me.systems)
 

@@ -12,8 +12,7 @@ from queue import Empty, SimpleQueue
 from typing import NamedTuple
 
 from flip.addresses.vips.view import data_of
-from flip.alerts.destinations.attempt import LONGEST_REASON, short_line
-from flip.alerts.destinations.mail import Envelope
+from flip.base.escaping import escape_line
 from flip.config import Config, Problem, System
 from flip.config.changes.effective import endpoint_text
 from flip.config.sections.addresses import normal
@@ -22,7 +21,8 @@ from flip.config.validation.conformance import is_address
 from flip.config.validation.data_warnings import tested_server
 from flip.config.values import Alert
 from flip.errors import SystemdUnavailable, UnusableOption
-from flip.escaping import escape_line
+from flip.monitoring.alerts.destinations.attempt import LONGEST_REASON, short_line
+from flip.monitoring.alerts.destinations.mail import Envelope
 from flip.units.rehearsal import rehearse, service_of
 
 MAIL_TIMEOUT = 10.0  # seconds for the whole trial of a mail server

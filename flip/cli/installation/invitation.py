@@ -18,7 +18,7 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from typing import Any, BinaryIO
 
-from flip.container import Remedy
+from flip.base.container import Remedy
 
 MARK = b"flipjoin"  # prefix of every invitation
 HEAD = 8  # header bytes (13 characters): payload length and checksum

@@ -11,6 +11,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any
 
+from flip.base.container import Remedy, in_container
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
 from flip.cli.installation import guard_choice, invitation, open_port, private_files
@@ -19,7 +20,6 @@ from flip.config import paths
 from flip.config.loading import load
 from flip.config.sections import key_file
 from flip.config.values import Problem
-from flip.container import Remedy, in_container
 from flip.errors import ConfigError, FlipError
 
 FAILED = 1
@@ -132,8 +132,8 @@ def _unmet_needs(path: Path, settings: dict[str, Any]) -> tuple[Problem, ...]:
     if settings.keys().isdisjoint(NAMING_FILES):
         return ()
     from flip.cli.installation.check import service_warnings
-    from flip.programs.hooks import search_hooks
-    from flip.service_check import tls_warnings
+    from flip.node.service_check import tls_warnings
+    from flip.process.programs.hooks import search_hooks
 
     try:
         config = load(path, id=settings["id"], environ=os.environ)
@@ -162,8 +162,8 @@ def _print_port_advice(settings: dict[str, Any]) -> None:
 
 def _set_aside_stale_state(path: Path, settings: dict[str, Any]) -> None:
     """Move the stored cluster configuration aside if it lacks the invitation's key."""
-    from flip.consensus.acceptor_store import AGREEMENT, read
-    from flip.consensus.revision import decode
+    from flip.cluster.consensus.acceptor_store import AGREEMENT, read
+    from flip.cluster.consensus.revision import decode
 
     try:
         state_file = load(path, id=settings["id"], environ=os.environ).state_dir / AGREEMENT

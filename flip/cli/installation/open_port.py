@@ -12,9 +12,9 @@ from contextlib import suppress
 from ipaddress import ip_address, ip_network
 from typing import NamedTuple
 
-from flip.advice import command
+from flip.base.advice import command
+from flip.base.subprocesses import run_command
 from flip.errors import AddressError, NoExitStatus
-from flip.subprocesses import run_command
 
 QUERY_TIMEOUT = 10.0  # seconds
 

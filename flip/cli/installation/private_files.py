@@ -15,8 +15,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from flip.container import lacks_volume
-from flip.service_files import ACCOUNT as ACCOUNT
+from flip.base.container import lacks_volume
+from flip.base.service_files import ACCOUNT as ACCOUNT
 
 # The modes that go with the owner root and the service's group.
 FILE_MODE = 0o640

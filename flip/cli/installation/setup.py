@@ -18,10 +18,10 @@ from pathlib import Path
 from typing import Any
 
 import flip
+from flip.base.subprocesses import run_command
 from flip.cli.help_text import add_command
 from flip.cli.installation.private_files import ACCOUNT, DIRECTORY_MODE, FILE_MODE
 from flip.errors import NoExitStatus, SetupFailed
-from flip.subprocesses import run_command
 
 ROOT = Path("/")
 # Relative to the root directory.
@@ -49,7 +49,7 @@ from twisted.scripts.twistd import ServerOptions
 ServerOptions().parseOptions(["--nodaemon", "flip"])
 from flip.process.reactor import daemon_reactor
 daemon_reactor()
-import flip.daemon
+import flip.node.daemon
 """
 WRITE_CACHES = f"""{LOAD}
 import compileall, contextlib, os, twisted.plugins

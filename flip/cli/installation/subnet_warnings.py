@@ -9,11 +9,11 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator
 from ipaddress import ip_address, ip_network
 
-from flip.abbreviation import few
 from flip.addresses.diagnosis.links import vips_by_interface
 from flip.addresses.diagnosis.subnet_mismatch import HostNetwork, mismatch
 from flip.addresses.vips.view import data_of
-from flip.alarms import AlarmCode, with_remedy
+from flip.base.abbreviation import few
+from flip.base.alarms import AlarmCode, with_remedy
 from flip.config import Config
 from flip.config.locations import ValidationIssue
 from flip.errors import AddressError

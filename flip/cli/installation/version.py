@@ -27,7 +27,7 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.wire.seal import PROTOCOL_VERSION
+    from flip.cluster.wire.seal import PROTOCOL_VERSION
 
     versions: dict[str, Any] = {
         "flip": flip.__version__,

@@ -6,10 +6,10 @@ import shlex
 import sys
 from pathlib import Path
 
+from flip.base.escaping import escape_line, escape_text
 from flip.cli.progress import EXIT_STATUSES, Progress, follow
 from flip.control import client
 from flip.errors import ControlUnavailable, RequestRefused
-from flip.escaping import escape_line, escape_text
 
 GRACE = 5.0  # seconds for an obstacle to clear by a retry, or by news of a peer's undrain
 

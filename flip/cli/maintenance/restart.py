@@ -15,14 +15,14 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from flip.alarms import AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.container import Remedy
+from flip.base.escaping import escape_line
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.cli.progress import REMINDER
-from flip.container import Remedy
 from flip.control import client
 from flip.errors import ControlUnavailable, RequestRefused
-from flip.escaping import escape_line
 from flip.process.lineage import Lineage
 from flip.process.preflight import listener
 

@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
 from typing import Any
 
-from flip.abbreviation import few
+from flip.base.abbreviation import few
 from flip.config.changes.canonical import Values, by_name, identical
 from flip.config.changes.disclosure import (
     LONGEST,

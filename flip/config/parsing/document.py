@@ -11,9 +11,9 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
+from flip.base.container import Remedy
 from flip.config.locations import JsonPath, ValidationIssue, is_text, place
 from flip.config.parsing.encoding import UndecodableFile, decode, plain
-from flip.container import Remedy
 
 if TYPE_CHECKING:
     from flip.config.values import Problem

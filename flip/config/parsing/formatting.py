@@ -7,8 +7,8 @@ from collections.abc import Collection, Iterator, Mapping
 from types import MappingProxyType
 from typing import Any
 
+from flip.base.escaping import escape_line
 from flip.config.locations import JsonPath, printable
-from flip.escaping import escape_line
 
 WIDTH = 100  # columns
 

@@ -8,11 +8,11 @@ import stat
 from collections.abc import Sequence
 from pathlib import Path
 
+from flip.base.container import Remedy
 from flip.config.changes.disclosure import HIDDEN, public_key_path
 from flip.config.locations import ValidationIssue, is_text
 from flip.config.parsing.document import Document
 from flip.config.parsing.encoding import UndecodableFile, decode
-from flip.container import Remedy
 
 SETTING = "key_file"
 MAX_SIZE = 64 * 1024  # bytes

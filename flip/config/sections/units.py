@@ -8,12 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from flip.base.unit_names import LONGEST_NAME, instance, is_template
 from flip.config.declarations import executable, program
 from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.sections.points import id_of, ids, written_points
 from flip.config.validation.partial import PartialDocument, Section
 from flip.config.values import UNITS_HOOK, Program
-from flip.unit_names import LONGEST_NAME, instance, is_template
 
 MAX_UNITS = 32  # per system
 CHECK_INTERVAL = 2000  # milliseconds; the default for systems with units

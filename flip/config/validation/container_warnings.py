@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from flip.base.container import NO_SYSTEMD, USE_PACKAGE, in_container, lacks_volume
 from flip.config.locations import ValidationIssue
 from flip.config.values import Config, System
-from flip.container import NO_SYSTEMD, USE_PACKAGE, in_container, lacks_volume
 
 
 def faults(config: Config) -> Iterator[ValidationIssue]:

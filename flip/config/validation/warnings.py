@@ -20,7 +20,8 @@ from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
-from flip.advice import sysctl_command
+from flip.base.advice import sysctl_command
+from flip.base.plurals import quantity
 from flip.config.changes.disclosure import public_address, public_program
 from flip.config.declarations import ONE_OWNER, executable
 from flip.config.hosts import INVALID_HOST, is_host_name
@@ -47,7 +48,6 @@ from flip.config.validation.conformance import is_address
 from flip.config.validation.insecure_keys import why_insecure
 from flip.config.validation.partial import PartialDocument
 from flip.config.values import Check, Config, Problem, Program, System
-from flip.plurals import quantity
 
 MAX_PER_RULE = 50  # maximum warnings reported per rule
 SHORT_KEY = 16  # characters; 32 bytes in base64 have 44

@@ -8,11 +8,11 @@ from typing import NamedTuple
 
 from twisted.internet.defer import Deferred
 
+from flip.base.log import Logger
 from flip.errors import AddressError
 from flip.kernel.addressing.recording import ChangeResults
 from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
 from flip.kernel.readers import TimeSlicer
-from flip.log import Logger
 
 _log = Logger()
 

@@ -25,7 +25,7 @@ from flip.kernel.interface import Link, is_macvlan, room_for_label
 from flip.kernel.netlink.rtnetlink import DEPRECATED, TEMPORARY_LIFETIME, UNIVERSE, AddressMessage
 
 if TYPE_CHECKING:  # the hooks must not import Twisted
-    from flip.timers import Timers
+    from flip.base.timers import Timers
 
 PATIENCE = 60.0  # seconds while the link is up; DHCP clients try for about as long
 CUTOVER_LABEL = "cutover"  # of the copy of a VIP that `flip cutover` puts on `lo`

@@ -12,6 +12,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
+from flip.base.log import Logger
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.addressing.table import Table
 from flip.kernel.interface import Address, AddressObserver, Assigned, Link
@@ -38,7 +39,6 @@ from flip.kernel.netlink.rtnetlink import (
 )
 from flip.kernel.readers import NetlinkReader, TimeSlicer
 from flip.kernel.sockets import HostSockets, Sock, socket_error
-from flip.log import Logger
 
 SETTINGS = 1 << 23 | 1 << 24  # the multicast groups RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF
 GROUPS = LINKS | IPV4_ADDRESSES | IPV6_ADDRESSES | SETTINGS

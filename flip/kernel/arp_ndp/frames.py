@@ -11,7 +11,7 @@ from __future__ import annotations
 import struct
 from collections.abc import Iterable, Iterator
 
-from flip.checksum import checksum
+from flip.base.checksum import checksum
 
 _ETHERTYPE_IPV4 = 0x0800
 ETHERTYPE_ARP = 0x0806

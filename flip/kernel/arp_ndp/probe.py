@@ -20,13 +20,13 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
 
+from flip.base.timers import Timers
 from flip.kernel.arp_ndp import frames, tokens
 from flip.kernel.arp_ndp.announcement import Frame
 from flip.kernel.interface import Address, Link, is_macvlan, parent_of
 from flip.kernel.netlink.rtnetlink import format_ip, pack
 from flip.kernel.readers import Reader
 from flip.kernel.sockets import Sock, listen_to_advertisements, listen_to_arp
-from flip.timers import Timers
 
 RANGES = 16  # of IPv4 addresses in the socket filter, which runs for every ARP frame
 READ = 256  # frames read per event-loop iteration

@@ -23,7 +23,7 @@ from ipaddress import IPv4Address, IPv4Network
 from itertools import product
 from typing import NamedTuple
 
-from flip.advice import sysctl_name
+from flip.base.advice import sysctl_name
 from flip.errors import AddressError
 from flip.kernel.addressing.order import DRAINING_COPY
 from flip.kernel.addressing.scope import NOT_OF_THE_HOST, sysctl

@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from flip.advice import sysctl_name
+from flip.base.advice import sysctl_name
 from flip.kernel.addressing.scope import sysctl
 from flip.kernel.addressing.table import Table
 from flip.kernel.draining.arp import ArpChanges, ArpSettings

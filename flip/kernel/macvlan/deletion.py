@@ -14,12 +14,12 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThreadPool
 
+from flip.base.log import Logger
+from flip.base.timers import Timers
 from flip.kernel.interface import Link
 from flip.kernel.macvlan import requests
 from flip.kernel.netlink.rtnetlink import frame, read_result, split
 from flip.kernel.sockets import LARGEST, Sock
-from flip.log import Logger
-from flip.timers import Timers
 
 DELAY = 0.5  # seconds; a deletion holds a kernel lock that all other address changes need
 

@@ -19,7 +19,9 @@ from functools import cache
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from flip.advice import sysctl_name
+from flip.base.advice import sysctl_name
+from flip.base.log import Logger
+from flip.base.timers import Timers
 from flip.errors import AddressError
 from flip.kernel.addressing.scope import lost_ipv6, sysctl
 from flip.kernel.addressing.table import Table
@@ -31,8 +33,6 @@ from flip.kernel.macvlan.damage import DamageCheck
 from flip.kernel.macvlan.deletion import MacvlanDeleter
 from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.netlink.rtnetlink import Request, RequestResult, delete_address, set_up
-from flip.log import Logger
-from flip.timers import Timers
 
 REMEMBERED = 600.0  # seconds for which it counts that a macvlan has lost IPv6
 REPLACING = 1.0  # seconds within which the addresses of a replaced macvlan are reported missing

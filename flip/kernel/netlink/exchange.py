@@ -11,12 +11,12 @@ from twisted.internet import defer
 from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.task import deferLater
 
+from flip.base.log import Logger
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.netlink.queries import Batch, Listing, NetlinkQuery, UnacknowledgedBatch
 from flip.kernel.netlink.rtnetlink import REPEATED, Message, Request, RequestResult, frame, split
 from flip.kernel.readers import SLICE, NetlinkReader, TimeSlicer
 from flip.kernel.sockets import Sock, socket_error
-from flip.log import Logger
 
 BATCH = 25  # the most requests in one send; more are no faster
 SMALLEST_BATCH = 5

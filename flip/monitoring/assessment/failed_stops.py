@@ -11,12 +11,12 @@ import re
 import shlex
 from collections.abc import Mapping, Sequence
 
+from flip.base.unit_names import instance
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import is_drained
+from flip.cluster.wire.messages import Record, Status
 from flip.config import System
 from flip.monitoring.assessment.outlook import ServerView, data_in
-from flip.unit_names import instance
-from flip.wire.claims import Phase
-from flip.wire.eligibility import is_drained
-from flip.wire.messages import Record, Status
 
 _MOUNT = ".mount"
 _EVICTOR_LOG = re.compile(r"journalctl -u 'flip-unmount@[^']+'")  # in an error of the units hook

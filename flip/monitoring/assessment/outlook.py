@@ -7,23 +7,19 @@ from functools import cached_property
 from types import MappingProxyType
 from typing import NamedTuple
 
-from flip.abbreviation import few
-from flip.alarms import Alarm, AlarmCode
-from flip.allocation.candidates import Candidates, candidates, replicates
 from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
-from flip.config import Config, System
-from flip.config.build import Layout
-from flip.exclusive.lease import majority
-from flip.identity_cache import identity_cache
-from flip.membership.quorum import can_vote_down, has_quorum
-from flip.plurals import portion
-from flip.points import Point
-from flip.reconciler.cluster.cluster_view import by_system
-from flip.reconciler.outdated.config_ranks import outdated_among
-from flip.wire import impairments
-from flip.wire.claims import Phase
-from flip.wire.eligibility import (
+from flip.base.abbreviation import few
+from flip.base.alarms import Alarm, AlarmCode
+from flip.base.identity_cache import identity_cache
+from flip.base.plurals import portion
+from flip.base.points import Point
+from flip.cluster.candidates import Candidates, candidates, replicates
+from flip.cluster.leases.lease import majority
+from flip.cluster.membership.quorum import can_vote_down, has_quorum
+from flip.cluster.wire import impairments
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
     eligibility_state,
@@ -31,9 +27,13 @@ from flip.wire.eligibility import (
     is_excluded_by_setting,
     penalties,
 )
-from flip.wire.impairments import Defects, Impairments
-from flip.wire.messages import Record, Status
-from flip.wire.summaries import COMPLETE, comparison_of
+from flip.cluster.wire.impairments import Defects, Impairments
+from flip.cluster.wire.messages import Record, Status
+from flip.cluster.wire.summaries import COMPLETE, comparison_of
+from flip.config import Config, System
+from flip.config.build import Layout
+from flip.reconciler.cluster.cluster_view import by_system
+from flip.reconciler.outdated.config_ranks import outdated_among
 
 NAMED = 5  # causes that a message lists
 ADD_VOTE = "Add an arbiter or a witness, or lower 'quorum'"

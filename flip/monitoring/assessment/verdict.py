@@ -7,7 +7,7 @@ served after the loss of any one host? The placement and the quorum rules are th
 that no host serves, from the start of its release: it is *moving* during a planned handover that is
 on schedule, and otherwise *unserved*. A *failing* data point has an owner whose health check fails.
 The *defects* of a host are the faults that it reports and that its claims do not show
-(`flip.wire.impairments.Defects`).
+(`flip.cluster.wire.impairments.Defects`).
 
 A disabled system has no gaps and no risks; `flip.monitoring.conditions.disabled_systems` has its
 alarms.
@@ -20,9 +20,18 @@ from collections.abc import Iterable, Iterator, Mapping
 from types import MappingProxyType
 from typing import NamedTuple
 
-from flip.abbreviation import few
-from flip.alarms import Alarm, AlarmCode
 from flip.allocation.topology import TOPOLOGIES
+from flip.base.abbreviation import few
+from flip.base.alarms import Alarm, AlarmCode
+from flip.base.points import Point
+from flip.cluster.wire import impairments
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import (
+    ExclusionCause,
+    has_failing_check,
+    is_excluded_by_setting,
+)
+from flip.cluster.wire.impairments import Impairments
 from flip.config import Config, System
 from flip.config.build import Layout
 from flip.monitoring.assessment.failed_stops import failed_stops, peer_remedy
@@ -30,15 +39,6 @@ from flip.monitoring.assessment.outlook import ADD_VOTE as ADD_VOTE
 from flip.monitoring.assessment.outlook import NAMED, ClusterOutlook, data_in, exclusion_of
 from flip.monitoring.assessment.outlook import ServerView as ServerView
 from flip.monitoring.assessment.status_types import DataStatus
-from flip.points import Point
-from flip.wire import impairments
-from flip.wire.claims import Phase
-from flip.wire.eligibility import (
-    ExclusionCause,
-    has_failing_check,
-    is_excluded_by_setting,
-)
-from flip.wire.impairments import Impairments
 
 
 class Transitions(NamedTuple):

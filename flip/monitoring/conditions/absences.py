@@ -12,12 +12,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import ClassVar
 
-from flip.alarms import Alarm, AlarmCode
-from flip.durations import PLANNED_WORK
+from flip.base.alarms import Alarm, AlarmCode
+from flip.base.durations import PLANNED_WORK
+from flip.cluster.wire.messages import Status
 from flip.monitoring.movement.handovers import previous_run_crashed
 from flip.monitoring.parts import NodeParts
 from flip.process.memories import Memory
-from flip.wire.messages import Status
 
 AFTER_CRASH = 30.0  # seconds without quorum
 

@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.abbreviation import few
-from flip.alarms import Alarm, AlarmCode
+from flip.base.abbreviation import few
+from flip.base.alarms import Alarm, AlarmCode
+from flip.cluster.membership.roster import NO_CLAIMS, Member, State
+from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
-from flip.membership.roster import NO_CLAIMS, Member, State
 from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.monitoring.assessment.outlook import NAMED, ServerView, data_in
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import server_view
-from flip.wire.claims import Phase
 
 # Each of these has a system as its subject.
 SUSPENDED = frozenset(

@@ -9,12 +9,12 @@ from __future__ import annotations
 
 from functools import partial
 
-from flip.alarms import Alarm, AlarmCode
-from flip.durations import PLANNED_WORK
+from flip.base.alarms import Alarm, AlarmCode
+from flip.base.durations import PLANNED_WORK
+from flip.cluster.wire.messages import Status
 from flip.monitoring.conditions.disabled_systems import is_suspended
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.lease_status import unreachable_voters
-from flip.wire.messages import Status
 
 JOINING = 30.0  # seconds for a starting node to fetch the cluster's configuration
 AFTER_REMOVAL = (AlarmCode.CONFIG_MISMATCH, AlarmCode.VOTERS_UNREACHABLE)

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.abbreviation import few
-from flip.alarms import Alarm, AlarmCode
-from flip.durations import PLANNED_WORK
+from flip.base.abbreviation import few
+from flip.base.alarms import Alarm, AlarmCode
+from flip.base.durations import PLANNED_WORK
+from flip.cluster.wire.claims import Phase
 from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.parts import NodeParts
-from flip.wire.claims import Phase
 
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:

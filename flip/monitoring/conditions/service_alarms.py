@@ -4,18 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.abbreviation import few
-from flip.alarms import Alarm, AlarmCode
+from flip.base.abbreviation import few
+from flip.base.alarms import Alarm, AlarmCode
+from flip.base.points import Point
+from flip.cluster.membership.roster import Member
+from flip.cluster.wire.eligibility import has_failing_check
 from flip.config.declarations import ONE_OWNER
-from flip.membership.roster import Member
 from flip.monitoring.assessment.outlook import ServerView
 from flip.monitoring.assessment.problems import NAMED, failing_data, with_shortages
 from flip.monitoring.assessment.status_types import DataStatus
 from flip.monitoring.conditions import paused_outages
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import data_status, server_view
-from flip.points import Point
-from flip.wire.eligibility import has_failing_check
 
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:

@@ -8,14 +8,14 @@ from typing import ClassVar
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import LISTED
-from flip.alarms import Alarm, AlarmCode, Severity
-from flip.event_kinds import EventKind
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
-from flip.plurals import quantity
+from flip.base.abbreviation import LISTED
+from flip.base.alarms import Alarm, AlarmCode, Severity
+from flip.base.event_kinds import EventKind
+from flip.base.log import Logger
+from flip.base.plurals import quantity
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import EventDetails, Journal
 from flip.process.memories import Memory
-from flip.timers import Timers
 
 DELAY = 1.0  # seconds from an event to the evaluation that it triggers
 REDISCOVERY = 10.0  # seconds for a new run to find the cause of an alarm of the previous one

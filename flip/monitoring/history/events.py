@@ -1,6 +1,6 @@
 """A node's persistent event log, and subscriptions to it.
 
-Every `flip.journal.journal.Event` that the node records in its journal is part of the log.
+Every `flip.cluster.journal.journal.Event` that the node records in its journal is part of the log.
 """
 
 from __future__ import annotations
@@ -10,9 +10,9 @@ from typing import Any
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.journal.journal import Event, Journal
-from flip.log import Logger
-from flip.timers import Timers
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import Event, Journal
 
 PAGE = 200  # events per delivery batch; probes are answered between batches
 LARGEST = 2**63 - 1  # the largest possible event ID

@@ -25,16 +25,16 @@ from msgspec import Struct, field
 from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.event_kinds import EventKind
+from flip.base.log import Logger
+from flip.base.plurals import quantity
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import EventDetails, Journal
 from flip.config import Config
-from flip.event_kinds import EventKind
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
 from flip.monitoring.history import event_roles
 from flip.monitoring.history.event_roles import ATTEMPTS, CHECK, FAILED
 from flip.monitoring.history.wording import exit_status
-from flip.plurals import quantity
 from flip.process.memories import Memory
-from flip.timers import Timers
 
 REPEATING: EventKind = "repeating"
 REPEATING_ENDED: EventKind = "repeating-ended"

@@ -21,8 +21,8 @@ from typing import NamedTuple
 from constantly import NamedConstant
 from twisted.logger import Logger, LogLevel
 
+from flip.base.plurals import quantity
 from flip.monitoring.history.wording import without_figures
-from flip.plurals import quantity
 
 HOUR = 3600.0
 GRACE = 300.0  # seconds

@@ -7,24 +7,24 @@ from collections.abc import Callable
 from constantly import NamedConstant
 from twisted.logger import LogLevel
 
-from flip.abbreviation import few
-from flip.config import ConfigSource
-from flip.event_kinds import EventKind
-from flip.journal.journal import EventDetails, Journal
-from flip.journal.store import NOTHING
-from flip.log import Logger
-from flip.membership.member import OPERATOR, PREVIOUS_RUN, counted, describe_votes
-from flip.membership.roster import Change, State
-from flip.membership.service import Membership
-from flip.plurals import portion
-from flip.wire.claims import Phase
-from flip.wire.eligibility import (
+from flip.base.abbreviation import few
+from flip.base.event_kinds import EventKind
+from flip.base.log import Logger
+from flip.base.plurals import portion
+from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.store import NOTHING
+from flip.cluster.membership.member import OPERATOR, PREVIOUS_RUN, counted, describe_votes
+from flip.cluster.membership.roster import Change, State
+from flip.cluster.membership.service import Membership
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import (
     ExclusionCause,
     displayed_standing,
     exclusion_cause,
     penalty_changes,
 )
-from flip.wire.messages import RESTART_GRACE, Record, RestartState, Status
+from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState, Status
+from flip.config import ConfigSource
 
 SMALL_QUORUM = 8  # the largest quorum for which every vote and every new peer is logged
 # The words that messages use for some eligibility states.

@@ -21,19 +21,19 @@ from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
-from flip.alarms import AlarmCode, ReportAlarm
+from flip.base.abbreviation import few
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.log import Logger
+from flip.base.plurals import quantity
+from flip.cluster.journal.journal import Event, EventDetails, Journal
+from flip.cluster.journal.store import ProgramFailure
 from flip.errors import NotifyTestFailed
-from flip.journal.journal import Event, EventDetails, Journal
-from flip.journal.store import ProgramFailure
-from flip.log import Logger
 from flip.monitoring.history.events import EventLog, EventSubscriber, plain
 from flip.monitoring.movement.move_messages import RELEASED, TAKEN
-from flip.plurals import quantity
-from flip.programs.call import EventCall, Hook, HookResult
-from flip.programs.listing import NO_SYSTEMS, ResourceListing, identity
-from flip.programs.queue import TIMEOUT, Job, ProgramQueue, QueueRules
-from flip.programs.resources import as_variables, describe
+from flip.process.programs.call import EventCall, Hook, HookResult
+from flip.process.programs.listing import NO_SYSTEMS, ResourceListing, identity
+from flip.process.programs.queue import TIMEOUT, Job, ProgramQueue, QueueRules
+from flip.process.programs.resources import as_variables, describe
 
 MOST_WAITING = 100  # queued events per program
 MOST_RUNNING = 4  # concurrent programs

@@ -17,16 +17,16 @@ from dataclasses import dataclass
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.cluster.journal.journal import Journal
+from flip.cluster.leases.lease import kept
+from flip.cluster.membership.roster import Change, State
+from flip.cluster.wire.messages import RESTART_GRACE, Record, Status
 from flip.config import Config, System
 from flip.config.declarations import ONE_OWNER
 from flip.config.resources import changed_slots
-from flip.exclusive.lease import kept
-from flip.journal.journal import Journal
-from flip.membership.roster import Change, State
 from flip.monitoring.assessment.verdict import Transitions, has_parts
 from flip.monitoring.movement.move_causes import Cause
 from flip.process.memories import Memory
-from flip.wire.messages import RESTART_GRACE, Record, Status
 
 # The reasons of planned moves. After a request, the previous owner may also be the next one.
 REQUESTED = frozenset({"configuration", "disabled", "drained", "enabled", "restarting", "stopped"})

@@ -15,15 +15,15 @@ from collections.abc import Sequence
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.event_kinds import EventKind
-from flip.journal.journal import EventDetails, Journal
+from flip.base.event_kinds import EventKind
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.wire.claims import Phase
 from flip.monitoring.movement.move_messages import TAKEN, UNSERVED
 from flip.monitoring.movement.moves import GATHER, MoveTracker
-from flip.programs.listing import identity, members_of
+from flip.process.programs.listing import identity, members_of
 from flip.reconciler.local.local_ownership import Resource
 from flip.reconciler.reconciler import Reconciler
-from flip.timers import Timers
-from flip.wire.claims import Phase
 
 DELAY = GATHER + 0.5  # seconds within which both nodes report an ordinary move
 

@@ -14,11 +14,10 @@ import math
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from flip.abbreviation import few
-from flip.config import ConfigSource
-from flip.membership.member import OPERATOR, describe_votes
-from flip.membership.roster import NO_CLAIMS, Change, Roster, State
-from flip.wire.eligibility import (
+from flip.base.abbreviation import few
+from flip.cluster.membership.member import OPERATOR, describe_votes
+from flip.cluster.membership.roster import NO_CLAIMS, Change, Roster, State
+from flip.cluster.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
     changed_systems,
@@ -29,8 +28,9 @@ from flip.wire.eligibility import (
     penalty_changes,
     state_without_setting,
 )
-from flip.wire.impairments import lacks_voters
-from flip.wire.messages import Record, Status
+from flip.cluster.wire.impairments import lacks_voters
+from flip.cluster.wire.messages import Record, Status
+from flip.config import ConfigSource
 
 RECENT = 30.0  # seconds during which a placement change counts as the cause of a move
 _ALL_SYSTEMS = ""  # in place of a system's name

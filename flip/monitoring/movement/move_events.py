@@ -13,13 +13,16 @@ from typing import NamedTuple
 from msgspec import structs
 from twisted.logger import LogLevel
 
+from flip.base.event_kinds import EventKind
+from flip.base.log import Logger
+from flip.base.observers import call_each
+from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.membership.roster import NO_CLAIMS
+from flip.cluster.membership.service import Membership
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.draining import decode_draining
 from flip.config import Config
 from flip.config.resources import resource_of
-from flip.event_kinds import EventKind
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
-from flip.membership.roster import NO_CLAIMS
-from flip.membership.service import Membership
 from flip.monitoring.assessment.problems import with_shortages
 from flip.monitoring.assessment.status_types import DataStatus
 from flip.monitoring.movement.move_causes import (
@@ -30,9 +33,6 @@ from flip.monitoring.movement.move_causes import (
     MoveCauses,
 )
 from flip.monitoring.movement.move_messages import RELEASED, TAKEN, UNSERVED, log_level, message
-from flip.observers import call_each
-from flip.wire.claims import Phase
-from flip.wire.draining import decode_draining
 
 # Seconds without an owner that connection draining bridges. The old owner answers no ARP request,
 # so neighbours begin to lose the VIP in a longer gap.

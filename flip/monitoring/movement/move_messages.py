@@ -5,9 +5,9 @@ from __future__ import annotations
 from constantly import NamedConstant
 from twisted.logger import LogLevel
 
-from flip.abbreviation import few
-from flip.event_kinds import EventKind
-from flip.journal.journal import Event, EventDetails
+from flip.base.abbreviation import few
+from flip.base.event_kinds import EventKind
+from flip.cluster.journal.journal import Event, EventDetails
 from flip.monitoring.movement.handovers import PLANNED, REQUESTED
 from flip.monitoring.movement.move_causes import REANNOUNCED, VACANT
 

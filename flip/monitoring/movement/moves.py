@@ -44,11 +44,14 @@ from typing import TypeVar
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.membership.roster import NO_CLAIMS, Change, Claims, State
+from flip.cluster.membership.service import Membership
+from flip.cluster.wire.claims import Phase, differing
+from flip.cluster.wire.messages import Status, active_revision
 from flip.config import Config, ConfigHolder
 from flip.config.declarations import ONE_OWNER
-from flip.journal.journal import EventDetails, Journal
-from flip.membership.roster import NO_CLAIMS, Change, Claims, State
-from flip.membership.service import Membership
 from flip.monitoring.assessment.status_types import DataStatus
 from flip.monitoring.movement.handovers import (
     REQUESTED,
@@ -71,9 +74,6 @@ from flip.monitoring.movement.move_events import MoveEvents
 from flip.monitoring.movement.move_messages import RELEASED, TAKEN, UNSERVED
 from flip.monitoring.movement.outage_starts import LastPasses, OutageStarts, has_fault
 from flip.reconciler.cluster.exiting_voters import needed_exiting_voters
-from flip.timers import Timers
-from flip.wire.claims import Phase, differing
-from flip.wire.messages import Status, active_revision
 
 GATHER = 1.0  # seconds to wait for similar moves, in total
 PAUSE = 0.1  # seconds between two checks for similar moves

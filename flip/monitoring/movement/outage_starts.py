@@ -12,18 +12,18 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from flip.config import ConfigSource
-from flip.membership.roster import NO_CLAIMS, Change, State
-from flip.membership.service import Membership
-from flip.wire.eligibility import (
+from flip.cluster.membership.roster import NO_CLAIMS, Change, State
+from flip.cluster.membership.service import Membership
+from flip.cluster.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
     changed_systems,
     eligibility_state,
     exclusion_cause,
 )
-from flip.wire.impairments import reported
-from flip.wire.messages import Record, RestartState
+from flip.cluster.wire.impairments import reported
+from flip.cluster.wire.messages import Record, RestartState
+from flip.config import ConfigSource
 
 LastPasses = Callable[[str], Sequence[float | None]]
 

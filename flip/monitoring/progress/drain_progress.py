@@ -13,7 +13,10 @@ from collections.abc import Iterator, Sequence
 from itertools import starmap
 from typing import Literal, NamedTuple
 
-from flip.abbreviation import few
+from flip.base.abbreviation import few
+from flip.base.points import Point
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import ExclusionCause, is_drained
 from flip.config.declarations import ONE_OWNER
 from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.monitoring.assessment.problems import NAMED, describe_drained
@@ -29,9 +32,6 @@ from flip.monitoring.reports.draining_status import awaited_connections, describ
 from flip.monitoring.reports.impairments import PROGRAM_ALARMS
 from flip.monitoring.reports.lease_status import why_kept
 from flip.monitoring.reports.status import data_status, pause_caveat, server_view
-from flip.points import Point
-from flip.wire.claims import Phase
-from flip.wire.eligibility import ExclusionCause, is_drained
 
 
 class DrainProgress(NamedTuple):

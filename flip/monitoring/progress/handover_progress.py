@@ -9,11 +9,11 @@ import enum
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from flip.base.points import Point
+from flip.cluster.wire.claims import Phase
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import Arrivals, arrivals
 from flip.monitoring.reports.status import server_view
-from flip.points import Point
-from flip.wire.claims import Phase
 
 PointsByNode = dict[str, list[Point]]  # without empty lists
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from flip.abbreviation import few
-from flip.alarms import Alarm, AlarmCode
+from flip.base.abbreviation import few
+from flip.base.alarms import Alarm, AlarmCode
 from flip.monitoring.assessment.status_types import KeptStatus
 from flip.monitoring.parts import NodeParts
 from flip.reconciler.cluster.cluster_view import by_system

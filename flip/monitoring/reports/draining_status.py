@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from flip.abbreviation import few
+from flip.base.abbreviation import few
 from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.assessment.status_types import ConnectionDrainingStatus
 from flip.monitoring.history.wording import countdown

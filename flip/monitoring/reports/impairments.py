@@ -8,16 +8,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.alarms import AlarmCode
-from flip.membership.detector import rotation
-from flip.membership.roster import Change
+from flip.base.alarms import AlarmCode
+from flip.base.points import Point
+from flip.base.timers import Timers
+from flip.cluster.membership.detector import rotation
+from flip.cluster.membership.roster import Change
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.impairments import Defects, Impairments
 from flip.monitoring.parts import NodeParts
-from flip.points import Point
 from flip.reconciler.local.holding import Holding
 from flip.reconciler.per_system.starts import UnconfirmedStart
-from flip.timers import Timers
-from flip.wire.claims import Phase
-from flip.wire.impairments import Defects, Impairments
 
 # A *rotation* is the time in which a node probes every peer once. If a peer answers only through
 # others for this many, packet loss is an unlikely explanation, so the direct link counts as cut.

@@ -5,16 +5,16 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Iterator, Mapping
 
-from flip.abbreviation import few
-from flip.alarms import Alarm, AlarmCode
-from flip.consensus.acceptor_set import AcceptorSet
-from flip.consensus.barriers import blocking_voters
-from flip.consensus.revision import Revision
-from flip.exclusive.lease_permit import LeasePermit
+from flip.base.abbreviation import few
+from flip.base.alarms import Alarm, AlarmCode
+from flip.base.plurals import portion
+from flip.cluster.consensus.acceptor_set import AcceptorSet
+from flip.cluster.consensus.barriers import blocking_voters
+from flip.cluster.consensus.revision import Revision
+from flip.cluster.leases.lease_permit import LeasePermit
+from flip.cluster.wire.claims import Phase
 from flip.monitoring.assessment.status_types import Granted, GrantsStatus, PointStatus, Voting
 from flip.monitoring.parts import NodeParts
-from flip.plurals import portion
-from flip.wire.claims import Phase
 
 
 def claimed(node: NodeParts, system: str) -> GrantsStatus | None:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
+from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
 from flip.config.declarations import ONE_OWNER
 from flip.monitoring.assessment.problems import failing_data
@@ -13,7 +14,6 @@ from flip.monitoring.assessment.status_types import ArrivalFields, OwnershipFiel
 from flip.monitoring.movement.move_messages import is_takeover
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import data_status, outlook_without, why_waiting
-from flip.wire.claims import Phase
 
 MOST = 10_000  # data points per response
 RECENT = 2000  # events to search; more would stall the event loop

@@ -14,13 +14,27 @@ from collections.abc import Container, Iterable, Mapping
 from typing import NamedTuple
 
 import flip
-from flip.abbreviation import few
-from flip.alarms import AlarmCode
-from flip.checks.check import CheckResults
+from flip.base.abbreviation import few
+from flip.base.alarms import AlarmCode
+from flip.cluster.membership.roster import Claims, Member, State
+from flip.cluster.membership.service import Membership
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import (
+    EligibilityState,
+    ExclusionCause,
+    check_penalty,
+    displayed_standing,
+    eligibility_state,
+    has_failing_check,
+    is_silent,
+    penalties,
+    refined,
+)
+from flip.cluster.wire.impairments import reported
+from flip.cluster.wire.messages import Record, RestartState, Status, active_revision
+from flip.cluster.wire.roles import role_report
 from flip.config.build import Layout, layout
 from flip.config.validation.insecure_keys import published_key_note
-from flip.membership.roster import Claims, Member, State
-from flip.membership.service import Membership
 from flip.monitoring.assessment.outlook import ClusterOutlook
 from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.assessment.status_types import (
@@ -40,23 +54,9 @@ from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status, lease_status
 from flip.monitoring.reports.draining_status import draining_status
 from flip.monitoring.reports.impairments import impairments
+from flip.reconciler.checks.check import CheckResults
 from flip.reconciler.local.resource_table import Holding
 from flip.reconciler.per_system.system import SystemReconciler
-from flip.wire.claims import Phase
-from flip.wire.eligibility import (
-    EligibilityState,
-    ExclusionCause,
-    check_penalty,
-    displayed_standing,
-    eligibility_state,
-    has_failing_check,
-    is_silent,
-    penalties,
-    refined,
-)
-from flip.wire.impairments import reported
-from flip.wire.messages import Record, RestartState, Status, active_revision
-from flip.wire.roles import role_report
 
 EVENTS = 20  # recent events in the document
 UNIT_JOBS = {"alive": "starting", "down": "stopping"}  # what systemd does in place of each hook

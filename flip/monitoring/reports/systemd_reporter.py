@@ -7,17 +7,17 @@ from collections.abc import Callable
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
-from flip.log import Logger
+from flip.base.abbreviation import few
+from flip.base.log import Logger
+from flip.base.plurals import portion, quantity
+from flip.base.timers import Timers
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.messages import Record, Status
 from flip.monitoring.assessment.problems import describe_disabled
 from flip.monitoring.parts import NodeParts
-from flip.plurals import portion, quantity
 from flip.process.systemd import SystemdLink
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.per_system.system import SystemReconciler
-from flip.timers import Timers
-from flip.wire.claims import Phase
-from flip.wire.messages import Record, Status
 
 STARTING_INTERVAL = 0.1  # seconds between reports during startup
 INTERVAL = 1.0  # seconds between later reports

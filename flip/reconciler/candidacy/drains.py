@@ -11,14 +11,14 @@ from collections.abc import Iterable, Mapping
 import msgspec
 from msgspec.structs import replace
 
+from flip.base.event_kinds import EventKind
+from flip.base.log import Logger
+from flip.cluster.journal.grant_store import DrainScope
+from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import System
 from flip.config.resources import Resources, origins, resources_by_system, sources
-from flip.event_kinds import EventKind
-from flip.journal.grant_store import DrainScope
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
 from flip.reconciler.candidacy.eligibility import Eligibility
-from flip.wire.eligibility import ExclusionCause
 
 _log = Logger()
 

@@ -14,18 +14,18 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.config.sections.checks import PENALTY_ROOM, penalty_size
-from flip.log import Logger
-from flip.reconciler.cluster.membership import ClusterMembership
-from flip.reconciler.local.hook_queue import PassScheduler
-from flip.timers import Timers
-from flip.wire.eligibility import (
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.cluster.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
     encode_eligibility,
     setting_penalty,
     state_name,
 )
+from flip.config.sections.checks import PENALTY_ROOM, penalty_size
+from flip.reconciler.cluster.membership import ClusterMembership
+from flip.reconciler.local.hook_queue import PassScheduler
 
 _log = Logger()
 

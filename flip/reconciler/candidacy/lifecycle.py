@@ -16,7 +16,7 @@ import math
 import msgspec
 from msgspec.structs import replace
 
-from flip.wire.messages import Status
+from flip.cluster.wire.messages import Status
 
 GRACE_PERIODS = 6  # timeout multiplier for a slow or new node in a large cluster
 

@@ -12,14 +12,14 @@ from collections.abc import Callable, Iterable, Mapping
 from msgspec import field
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.event_kinds import EventKind
+from flip.base.log import Logger
+from flip.base.observers import call_each
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import EventDetails, Journal
 from flip.config import System
 from flip.config.resources import system_origins
-from flip.event_kinds import EventKind
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
-from flip.observers import call_each
 from flip.process.memories import Memory
-from flip.timers import Timers
 
 DEFAULT = 3600.0  # seconds that a pause lasts if the operator gives no duration
 LONGEST = 7 * 86400.0  # seconds of the longest pause that an operator may ask for

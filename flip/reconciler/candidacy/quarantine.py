@@ -39,14 +39,17 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import EventDetails, Held, Journal, QuarantineRecord
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.config import Config, System
 from flip.config.declarations import ONE_OWNER
 from flip.config.resources import system_origins
 from flip.errors import HookFailed
-from flip.journal.journal import EventDetails, Held, Journal, QuarantineRecord
-from flip.log import Logger
 from flip.process.memories import Memory
-from flip.programs.call import VERIFY_SERVICE, Hook
+from flip.process.programs.call import VERIFY_SERVICE, Hook
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
 from flip.reconciler.candidacy.quarantine_states import (
     CALM,
@@ -67,9 +70,6 @@ from flip.reconciler.candidacy.quarantine_states import (
 from flip.reconciler.candidacy.recovery import AwaitedRecovery
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.local.resource_table import ResourceTable
-from flip.timers import Timers
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, ExclusionCause
 
 LOSSES = 3  # disappearances before quarantine; working for `CALM` begins a new count
 BRIEF = 1.5  # seconds within which disappearances count as one, as in a network restart

@@ -21,8 +21,8 @@ import math
 import msgspec
 from msgspec.structs import replace
 
-from flip.durations import backoff
-from flip.wire.eligibility import ExclusionCause
+from flip.base.durations import backoff
+from flip.cluster.wire.eligibility import ExclusionCause
 
 CALM = 60.0  # seconds of holding resources without failure that count as stable
 SOONEST = 1.0  # minimum seconds between reviews of a quarantine

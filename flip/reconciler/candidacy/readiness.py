@@ -13,6 +13,9 @@ from collections.abc import Callable
 from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.timers import Timers
+from flip.cluster.wire.eligibility import ExclusionCause
+from flip.cluster.wire.messages import Status
 from flip.process.memories import Memory
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.candidacy.lifecycle import (
@@ -29,9 +32,6 @@ from flip.reconciler.candidacy.lifecycle import (
 )
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.local.hook_queue import PassScheduler
-from flip.timers import Timers
-from flip.wire.eligibility import ExclusionCause
-from flip.wire.messages import Status
 
 
 class ReadinessMemory(Memory, frozen=True):

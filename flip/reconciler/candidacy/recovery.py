@@ -9,8 +9,8 @@ from __future__ import annotations
 import msgspec
 from msgspec.structs import replace
 
+from flip.cluster.wire.eligibility import ExclusionCause
 from flip.reconciler.candidacy.quarantine_states import CALM
-from flip.wire.eligibility import ExclusionCause
 
 HANDOVER = 5.0  # seconds within which a peer begins to release what this node is to retry
 

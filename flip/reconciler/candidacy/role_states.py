@@ -24,8 +24,8 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
-from flip.wire.messages import INCARNATIONS
-from flip.wire.roles import ServiceRole, Term
+from flip.cluster.wire.messages import INCARNATIONS
+from flip.cluster.wire.roles import ServiceRole, Term
 
 OVERLAP = 30.0  # seconds for which a switchover may have two primaries
 STEPPED_DOWN = (ServiceRole.STANDBY, ServiceRole.BARRED)

@@ -14,23 +14,23 @@ from collections.abc import Callable, Iterator, Mapping
 import msgspec
 from msgspec.structs import replace
 
-from flip.abbreviation import few
-from flip.alarms import Alarm, AlarmCode
+from flip.base.abbreviation import few
+from flip.base.alarms import Alarm, AlarmCode
+from flip.base.event_kinds import EventKind
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import ExclusionCause, is_silent
+from flip.cluster.wire.roles import RoleReport, ServiceRole, encode_roles, role_report
 from flip.config import Config, System
 from flip.config.resources import origins, resources_by_system
-from flip.event_kinds import EventKind
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
 from flip.process.memories import Memory
 from flip.reconciler.candidacy import role_states
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
 from flip.reconciler.candidacy.role_states import OVERLAP, RolePeer, RoleState, RoleView
 from flip.reconciler.cluster.cluster_view import SERVING, ClusterView
 from flip.reconciler.cluster.membership import ClusterMembership
-from flip.timers import Timers
-from flip.wire.claims import Phase
-from flip.wire.eligibility import ExclusionCause, is_silent
-from flip.wire.roles import RoleReport, ServiceRole, encode_roles, role_report
 
 RECHECK = 1.0  # seconds between attempts to confirm an overlap that has lasted long enough
 

@@ -14,19 +14,19 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.abbreviation import LISTED
+from flip.base.abbreviation import LISTED
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.wire.claims import Phase
 from flip.config.values import UNLIMITED
-from flip.journal.journal import Held, Journal
-from flip.log import Logger
 from flip.process.memories import Memory
-from flip.programs.call import Hook, HookCall, HookResult, pause
-from flip.programs.runner import Runner
+from flip.process.programs.call import Hook, HookCall, HookResult, pause
+from flip.process.programs.runner import Runner
 from flip.reconciler.cluster.cluster_view import Point
 from flip.reconciler.local.hook_queue import SHARE, PassScheduler
 from flip.reconciler.local.replacements import Replacements
 from flip.reconciler.per_system.attempts import release
-from flip.timers import Timers
-from flip.wire.claims import Phase
 
 TIMEOUT = 10.0  # seconds; the configured timeout was removed with the configuration
 

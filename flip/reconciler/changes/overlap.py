@@ -10,16 +10,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
+from flip.cluster.journal.journal import Held
+from flip.cluster.membership.roster import Claims
+from flip.cluster.wire.claims import Phase
 from flip.config.resources import resource_of, slots, unit_resource
-from flip.journal.journal import Held
-from flip.membership.roster import Claims
-from flip.programs.call import Hook
+from flip.process.programs.call import Hook
 from flip.reconciler.changes.orphaned import OrphanedResources
 from flip.reconciler.changes.waiting_points import WaitingPoints
 from flip.reconciler.cluster.cluster_view import Point
 from flip.reconciler.local.replacements import Hooks
 from flip.reconciler.per_system.system import SystemReconciler
-from flip.wire.claims import Phase
 
 
 class Overlap:

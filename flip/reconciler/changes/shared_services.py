@@ -15,15 +15,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from flip.cluster.journal.journal import Held
+from flip.cluster.wire.claims import Phase
 from flip.config import System
 from flip.config.resources import slots
-from flip.journal.journal import Held
 from flip.process.memories import Memory
 from flip.reconciler.changes.orphaned import OrphanedResources
 from flip.reconciler.cluster.cluster_view import SERVING, Point
 from flip.reconciler.local.holding import Holding, ServiceRepair
 from flip.reconciler.per_system.system import SystemReconciler
-from flip.wire.claims import Phase
 
 
 class SharedServicesMemory(Memory, frozen=True):

@@ -14,10 +14,10 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Set
 from itertools import repeat
 
+from flip.base.points import Point
+from flip.cluster.membership.roster import NO_CLAIMS, Change
+from flip.cluster.wire.claims import Phase, differing
 from flip.config import Config
-from flip.membership.roster import NO_CLAIMS, Change
-from flip.points import Point
-from flip.wire.claims import Phase, differing
 
 _Claimants = defaultdict[str, dict[str, Phase]]  # of one system, by data point and peer
 

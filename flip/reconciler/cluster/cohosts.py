@@ -10,14 +10,14 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from flip.cluster.wire.claims import Phase
 from flip.config import ConfigSource, System
-from flip.programs.call import HookCall
-from flip.wire.claims import Phase
+from flip.process.programs.call import HookCall
 
 ADDRESS_HOOK = "ip_down"
 """The bundled `down` hook that removes a VIP.
 
-`flip.reconfiguration.inspection.ADDRESS_HOOK` is a different one: the `alive` hook, `ip_up`.
+`flip.node.reconfiguration.inspection.ADDRESS_HOOK` is a different one: the `alive` hook, `ip_up`.
 """
 
 PLACE = ("interface", "prefix", "virtual_mac")  # the settings that make two VIPs different ones

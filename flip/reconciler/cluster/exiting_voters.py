@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from flip.cluster.leases.lease import majority
+from flip.cluster.membership.roster import Roster
+from flip.cluster.wire.messages import Record, RestartState
 from flip.config import System
-from flip.exclusive.lease import majority
-from flip.membership.roster import Roster
-from flip.wire.messages import Record, RestartState
 
 
 def is_exiting(record: Record | None) -> bool:

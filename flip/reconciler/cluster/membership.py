@@ -11,10 +11,10 @@ from typing import Protocol
 
 from twisted.internet.defer import Deferred
 
-from flip.membership.health import Health
-from flip.membership.own_record import OwnRecord
-from flip.membership.quorum import QuorumTracker
-from flip.membership.roster import Roster
+from flip.cluster.membership.health import Health
+from flip.cluster.membership.own_record import OwnRecord
+from flip.cluster.membership.quorum import QuorumTracker
+from flip.cluster.membership.roster import Roster
 
 
 class PeerMonitor(Protocol):
@@ -25,7 +25,7 @@ class PeerMonitor(Protocol):
 
 
 class ClusterMembership(Protocol):
-    """`flip.membership.service.Membership` implements these members."""
+    """`flip.cluster.membership.service.Membership` implements these members."""
 
     roster: Roster
     own: OwnRecord

@@ -11,9 +11,10 @@ from collections.abc import Callable, Iterable
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.observers import call_each
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import Journal
 from flip.config import Config
-from flip.journal.journal import Journal
-from flip.observers import call_each
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.outdated.mismatch_states import (
     ROLLOUT_STAGES,
@@ -23,7 +24,6 @@ from flip.reconciler.outdated.mismatch_states import (
     MismatchStage,
     Resumed,
 )
-from flip.timers import Timers
 
 ROLLOUT = 10.0  # seconds allowed for a revision to become active on all nodes
 VACANCY = 2.0  # seconds of that time for which a data point may be unserved, unless it is new

@@ -16,13 +16,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
+from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
+from flip.cluster.wire.messages import Record, Status
+from flip.cluster.wire.roles import ServiceRole, role_report
 from flip.config import ConfigSource
-from flip.membership.roster import Change, Roster
 from flip.reconciler.cluster.unknown_peers import UnknownPeers
 from flip.reconciler.outdated.config_ranks import is_failing_back
-from flip.wire.eligibility import EligibilityState, eligibility_state
-from flip.wire.messages import Record, Status
-from flip.wire.roles import ServiceRole, role_report
 
 
 def eligibility_fields(record: Record | None) -> object:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from flip.membership.roster import Change, Roster
+from flip.cluster.membership.roster import Change, Roster
 from flip.reconciler.outdated.config_ranks import ConfigRanks, rank_if_known
 
 

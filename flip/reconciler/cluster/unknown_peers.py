@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Set
 
-from flip.membership.roster import Change, Roster
+from flip.cluster.membership.roster import Change, Roster
 
 
 class UnknownPeers:

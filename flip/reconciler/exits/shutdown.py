@@ -20,13 +20,16 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from flip.abbreviation import few
+from flip.base.abbreviation import few
+from flip.base.log import Logger
+from flip.base.plurals import quantity
+from flip.base.timers import Timers
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.messages import Status
 from flip.config import System
 from flip.guard.running import LONGEST
-from flip.log import Logger
-from flip.plurals import quantity
-from flip.programs.escalation import GRACE
-from flip.programs.queue import ProgramControl
+from flip.process.programs.escalation import GRACE
+from flip.process.programs.queue import ProgramControl
 from flip.reconciler.candidacy.lifecycle import Departure
 from flip.reconciler.changes import orphaned
 from flip.reconciler.cluster.membership import ClusterMembership
@@ -34,9 +37,6 @@ from flip.reconciler.exits.voter_exit import VoterExit
 from flip.reconciler.local.hook_queue import STUCK
 from flip.reconciler.local.resource_table import Holding
 from flip.reconciler.reconciler import Reconciler
-from flip.timers import Timers
-from flip.wire.claims import Phase
-from flip.wire.messages import Status
 
 HANDOVER_LIMIT = 1.0  # seconds for peers to take over
 LEAVE_MESSAGES = 3  # transmissions of the leave message, in case one is lost

@@ -16,7 +16,7 @@ from flip.config import System
 from flip.config.declarations import value_of
 from flip.config.hosts import host
 from flip.config.sections.address_settings import OWN
-from flip.programs.call import Hook
+from flip.process.programs.call import Hook
 
 PLACE = frozenset(setting.name for setting in OWN)  # settings that locate an address
 

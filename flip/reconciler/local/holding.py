@@ -26,8 +26,8 @@ from dataclasses import dataclass
 
 from twisted.internet.interfaces import IDelayedCall
 
-from flip.journal.journal import Held
-from flip.wire.claims import Phase
+from flip.cluster.journal.journal import Held
+from flip.cluster.wire.claims import Phase
 
 CHECK = "check"  # the hook event, and the value of `Holding.running` during a verification
 # The attributes of a `Holding` that say what its hooks may have done. A graceful restart carries

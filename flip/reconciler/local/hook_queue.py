@@ -21,9 +21,9 @@ from itertools import islice
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.timers import Timers
+from flip.cluster.wire.claims import Claims, Phase, differing
 from flip.config import System
-from flip.timers import Timers
-from flip.wire.claims import Claims, Phase, differing
 
 SHARE = 150  # decisions per pass and system; about 5 ms of CPU
 TIME_SLICE = 0.02  # seconds of starting hooks before yielding to the event loop

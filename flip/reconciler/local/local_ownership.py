@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from flip.observers import call_each
+from flip.base.observers import call_each
 
 Resource = tuple[str, str]  # a system, and a member of one of its data points
 OwnershipObserver = Callable[[str, Sequence[str]], None]

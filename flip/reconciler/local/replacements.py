@@ -14,7 +14,7 @@ from types import MappingProxyType
 
 from flip.config import System
 from flip.config.resources import resource_of, slots
-from flip.programs.call import Hook, HookCall
+from flip.process.programs.call import Hook, HookCall
 
 Systems = Mapping[str, System]
 Hooks = Mapping[str, Mapping[str, Hook]]  # by system and event

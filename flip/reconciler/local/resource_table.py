@@ -28,10 +28,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
+from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.wire.claims import Phase, Phases
 from flip.config import System
 from flip.config.values import UNLIMITED
-from flip.journal.journal import Held, Journal
-from flip.programs.call import VERIFY_SERVICE, Hook, HookCall
+from flip.process.programs.call import VERIFY_SERVICE, Hook, HookCall
 from flip.reconciler.local.acquisitions import (
     Acquisition,
     as_json,
@@ -49,7 +50,6 @@ from flip.reconciler.local.point_changes import (
     ended_by_barrier,
 )
 from flip.reconciler.local.replacements import Replacements
-from flip.wire.claims import Phase, Phases
 
 CREDIBLE = 3  # consecutive `down` failures that are not considered transient
 SYSTEMD_TIMEOUT = 30.0  # seconds for systemd to report the state of units

@@ -12,14 +12,14 @@ import math
 import shlex
 from collections.abc import Iterator
 
-from flip.alarms import Alarm, AlarmCode
+from flip.base.alarms import Alarm, AlarmCode
+from flip.cluster.journal.journal import Journal
+from flip.cluster.leases.lease import LeaseTerms
+from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
 from flip.config.resources import system_origins
 from flip.config.sections.exclusive import hook_timeout_advice
-from flip.exclusive.lease import LeaseTerms
-from flip.journal.journal import Journal
 from flip.reconciler.local.holding import Holding
-from flip.wire.claims import Phase
 
 HEADROOM = 4 / 3  # the lease watchdog may send SIGTERM after three quarters of `hook_timeout`
 LONGEST_ADVISED = 3600.0  # seconds of a release beyond which a longer lease is no remedy

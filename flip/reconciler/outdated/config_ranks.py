@@ -17,10 +17,13 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
+from flip.cluster.membership.member import State
+from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
+from flip.cluster.wire.files import file_report
+from flip.cluster.wire.messages import Record, active_revision
 from flip.config import Config
 from flip.config.build import ABOVE_FILES
-from flip.membership.member import State
-from flip.membership.roster import Change, Roster
 from flip.reconciler.outdated.mismatch_states import (
     MismatchEvent,
     MismatchInput,
@@ -28,9 +31,6 @@ from flip.reconciler.outdated.mismatch_states import (
     MismatchState,
     step,
 )
-from flip.wire.eligibility import EligibilityState, eligibility_state
-from flip.wire.files import file_report
-from flip.wire.messages import Record, active_revision
 
 Rank = tuple[int, bytes]  # the version and digest of a configuration
 

@@ -13,8 +13,8 @@ import json
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from flip.cluster.wire.summaries import BLOCKED, ConfigSummary, SystemSummary
 from flip.config import Config, System
-from flip.wire.summaries import BLOCKED, ConfigSummary, SystemSummary
 
 HASH_SIZE = 8
 

@@ -13,13 +13,13 @@ while it took the other to be down. It is *broken* if its hooks or health checks
 
 from __future__ import annotations
 
+from flip.cluster.membership.roster import Roster
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import eligibility_state
+from flip.cluster.wire.messages import Status
 from flip.config import ConfigSource
 from flip.config.declarations import ONE_OWNER
-from flip.membership.roster import Roster
 from flip.reconciler.outdated.caretaking import Ability, Caretaking, ViewFacts, ability
-from flip.wire.claims import Phase
-from flip.wire.eligibility import eligibility_state
-from flip.wire.messages import Status
 
 
 class UnseenRivals:

@@ -13,11 +13,11 @@ Neither rule applies to other types of systems.
 
 from __future__ import annotations
 
+from flip.cluster.membership.roster import NO_CLAIMS, Roster
+from flip.cluster.wire.claims import Phase
 from flip.config import ConfigSource
-from flip.membership.roster import NO_CLAIMS, Roster
 from flip.reconciler.outdated.caretaking import Ability, Caretaking
 from flip.reconciler.outdated.config_ranks import ConfigRanks
-from flip.wire.claims import Phase
 
 SERVING = (Phase.TAKING, Phase.HELD)
 

@@ -12,11 +12,11 @@ from collections.abc import Callable, Container, Sequence
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.python.failure import Failure
 
-from flip.log import Logger
+from flip.base.log import Logger
+from flip.base.unit_names import instance
+from flip.cluster.wire.claims import Phase
 from flip.reconciler.local.holding import CHECK
 from flip.reconciler.local.resource_table import ResourceTable
-from flip.unit_names import instance
-from flip.wire.claims import Phase
 
 # Takes names of units, and fires with those that are known to be active.
 UnitQuery = Callable[[Sequence[str]], Deferred[frozenset[str]]]

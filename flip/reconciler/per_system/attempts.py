@@ -17,24 +17,24 @@ from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.abbreviation import LISTED
-from flip.durations import Durations
+from flip.base.abbreviation import LISTED
+from flip.base.durations import Durations
+from flip.base.log import Logger, debugging
+from flip.base.plurals import quantity
+from flip.base.timers import Timers
+from flip.base.unit_names import RESTART
+from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.leases.permit import Permit, UnrestrictedPermit
+from flip.cluster.wire.claims import Phase
 from flip.errors import HookFailed
-from flip.exclusive.permit import Permit, UnrestrictedPermit
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger, debugging
-from flip.plurals import quantity
-from flip.programs.call import Hook, HookCall, HookResult, is_absent
-from flip.programs.hooks import is_own
-from flip.programs.runner import Provider, Runner
+from flip.process.programs.call import Hook, HookCall, HookResult, is_absent
+from flip.process.programs.hooks import is_own
+from flip.process.programs.runner import Provider, Runner
 from flip.reconciler.candidacy.quarantine import Quarantine
 from flip.reconciler.local.hook_queue import HookQueue
 from flip.reconciler.local.replacements import Replacements
 from flip.reconciler.local.resource_table import Holding, ResourceTable, ServiceRepair
 from flip.reconciler.local.slow_releases import note_release
-from flip.timers import Timers
-from flip.unit_names import RESTART
-from flip.wire.claims import Phase
 
 # The `down` failures (7.5 s) after which a resource that was never live counts as absent.
 NEVER_LIVE_FAILURES = 5

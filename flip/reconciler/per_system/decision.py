@@ -14,7 +14,7 @@ import enum
 
 import msgspec
 
-from flip.wire.claims import Phase
+from flip.cluster.wire.claims import Phase
 
 
 class Step(enum.Enum):

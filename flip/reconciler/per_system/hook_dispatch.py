@@ -15,8 +15,8 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from flip.journal.journal import Journal
-from flip.log import Logger
+from flip.base.log import Logger
+from flip.cluster.journal.journal import Journal
 from flip.reconciler.local.hook_queue import HookQueue, ResultBacklog
 from flip.reconciler.local.resource_table import Holding, ResourceTable
 from flip.reconciler.per_system.attempts import AttemptResult, Attempts, Job

@@ -14,13 +14,13 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 
-from flip.programs.call import pause
+from flip.cluster.wire.claims import Phase
+from flip.process.programs.call import pause
 from flip.reconciler.candidacy.quarantine import Quarantine
 from flip.reconciler.local.resource_table import Holding, ResourceTable, ServiceRepair
 from flip.reconciler.per_system.attempts import AttemptResult, Job
 from flip.reconciler.per_system.release_pacing import ReleasePacing
 from flip.reconciler.per_system.starts import Starts
-from flip.wire.claims import Phase
 
 
 @dataclass

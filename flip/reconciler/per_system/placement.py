@@ -15,8 +15,13 @@ from operator import ne
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import LISTED
-from flip.allocation.candidates import (
+from flip.allocation.preferences import preferences_of
+from flip.allocation.topology import TOPOLOGIES
+from flip.base.abbreviation import LISTED
+from flip.base.log import Logger
+from flip.base.plurals import portion
+from flip.base.timers import Timers
+from flip.cluster.candidates import (
     Candidates,
     PlacementMode,
     compute_owners,
@@ -25,17 +30,12 @@ from flip.allocation.candidates import (
     replicates,
     stay,
 )
-from flip.allocation.preferences import preferences_of
-from flip.allocation.topology import TOPOLOGIES
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.config import Config, System
-from flip.log import Logger
-from flip.plurals import portion
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.local.hook_queue import PassScheduler
 from flip.reconciler.local.resource_table import ResourceTable
-from flip.timers import Timers
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
 
 NOBODY = "no node"
 GOSSIP_MARGIN = 0.5  # seconds for a check's result to reach the peers

@@ -12,12 +12,12 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from flip.cluster.leases.permit import Permit
+from flip.cluster.wire.claims import Phase
 from flip.config.declarations import ONE_OWNER
-from flip.exclusive.permit import Permit
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.per_system.system_gates import SystemGates
-from flip.wire.claims import Phase
 
 
 @dataclass

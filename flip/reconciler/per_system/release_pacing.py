@@ -12,11 +12,11 @@ from collections.abc import Iterable
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.cluster.wire.claims import Phase
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.local.hook_queue import Handover, PassScheduler
 from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.per_system.placement import SystemPlacement
-from flip.wire.claims import Phase
 
 
 class ReleasePacing(Handover):

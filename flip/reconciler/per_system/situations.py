@@ -26,10 +26,11 @@ from collections.abc import Hashable
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 
+from flip.cluster.leases.permit import Permit
+from flip.cluster.leases.voter_poll import VoterPoll
+from flip.cluster.wire.claims import Phase
 from flip.config import System
 from flip.config.declarations import ONE_OWNER
-from flip.exclusive.permit import Permit
-from flip.exclusive.voter_poll import VoterPoll
 from flip.reconciler.cluster.cluster_view import SERVING, ClusterView, RivalClaims
 from flip.reconciler.local.resource_table import Holding, ResourceTable
 from flip.reconciler.outdated.precedence import HiddenRival
@@ -37,7 +38,6 @@ from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.per_system.decision import Situation, Step, decide
 from flip.reconciler.per_system.placement import SystemPlacement
 from flip.reconciler.per_system.system_gates import GivingWay
-from flip.wire.claims import Phase
 
 
 @dataclass

@@ -11,12 +11,12 @@ from msgspec import field
 from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
-from flip.log import Logger
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.cluster.wire.claims import Phase
 from flip.process.memories import Memory
 from flip.reconciler.local.hook_queue import PassScheduler
 from flip.reconciler.local.resource_table import ResourceTable
-from flip.timers import Timers
-from flip.wire.claims import Phase
 
 SURVIVAL = 1.0  # seconds after a start from which a verification can confirm it
 SHORTEST_GAP = 1.0  # seconds between early verifications

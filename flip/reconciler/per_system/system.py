@@ -31,12 +31,14 @@ from itertools import groupby
 from twisted.internet.interfaces import IReactorTime
 
 from flip.allocation.topology import TOPOLOGIES
+from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.leases.permit import Permit
+from flip.cluster.leases.voter_poll import VoterPoll
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.config import Config, System
-from flip.exclusive.permit import Permit
-from flip.exclusive.voter_poll import VoterPoll
-from flip.journal.journal import Held, Journal
-from flip.programs.call import Hook
-from flip.programs.runner import Runner
+from flip.process.programs.call import Hook
+from flip.process.programs.runner import Runner
 from flip.reconciler.candidacy.quarantine import Quarantine
 from flip.reconciler.candidacy.readiness import Readiness
 from flip.reconciler.cluster.cluster_view import ClusterView
@@ -65,8 +67,6 @@ from flip.reconciler.per_system.situations import Situations, checks_conflicts
 from flip.reconciler.per_system.system_gates import GivingWay, SystemGates
 from flip.reconciler.per_system.verification import CHECK, Verification
 from flip.reconciler.per_system.vip_first import VipFirst
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
 
 MANY = 50  # outstanding hook processes above which claim updates are batched
 RETURN_TIME = 2.0  # seconds for peers to learn that this node is eligible again, and to withdraw

@@ -23,16 +23,16 @@ from __future__ import annotations
 
 import enum
 
-from flip.abbreviation import few
+from flip.base.abbreviation import few
+from flip.base.log import Logger
+from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.config import System
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
 from flip.reconciler.candidacy.readiness import Readiness
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.outdated.whole_systems import SERVING
 from flip.reconciler.per_system.placement import SystemPlacement
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
 
 _log = Logger("flip.reconciler.per_system.system")  # JSON logs show this name as `module`
 

@@ -17,14 +17,16 @@ from typing import Literal, NamedTuple
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import LISTED
+from flip.base.abbreviation import LISTED
+from flip.base.log import Logger
+from flip.base.unit_names import BETWEEN_RUNS
+from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.membership.repeat import repeating
+from flip.cluster.wire.claims import Phase
 from flip.config import System
 from flip.errors import HookFailed
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
-from flip.membership.repeat import repeating
-from flip.programs.call import VERIFY_SERVICE, HookCall, HookResult
-from flip.programs.runner import Provider, Runner
+from flip.process.programs.call import VERIFY_SERVICE, HookCall, HookResult
+from flip.process.programs.runner import Provider, Runner
 from flip.reconciler.candidacy.quarantine import Quarantine
 from flip.reconciler.local.holding import CHECK as CHECK
 from flip.reconciler.local.hook_queue import (
@@ -44,8 +46,6 @@ from flip.reconciler.local.resource_table import (
 from flip.reconciler.per_system.active_units import ActiveUnits, UnitQuery
 from flip.reconciler.per_system.attempts import AttemptResult, attempt
 from flip.reconciler.per_system.starts import Starts
-from flip.unit_names import BETWEEN_RUNS
-from flip.wire.claims import Phase
 
 CONCURRENCY = 2  # concurrent verifications per system, in addition to its other hooks
 PROVIDED = 50  # concurrent verifications by a provider; each costs less than a reconciliation pass

@@ -8,8 +8,8 @@ That restart must not need what a release has just failed to do, or an operator 
 release back. So it spares mounts, which stay busy for as long as any process uses them.
 
 Only a planned stop (`flip.reconciler.per_system.planned_stops`) removes the VIPs last. Every other
-release has the default order (`flip.programs.services`), so the journal need not know of the
-setting.
+release has the default order (`flip.process.programs.services`), so the journal need not know of
+the setting.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from itertools import takewhile
 
 from twisted.internet.defer import CancelledError, Deferred
 
+from flip.cluster.wire.claims import Phase
 from flip.errors import HookFailed
-from flip.programs.call import CONTINUITY, HookCall, HookResult
-from flip.programs.runner import Runner
+from flip.process.programs.call import CONTINUITY, HookCall, HookResult
+from flip.process.programs.runner import Runner
 from flip.reconciler.local.resource_table import Holding, ResourceTable
 from flip.reconciler.per_system.attempts import StartService, VipsLost, attempt, restarting
-from flip.wire.claims import Phase
 
 MOUNT_TYPES = (".mount", ".automount")
 

@@ -14,12 +14,12 @@ from collections.abc import Callable
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.points import Point
+from flip.base.timers import Timers
+from flip.cluster.wire.eligibility import ExclusionCause
 from flip.guard.interface import Guard
-from flip.points import Point
 from flip.reconciler.reconciler import Reconciler
-from flip.timers import Timers
-from flip.wire.eligibility import ExclusionCause
 
 POLL = 0.1  # seconds between looks at the leftovers for which the device is armed
 

@@ -10,12 +10,12 @@ an alarm, and its *absence* makes this node ineligible for the guarded systems.
 
 from __future__ import annotations
 
-from flip.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import Config, ConfigSource, System
 from flip.guard.interface import Guard
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.supervision.service_guard import ServiceGuard
-from flip.wire.eligibility import ExclusionCause
 
 
 class GuardSupervisor:

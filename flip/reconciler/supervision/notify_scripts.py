@@ -29,23 +29,23 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.log import Logger
+from flip.base.plurals import quantity
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import ProgramFailure
+from flip.cluster.membership.roster import Change
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.config import Config
 from flip.config.sections.keepalived_notify import DEFAULT_PRIORITY, hook_key
-from flip.journal.journal import Journal
-from flip.journal.store import ProgramFailure
-from flip.log import Logger
-from flip.membership.roster import Change
-from flip.plurals import quantity
-from flip.programs.call import EventCall, Hook
-from flip.programs.listing import NO_SYSTEMS, ResourceListing, members_of
-from flip.programs.queue import DELAY, TIMEOUT, Job, ProgramQueue, QueueRules
-from flip.programs.runner import HookProcesses
+from flip.process.programs.call import EventCall, Hook
+from flip.process.programs.listing import NO_SYSTEMS, ResourceListing, members_of
+from flip.process.programs.queue import DELAY, TIMEOUT, Job, ProgramQueue, QueueRules
+from flip.process.programs.runner import HookProcesses
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.local.replacements import Hooks
 from flip.reconciler.reconciler import Reconciler
-from flip.timers import Timers
-from flip.wire.eligibility import EligibilityState
 
 MOST_WAITING = 10  # transitions per system; a longer backlog would replay the distant past
 RULES = QueueRules(AlarmCode.NOTIFY_SCRIPT_FAILED, backlog=MOST_WAITING, delay=0.0)

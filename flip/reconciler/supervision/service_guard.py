@@ -20,10 +20,10 @@ from dataclasses import dataclass
 
 from twisted.internet.defer import Deferred, succeed
 
+from flip.base.points import Point
 from flip.guard.interface import Deadline, ForcedRelease, Guard, GuardHealth
-from flip.points import Point
-from flip.programs.call import HookCall, HookResult
-from flip.programs.services import run_with_service
+from flip.process.programs.call import HookCall, HookResult
+from flip.process.programs.services import run_with_service
 
 
 @dataclass(frozen=True)

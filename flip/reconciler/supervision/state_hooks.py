@@ -20,20 +20,20 @@ from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, S
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
-from flip.alarms import AlarmCode, ReportAlarm
+from flip.base.abbreviation import few
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.log import Logger
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import ProgramFailure, ReleaseDuty
 from flip.config import Config
-from flip.journal.journal import Journal
-from flip.journal.store import ProgramFailure, ReleaseDuty
-from flip.log import Logger
 from flip.process.memories import Memory
-from flip.programs.call import EventCall, Hook
-from flip.programs.listing import NO_SYSTEMS, ResourceListing, identity
-from flip.programs.queue import DELAY as DELAY
-from flip.programs.queue import TIMEOUT as TIMEOUT
-from flip.programs.queue import Job, ProgramQueue, QueueRules
-from flip.programs.resources import LONGEST, as_variables, describe
-from flip.programs.runner import HookProcesses
+from flip.process.programs.call import EventCall, Hook
+from flip.process.programs.listing import NO_SYSTEMS, ResourceListing, identity
+from flip.process.programs.queue import DELAY as DELAY
+from flip.process.programs.queue import TIMEOUT as TIMEOUT
+from flip.process.programs.queue import Job, ProgramQueue, QueueRules
+from flip.process.programs.resources import LONGEST, as_variables, describe
+from flip.process.programs.runner import HookProcesses
 from flip.reconciler.local.local_ownership import LocalOwnership, Resource
 from flip.reconciler.local.replacements import Hooks
 

@@ -20,21 +20,21 @@ from collections.abc import Callable, Sequence
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.abbreviation import few
+from flip.base.abbreviation import few
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.leases.lease import majority
+from flip.cluster.leases.lease_client import LeaseClient
+from flip.cluster.leases.voter_poll import VoterPoll
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
+from flip.cluster.wire.impairments import Voters, lacks_voters, withholds_grants
+from flip.cluster.wire.messages import Record, Status
 from flip.config import Config, System
 from flip.config.resources import system_origins
-from flip.exclusive.lease import majority
-from flip.exclusive.lease_client import LeaseClient
-from flip.exclusive.voter_poll import VoterPoll
-from flip.journal.journal import EventDetails, Journal
-from flip.log import Logger
 from flip.process.memories import Memory
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.reconciler import Reconciler
-from flip.timers import Timers
-from flip.wire.eligibility import EligibilityState, ExclusionCause
-from flip.wire.impairments import Voters, lacks_voters, withholds_grants
-from flip.wire.messages import Record, Status
 
 PERIOD = 0.5  # seconds between reviews
 REST = 1.0  # the fewest seconds between the starts of two surveys

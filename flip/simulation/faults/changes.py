@@ -135,7 +135,7 @@ class MoveTo(SingleEvent):
         return (self.target,)
 
     def problems(self, config: Config) -> Iterator[str]:
-        from flip.reconfiguration.move_edit import select  # deferred, to keep parsing light
+        from flip.node.reconfiguration.move_edit import select  # deferred, to keep parsing light
 
         try:
             select(config.systems, self.name)

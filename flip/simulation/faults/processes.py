@@ -119,7 +119,7 @@ class PowerOff(Leave):
 
 def _handle_host_shutdown(machine: Machine) -> None:
     # Late, because flip --help imports the faults.
-    from flip.assembly import ReconfigurableNode
+    from flip.node.assembly import ReconfigurableNode
     from flip.reconciler.exits.shutdown import RetryPolicy
 
     node = machine.running_node

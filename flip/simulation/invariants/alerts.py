@@ -1,6 +1,6 @@
 """The invariant that compares the delivered alerts with the problems of ``flip health``.
 
-Its times are those of docs/guarantees.md, so it imports none from `flip.alerts`.
+Its times are those of docs/guarantees.md, so it imports none from `flip.monitoring.alerts`.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
-from flip.alerts.report import ReportedProblem
+from flip.monitoring.alerts.report import ReportedProblem
 from flip.monitoring.history.alarm_registry import OTHERS
 from flip.simulation.inbox import DeliveredReport, destination_names
 from flip.simulation.invariants.critical_problems import CriticalProblem, HealthHistory, Occurrence

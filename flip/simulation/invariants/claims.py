@@ -6,17 +6,17 @@ state database. A `Point` is a system's name and a data point's ID.
 
 from __future__ import annotations
 
-from flip.membership.detector import rotation
-from flip.membership.roster import Change
-from flip.node import Node
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.base.points import Point
+from flip.cluster.membership.detector import rotation
+from flip.cluster.membership.roster import Change
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.messages import Status
+from flip.node.node import Node
+from flip.process.programs.runner import HookCall
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import STRETCH, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.claims import Phase
-from flip.wire.messages import Status
 
 LATE = 0.1  # seconds after a stall in which a guard may still start hooks requested earlier
 CALM = 4.0  # seconds of connectivity after which two nodes know each other's claims

@@ -5,11 +5,11 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass, replace
 
+from flip.base.points import Point
+from flip.cluster.membership.detector import rotation
+from flip.cluster.membership.health import WORST
 from flip.config import Config, System
 from flip.config.resources import resource_of
-from flip.membership.detector import rotation
-from flip.membership.health import WORST
-from flip.points import Point
 from flip.simulation.machine import Machine
 from flip.simulation.placement import units_of
 from flip.simulation.world import World

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flip.allocation import plan
-from flip.allocation.candidates import candidates
 from flip.allocation.plan import Plan
 from flip.allocation.topology import TOPOLOGIES
+from flip.cluster.candidates import candidates
+from flip.cluster.leases.lease import kept
+from flip.cluster.membership.roster import State
+from flip.cluster.wire.claims import Phase
 from flip.config import System
-from flip.exclusive.lease import kept
-from flip.membership.roster import State
 from flip.simulation.health import advertised_penalty, misjudged_penalty, misjudged_role
 from flip.simulation.invariants.fencing import lacks_device
 from flip.simulation.invariants.owners import Neighbours
@@ -18,7 +19,6 @@ from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import Violation, World
-from flip.wire.claims import Phase
 
 _DIGESTS_DIFFER = "the membership digests differ"
 

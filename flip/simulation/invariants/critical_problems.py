@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from flip.alarms import AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.simulation.beliefs import Beliefs
 from flip.simulation.machine import Machine
 

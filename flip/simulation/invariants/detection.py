@@ -13,9 +13,9 @@ from __future__ import annotations
 
 import math
 
+from flip.cluster.membership.detector import rotation
+from flip.cluster.membership.roster import State
 from flip.config import Config
-from flip.membership.detector import rotation
-from flip.membership.roster import State
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
@@ -56,7 +56,7 @@ class FalseDown(Invariant):
     Once no fault has started or ended for `refutation_bound`, no running node sees a peer as down
     if that peer is running, the two reach each other directly, and the peer reaches a quorum
     (itself included). Random packet loss has no time bound and is excluded here;
-    `flip.simulation.bounds` verifies statistically that it never causes a node to be declared down.
+    `make quiet` verifies statistically that it never causes a node to be declared down.
 
     Nor does a node newly declare such a peer down when nothing has changed for `missed_bound`,
     unless an operator has confirmed the failure.
@@ -154,7 +154,7 @@ class MissedDown(Invariant):
     may revive the node. For a node that announced a restart, it begins after the grace period.
     An outdated node cannot declare a server down that too many of its peers have removed.
 
-    This bound always holds. `flip.simulation.bounds` measures the time within which a killed node
+    This bound always holds. `tests.campaign.bounds` measures the time within which a killed node
     is declared down in 99 of 100 runs.
     """
 

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from flip.points import Point
-from flip.programs.call import HookCall
+from flip.base.points import Point
+from flip.process.programs.call import HookCall
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
 from flip.simulation.machine import Machine

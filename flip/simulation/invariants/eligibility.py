@@ -10,12 +10,14 @@ from __future__ import annotations
 from functools import partial
 from itertools import pairwise
 
+from flip.base.points import Point
+from flip.cluster.membership.roster import Change
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.config import Config
 from flip.config.resources import slots
 from flip.config.values import Check
-from flip.membership.roster import Change
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.process.programs.runner import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import (
     is_pausable,
@@ -33,8 +35,6 @@ from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.placement import provided
 from flip.simulation.world import World
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState, ExclusionCause
 
 SLACK = 1.0  # seconds allowed for scheduling delays
 DRAIN_INTERVAL = 0.25  # seconds between checks of the drains, and of the pauses

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from functools import partial
 
-from flip.exclusive.lease import kept
+from flip.cluster.leases.lease import kept
+from flip.cluster.wire.claims import Phase
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import PACE
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.claims import Phase
 
 NOTICE = 1.0  # seconds for a voter to consult its peers, and for an owner to begin its stop
 

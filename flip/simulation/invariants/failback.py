@@ -9,10 +9,11 @@ from __future__ import annotations
 import math
 from typing import NamedTuple
 
+from flip.base.points import Point
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.config import Config, System
-from flip.node import Node
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.node.node import Node
+from flip.process.programs.runner import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import advertised_penalty, unimpaired
 from flip.simulation.invariants.eligibility import SLACK, begins, releases_alone
@@ -21,7 +22,6 @@ from flip.simulation.invariants.outdated import rank_of, supersedes
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.eligibility import EligibilityState
 
 _NEVER = 0.0  # the time of an event that has not happened: the start of the run
 

@@ -9,8 +9,9 @@ from __future__ import annotations
 
 import math
 
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.base.points import Point
+from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause
+from flip.process.programs.runner import HookCall
 from flip.reconciler.exits.voter_exit import LIMIT
 from flip.simulation.faults.facts import ALL_FAULTS, FaultFacts
 from flip.simulation.invariants.invariant import Invariant
@@ -18,7 +19,6 @@ from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import WORK
 from flip.simulation.world import World
-from flip.wire.eligibility import ExclusionCause, exclusion_cause
 
 NOTICE = 0.5  # seconds for a running process to disarm a device that protects nothing
 SWITCH = 1.0  # seconds after a change in which an `alive` of the earlier configuration may start

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from flip.cluster.leases.lease import DRIFT, kept
 from flip.config.values import System
-from flip.exclusive.lease import DRIFT, kept
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from flip.membership.roster import Change
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.base.points import Point
+from flip.cluster.membership.roster import Change
+from flip.cluster.wire.claims import differing
+from flip.process.programs.runner import HookCall
 from flip.reconciler.local.holding import broken_rules
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.claims import differing
 
 
 class LegalHoldings(Invariant):

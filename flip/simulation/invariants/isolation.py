@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import math
 
-from flip.membership.detector import rotation
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.base.points import Point
+from flip.cluster.membership.detector import rotation
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.messages import Status
+from flip.process.programs.runner import HookCall
 from flip.simulation.invariants.detection import SLACK, detection_bound
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import STRETCH, GroundTruth, queueing
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.claims import Phase
-from flip.wire.messages import Status
 
 
 class Isolated(Invariant):

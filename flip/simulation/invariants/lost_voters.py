@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
+from flip.cluster.leases.lease import kept, majority
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause
 from flip.config.values import System
-from flip.exclusive.lease import kept, majority
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause
 
 
 class GivesWay(Invariant):

@@ -11,12 +11,12 @@ from functools import partial
 from itertools import combinations
 from typing import NamedTuple
 
+from flip.base.points import Point
+from flip.cluster.leases.lease import DRIFT
+from flip.cluster.membership.probe import TRIES
 from flip.config import System
-from flip.exclusive.lease import DRIFT
 from flip.guard.takeover import EVICTION
-from flip.membership.probe import TRIES
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.process.programs.runner import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.fencing import is_fenced

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.membership.detector import rotation
-from flip.points import Point
+from flip.base.points import Point
+from flip.cluster.membership.detector import rotation
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import PACE, STRETCH, GroundTruth, queueing
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
 
 
 class RelayedGivesWay(Invariant):

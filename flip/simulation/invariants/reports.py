@@ -7,18 +7,18 @@ from collections import defaultdict
 from functools import partial
 from typing import NamedTuple
 
-from flip.journal.journal import EventDetails
-from flip.membership.detector import rotation
+from flip.base.points import Point
+from flip.cluster.journal.journal import EventDetails
+from flip.cluster.membership.detector import rotation
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.monitoring.movement.move_messages import TAKEN
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.process.programs.runner import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import true_health
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import DRIFT, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.eligibility import EligibilityState
 
 RECENT = 10.0  # seconds after an outage within which an event can be about it
 

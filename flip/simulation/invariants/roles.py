@@ -16,9 +16,12 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
+from flip.cluster.membership.roster import Change, State
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState
+from flip.cluster.wire.roles import ServiceRole, role_report
 from flip.config import System
-from flip.membership.roster import Change, State
-from flip.programs.runner import HookCall
+from flip.process.programs.runner import HookCall
 from flip.reconciler.candidacy.role_states import OVERLAP
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import role_may_deny, role_passes
@@ -27,9 +30,6 @@ from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
-from flip.wire.claims import Phase
-from flip.wire.eligibility import EligibilityState
-from flip.wire.roles import ServiceRole, role_report
 
 STORED = 1.0  # seconds within which a node makes a term durable
 _DRIFT_MARGIN = 1.1  # a node measures `OVERLAP` by its own clock, which may run slow

@@ -13,8 +13,9 @@ from __future__ import annotations
 import math
 from functools import partial
 
-from flip.points import Point
-from flip.programs.call import HookCall
+from flip.base.points import Point
+from flip.cluster.wire.claims import Phase
+from flip.process.programs.call import HookCall
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.owners import Exclusive
 from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
@@ -23,7 +24,6 @@ from flip.simulation.placement import provided, units_of
 from flip.simulation.reactor import WORK
 from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World
-from flip.wire.claims import Phase
 
 SLACK = 1.0  # seconds allowed for scheduling delays
 _INTERVAL_MARGIN = 1.1  # maximum ratio of the actual to the nominal time between verifications

@@ -15,13 +15,15 @@ from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 
 from flip.allocation.topology import TOPOLOGIES
+from flip.base.points import Point
+from flip.cluster.membership.detector import rotation
+from flip.cluster.membership.health import WORST
+from flip.cluster.membership.probe import TRIES
+from flip.cluster.membership.roster import Change, State
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState
 from flip.config.values import System
-from flip.membership.detector import rotation
-from flip.membership.health import WORST
-from flip.membership.probe import TRIES
-from flip.membership.roster import Change, State
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.process.programs.runner import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import Configurations, resources
 from flip.simulation.invariants.former_leases import FormerLeases
@@ -29,8 +31,6 @@ from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.services import JOB_TIME
 from flip.simulation.world import World
-from flip.wire.claims import Phase
-from flip.wire.messages import RESTART_GRACE, Record, RestartState
 
 PACE = 0.25  # seconds between periodic checks of long-lasting conditions
 STRETCH = 1 + WORST  # maximum factor by which a node's local health score lengthens its probes

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from flip.plurals import portion, quantity
+from flip.base.plurals import portion, quantity
 from flip.simulation.picture import palette
 from flip.simulation.picture.lanes import FILLS, WORDS, draw_lanes
 from flip.simulation.picture.palette import CAUTION, FAINT, INK, PROBLEM, colour, pale

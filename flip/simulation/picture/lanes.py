@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from flip.plurals import quantity
+from flip.base.plurals import quantity
 from flip.simulation.picture.palette import CALM, CAUTION, FAINT, INK, MANY, PROBLEM, colour, on
 from flip.simulation.picture.plot import Plot, draw_area
 from flip.simulation.picture.scene import Bar, Lane, Scene

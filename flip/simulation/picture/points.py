@@ -11,8 +11,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
+from flip.base.plurals import quantity
 from flip.config.declarations import ONE_OWNER
-from flip.plurals import quantity
 from flip.simulation.picture.palette import FAINT, INK, PROBLEM, PROBLEM_TEXT, colour, on, pale
 from flip.simulation.picture.plot import Plot, draw_area
 from flip.simulation.picture.scene import NOTABLE, Scene

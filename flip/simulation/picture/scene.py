@@ -13,7 +13,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from flip.points import Point
+from flip.base.points import Point
 from flip.simulation.faults import read
 from flip.simulation.report.answers import Answers, Ownership
 from flip.simulation.report.failures import Opinion, detect

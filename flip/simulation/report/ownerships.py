@@ -13,8 +13,8 @@ from typing import NamedTuple
 
 from flip.allocation import plan
 from flip.allocation.topology import TOPOLOGIES
+from flip.base.points import Point
 from flip.config import Config
-from flip.points import Point
 from flip.simulation.report.answers import Ownership
 from flip.simulation.report.recording import Recording, Sharing
 from flip.simulation.report.series import Interval, Series, common, union, without

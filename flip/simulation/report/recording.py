@@ -30,13 +30,15 @@ from functools import partial
 from itertools import combinations
 from typing import NamedTuple, TypeVar
 
-from flip.allocation.candidates import candidates
 from flip.allocation.topology import TOPOLOGIES
+from flip.base.points import Point
+from flip.cluster.candidates import candidates
+from flip.cluster.membership.roster import Change, State
+from flip.cluster.wire.eligibility import EligibilityState
+from flip.cluster.wire.roles import ServiceRole, role_report
 from flip.config import Config, System
 from flip.errors import BadFault
-from flip.membership.roster import Change, State
-from flip.points import Point
-from flip.programs.runner import HookCall
+from flip.process.programs.runner import HookCall
 from flip.simulation.faults import Fault, read
 from flip.simulation.health import advertised_penalty, service_fails
 from flip.simulation.machine import Machine
@@ -45,8 +47,6 @@ from flip.simulation.placement import provided
 from flip.simulation.report.series import Series
 from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World
-from flip.wire.eligibility import EligibilityState
-from flip.wire.roles import ServiceRole, role_report
 
 _T = TypeVar("_T")
 

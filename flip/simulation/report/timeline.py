@@ -14,12 +14,12 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
-from flip.membership.roster import State
-from flip.points import Point
+from flip.base.points import Point
+from flip.cluster.membership.roster import State
+from flip.cluster.wire.eligibility import EligibilityState
+from flip.cluster.wire.roles import ServiceRole
 from flip.simulation.report.recording import ProcessState, Recording, Sharing, View
 from flip.simulation.services import UnitState
-from flip.wire.eligibility import EligibilityState
-from flip.wire.roles import ServiceRole
 
 APART = 1.0  # maximum seconds between two events that are merged into one line
 BRIEF = 0.1  # seconds below which an overlap or a view change is omitted

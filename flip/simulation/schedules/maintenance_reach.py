@@ -10,9 +10,10 @@ import enum
 from collections.abc import Iterator
 from dataclasses import replace
 
+from flip.base.points import Point
+from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
-from flip.points import Point
-from flip.programs.call import HookCall
+from flip.process.programs.call import HookCall
 from flip.simulation.invariants.disabled import is_disabled
 from flip.simulation.invariants.exits import awaits_peer
 from flip.simulation.invariants.truth import PACE
@@ -20,7 +21,6 @@ from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World
-from flip.wire.claims import Phase
 
 STAY = 0.5  # seconds of waiting from which a voter counts as having stayed
 

@@ -9,8 +9,8 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Self
 
+from flip.base.plurals import quantity
 from flip.errors import BadSchedule
-from flip.plurals import quantity
 from flip.simulation.faults import Fault, read
 from flip.simulation.faults.changes import need_consensus
 from flip.simulation.faults.notation import LONGEST

@@ -9,8 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Hashable
 
+from flip.base.points import Point
 from flip.config import Config
-from flip.points import Point
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World

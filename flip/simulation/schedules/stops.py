@@ -9,7 +9,7 @@ import math
 from collections.abc import Callable
 from functools import partial
 
-from flip.programs.call import LONGEST_PAUSE, HookCall
+from flip.process.programs.call import LONGEST_PAUSE, HookCall
 from flip.reconciler.exits.restart import ACK_LIMIT, BACKOFF, PREPARE_LIMIT
 from flip.simulation.invariants.exits import awaits_peer
 from flip.simulation.machine import Machine

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 
+from flip.base.unit_names import LONGEST_NAME, instance
 from flip.config import System
 from flip.hooks.guarded_mounts import evictor_of
-from flip.unit_names import LONGEST_NAME, instance
 from flip.units.dependencies import STARTS, pulled_in
 from flip.units.findings import UnitFault
 from flip.units.mount_guard import guard_files

@@ -17,11 +17,11 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
 from typing import NamedTuple
 
+from flip.base.escaping import escape_line
+from flip.base.subprocesses import run_command
 from flip.errors import NoExitStatus
-from flip.escaping import escape_line
 from flip.hooks.hidden_mounts import disks_of_host
 from flip.hooks.units import first_line, systemctl
-from flip.subprocesses import run_command
 from flip.units import permissions
 from flip.units.mount_guard import guard_files
 from flip.units.mount_guard.processes import (

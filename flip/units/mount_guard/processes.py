@@ -15,8 +15,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from flip.base.unit_names import escape
 from flip.hooks.hidden_mounts import writable_disks
-from flip.unit_names import escape
 
 PROCESSES = Path("/proc")
 

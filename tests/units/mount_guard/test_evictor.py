@@ -64,7 +64,7 @@ PRINT_HIDDEN = "from flip.hooks.hidden_mounts import may_exist; print(may_exist(
 WARN = (
     "from pathlib import Path; from flip.cli import main;"
     " from flip.units.mount_guard import guard_files;"
-    " from flip.unit_names import escape; import os, sys;"
+    " from flip.base.unit_names import escape; import os, sys;"
     " guard_files.guarded = lambda root: {escape(os.environ['guarded'][1:]) + '.mount'};"
     " main([*sys.argv[1:], '--socket=/nonexistent'])"
 )

@@ -10,17 +10,17 @@ from hamcrest import (
     is_not,
 )
 
+from flip.cluster.consensus.host import LocalHost
 from flip.config import load
-from flip.consensus.host import LocalHost
 from flip.monitoring.assessment.failed_stops import stop_remedy
-from flip.reconfiguration.inspection import unusable_units
+from flip.node.reconfiguration.inspection import unusable_units
 from flip.simulation.host import SimulatedHost
 from flip.units.findings import Survey
 from flip.units.hazards import hazards
 from flip.units.mount_guard import guard_files
 from flip.units.permissions import SYSTEMD
 from flip.units.systemd import Systemd
-from tests.cluster.unit_watch_case import UNIT, UnitWatchCase
+from tests.scenarios.unit_watch_case import UNIT, UnitWatchCase
 from tests.units.mount_guard.case import EVICTOR, GATE, MOUNT, SERVICE, GuardCase
 
 BLOCKED = f'{SERVICE} starts {MOUNT}, which is guarded, but not in "units"'

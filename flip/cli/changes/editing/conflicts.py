@@ -5,10 +5,10 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 
+from flip.base.escaping import escape_line
 from flip.cli.changes.editing.terminal import choose
 from flip.config.changes.canonical import Values, by_name
 from flip.config.changes.merge import MergeConflict, merge
-from flip.escaping import escape_line
 
 QUESTION = "For these settings, [k]eep the cluster's values, [o]verwrite them, or [q]uit? [k/o/Q]"
 

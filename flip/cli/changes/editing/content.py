@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+from flip.cluster.consensus.revision import local, shared
 from flip.config.changes.canonical import Values
 from flip.config.changes.disabled import DISABLED, describe_kept, flags_of, with_flags
 from flip.config.loading import from_document, read_document
@@ -18,7 +19,6 @@ from flip.config.parsing.document import Document
 from flip.config.parsing.encoding import comment_spans, decode
 from flip.config.parsing.formatting import format_value
 from flip.config.unvalidated import servers_of
-from flip.consensus.revision import local, shared
 from flip.errors import ConfigError
 
 INSTRUCTIONS = (

@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from flip.container import Remedy
+from flip.base.container import Remedy
 from flip.errors import CannotEdit
 
 VARIABLES = ("VISUAL", "EDITOR")

@@ -1,0 +1,1 @@
+"""Small helpers, and the catalogs of alarms and events. Every layer may import them."""

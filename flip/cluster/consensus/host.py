@@ -1,0 +1,275 @@
+"""The host interface that reconfiguration uses; the simulator has its own implementation."""
+
+from __future__ import annotations
+
+import hashlib
+import os
+import socket
+from collections.abc import Collection, Container, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, NamedTuple, Protocol
+
+from flip.config import Config, Problem, System
+from flip.config.identity import DISCARD, is_host_name, is_local
+from flip.config.loading import from_document, read_document, with_warnings
+from flip.config.parsing.document import Document
+from flip.config.unvalidated import stated_id
+from flip.errors import AddressError
+from flip.kernel.interface import AddAddress, Address
+from flip.kernel.subnets import Subnets, subnets_of
+from flip.process.programs.hooks import (
+    Hook,
+    alert_warnings,
+    find_hooks,
+    find_notified,
+    search_hooks,
+)
+from flip.units.findings import Survey
+
+if TYPE_CHECKING:
+    from flip.kernel.draining_survey import DrainingSurvey
+
+SYSTEMD_TIMEOUT = 5.0  # seconds for a query; a review must end within 10
+
+
+class Programs(NamedTuple):
+    """The executables that a configuration names; see `find_hooks` and `find_notified`."""
+
+    hooks: Mapping[str, Mapping[str, Hook]]
+    notified: Mapping[str, Hook]
+
+
+class HostAccess(Protocol):
+    """Access to a node's configuration file, programs and network. All methods may block."""
+
+    path: str
+
+    def read(self) -> Document:
+        """Read the configuration file.
+
+        :raises ConfigError: it cannot be read, or is not a JSON object.
+        """
+
+    def configure(self, document: Document, id: str | None) -> Config:
+        """Validate a document for the node `id`.
+
+        :raises ConfigError: with every problem.
+        """
+
+    def programs(self, config: Config) -> Programs:
+        """Find the executables of a configuration.
+
+        :raises ConfigError: with every one that cannot be run.
+        """
+
+    def search(self, config: Config) -> tuple[Programs, Mapping[str, tuple[Problem, ...]]]:
+        """Find the executables that exist, and the problems of the others; see `search_hooks`."""
+
+    def has_address(self, ip: str) -> bool:
+        """Return whether an address is assigned to this host."""
+
+    def finds_id_by_address(self, id: str, file: Mapping[str, object]) -> bool:
+        """Return whether only its address in `file` would tell the node `id` its ID at a start."""
+
+    def has_table(self, name: str) -> bool:
+        """Return whether this host defines a name for a routing table."""
+
+    def bind_error(self, ip: str, port: int) -> str | None:
+        """Return the reason why this address cannot be bound for UDP or TCP, if any."""
+
+    def route_error(self, ip: str) -> str | None:
+        """Return the reason why this host cannot send to an address, if any."""
+
+    def interfaces(self) -> Mapping[str, str | None] | None:
+        """Return each interface with the reason why it cannot carry addresses, or None if it can.
+
+        :returns: None if the interfaces cannot be listed.
+        """
+
+    def subnets(self, vips: Container[str]) -> Subnets | None:
+        """Return the subnets that the host has besides those of `vips`; None if unknown."""
+
+    def address_error(self) -> str | None:
+        """Return the reason why this process may not manage addresses, if any."""
+
+    def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
+        """Return why the kernel would reject addresses; see `flip.kernel.obstacles`.
+
+        :param puts: the addresses that would be added.
+        :param ours: the IP addresses that this node manages under its active configuration.
+        """
+
+    def draining_survey(self, vips: Collection[str]) -> DrainingSurvey | None:
+        """Return what connection draining would find on the host; None if that is unknown.
+
+        :param vips: the IP addresses that are not the host's own.
+        """
+
+    def watchdog_problems(self, config: Config) -> Mapping[str, str]:
+        """Return why the watchdog device, which is not opened, cannot protect fenced systems."""
+
+    def short_leases(self, config: Config) -> Mapping[str, str]:
+        """Return why the leases of fenced systems are too short for the watchdog device."""
+
+    def units(self, systems: Sequence[System], permissions: bool) -> Survey:
+        """Survey the units of some systems, and optionally this process's permissions for them."""
+
+    def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
+        """Return warnings about units, each with its system; see `flip.units.hazards`."""
+
+
+class _Validated(NamedTuple):
+    """A configuration, and the hash of the document and the node ID from which it was built."""
+
+    source: bytes
+    config: Config
+
+
+class LocalHost:
+    """The `HostAccess` implementation for the real host.
+
+    :param given_id: the ID on the node's command line, if it has one.
+    """
+
+    def __init__(self, path: str, given_id: str | None = None) -> None:
+        self.path = path
+        self._given_id = given_id
+        self._validated: _Validated | None = None  # the latest
+
+    def read(self) -> Document:
+        return read_document(self.path)
+
+    def configure(self, document: Document, id: str | None) -> Config:
+        """Validate a document, unless it is the previous one; always renew the warnings.
+
+        Each step of a change loads the same settings, in a thread that slows the event loop.
+        """
+        # Unlike `==`, the text distinguishes 1 from true.
+        source = hashlib.sha256(repr((document.value, document.faults, id)).encode()).digest()
+        previous = self._validated  # read once, because several threads call this method
+        if previous is not None and previous.source == source:
+            config = with_warnings(previous.config, document)
+        else:
+            config = from_document(self.path, document, id)
+            self._validated = _Validated(source, config)
+        for issue in alert_warnings(config, os.environ.get("PATH", os.defpath)):
+            config = replace(config, warnings=(*config.warnings, issue.problem))
+        return config
+
+    def programs(self, config: Config) -> Programs:
+        places = os.environ.get("PATH", os.defpath)
+        return Programs(find_hooks(config, places), find_notified(config, places))
+
+    def search(self, config: Config) -> tuple[Programs, Mapping[str, tuple[Problem, ...]]]:
+        places = os.environ.get("PATH", os.defpath)
+        hooks, problems = search_hooks(config, places)
+        return Programs(hooks, find_notified(config, places)), problems
+
+    def has_address(self, ip: str) -> bool:
+        return is_local(ip)
+
+    def finds_id_by_address(self, id: str, file: Mapping[str, object]) -> bool:
+        return stated_id(file, self._given_id, os.environ) is None and not is_host_name(id)
+
+    def has_table(self, name: str) -> bool:
+        from flip.kernel.fib.table_names import table_number
+
+        return table_number(name) is not None
+
+    def bind_error(self, ip: str, port: int) -> str | None:
+        try:
+            with _socket(ip, socket.SOCK_DGRAM) as udp, _socket(ip, socket.SOCK_STREAM) as tcp:
+                tcp.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                udp.bind((ip, port))
+                tcp.bind((ip, port))
+        except OSError as error:
+            return str(error.strerror)
+        return None
+
+    def route_error(self, ip: str) -> str | None:
+        try:
+            with _socket(ip, socket.SOCK_DGRAM) as probe:
+                probe.connect((ip, DISCARD))  # only looks up the route; nothing is sent
+        except OSError as error:
+            return str(error.strerror)
+        return None
+
+    def interfaces(self) -> Mapping[str, str | None] | None:
+        from flip.kernel.blocking import listed
+
+        try:
+            links = listed().links
+        except AddressError:
+            return None
+        problems: dict[str, str | None] = {}
+        for name, link in links.items():
+            if link.port:
+                problems[name] = f"is a {link.port} port"
+            else:
+                problems[name] = None if link.up else "is down"
+        return problems
+
+    def subnets(self, vips: Container[str]) -> Subnets | None:
+        from flip.kernel.blocking import listed, outgoing
+        from flip.kernel.sockets import HostSockets
+
+        try:
+            table = listed()
+        except AddressError:
+            return None
+        return subnets_of(
+            table.addresses, table.links, vips, lambda ip: outgoing(HostSockets(), ip)
+        )
+
+    def watchdog_problems(self, config: Config) -> Mapping[str, str]:
+        from flip.guard.device import device_path, host_problems
+
+        path = device_path(config.watchdog_device, os.environ)
+        return host_problems(path, str(config.state_dir), config.fenced_leases)
+
+    def short_leases(self, config: Config) -> Mapping[str, str]:
+        from flip.guard.device import device_path, inspect
+        from flip.guard.fence import short_leases
+
+        path = device_path(config.watchdog_device, os.environ)
+        return short_leases(path, config.fenced_leases, inspect)
+
+    def address_error(self) -> str | None:
+        from flip.kernel import capabilities
+
+        return capabilities.problem(capabilities.missing())
+
+    def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
+        from flip.kernel.blocking import listed
+        from flip.kernel.obstacles import obstacles
+
+        try:
+            return obstacles(puts, listed(), ours)
+        except AddressError:
+            return {}
+
+    def draining_survey(self, vips: Collection[str]) -> DrainingSurvey | None:
+        from flip.kernel.draining_survey import LinuxSurvey
+
+        try:
+            return LinuxSurvey(vips)
+        except AddressError:
+            return None
+
+    def units(self, systems: Sequence[System], permissions: bool) -> Survey:
+        from flip.units.mount_guard.coverage import unguarded
+        from flip.units.survey import survey
+        from flip.units.systemd import Systemd
+
+        findings = survey(Systemd(SYSTEMD_TIMEOUT), systems, permissions=permissions)
+        return findings._replace(unguarded=unguarded(systems))
+
+    def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
+        from flip.units.hazards import hazards
+        from flip.units.systemd import Systemd
+
+        return hazards(Systemd(SYSTEMD_TIMEOUT), systems)
+
+
+def _socket(ip: str, kind: int) -> socket.socket:
+    return socket.socket(socket.AF_INET6 if ":" in ip else socket.AF_INET, kind)

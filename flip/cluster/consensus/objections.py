@@ -1,0 +1,63 @@
+"""Objections: a node's reasons against a change, each with a code for programs to act on."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Iterable
+from typing import Self
+
+from msgspec.structs import replace
+
+from flip.cluster.wire.messages import ConsensusResponse
+from flip.config.locations import ValidationIssue
+
+
+class ObjectionCode(enum.StrEnum):
+    """The kind of an objection. The values are part of the protocol."""
+
+    OTHER = "other"
+    LEASES_PENDING = "leases-pending"  # it ends by itself, when earlier leases have ended
+
+
+class PendingLease(ValidationIssue):
+    """An issue that ends by itself, when earlier leases have ended."""
+
+
+class Objection(str):
+    """The text of an objection. It is a string because the released interfaces pass strings.
+
+    :ivar code: an `ObjectionCode`, or a code of a later version.
+    """
+
+    code: str
+
+    def __new__(cls, text: str, code: str = ObjectionCode.OTHER) -> Self:
+        objection = super().__new__(cls, text)
+        objection.code = code
+        return objection
+
+    @classmethod
+    def of(cls, issue: ValidationIssue) -> Self:
+        """Return the objection that reports an issue."""
+        code = (
+            ObjectionCode.LEASES_PENDING if isinstance(issue, PendingLease) else ObjectionCode.OTHER
+        )
+        return cls(str(issue.problem), code)
+
+
+def with_objections(answer: ConsensusResponse, reasons: Iterable[str]) -> ConsensusResponse:
+    """Add objections to this node's response; a plain string gets the code `OTHER`."""
+    texts = [*answer.complaints]
+    codes = [*answer.complaint_codes]
+    for reason in reasons:
+        texts.append(str(reason))
+        codes.append(reason.code if isinstance(reason, Objection) else ObjectionCode.OTHER)
+    return replace(answer, complaints=tuple(texts), complaint_codes=tuple(codes))
+
+
+def objections_in(answer: ConsensusResponse, prefix: str = "") -> list[str]:
+    """Return the objections in a response. Those of an older node are plain strings."""
+    texts = [prefix + text for text in answer.complaints]
+    if len(answer.complaint_codes) != len(texts):
+        return texts
+    return [*map(Objection, texts, answer.complaint_codes)]

@@ -1,0 +1,324 @@
+"""The UDP protocol: each packet is authenticated, decoded, merged and answered, in that order.
+
+Unauthenticated input cannot raise an exception here, grow memory, or cost more than a failed
+decryption. Members are identified by ID, never by source address; replies go to the configured
+address.
+
+Each packet carries its sender's incarnation, a *digest* of its roster, and as many *updates* of
+members' records and votes as fit.
+"""
+
+from __future__ import annotations
+
+import errno
+from collections import Counter
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from twisted.internet.interfaces import IReactorTime, IUDPTransport
+from twisted.internet.protocol import DatagramProtocol
+
+from flip.base.log import Logger
+from flip.base.throttle import Throttle
+from flip.cluster.membership.dissemination import SMALL, Dissemination
+from flip.cluster.membership.roster import Roster
+from flip.cluster.wire.messages import (
+    INCARNATIONS,
+    Ack,
+    Datagram,
+    Gossip,
+    GrantMessage,
+    Nack,
+    Ping,
+    PingReq,
+    ProbeReport,
+    ProbeRequest,
+    SummaryMessage,
+    Update,
+    decode_datagram,
+    encode,
+)
+from flip.cluster.wire.seal import OLDEST_VERSION, Opened, Seal, Transport
+from flip.errors import MalformedPacket, ReplayedPacket, UnknownSender, WireError
+
+LOG_PAUSE = 10.0  # seconds between log lines about the same kind of problem
+SHOW_PAUSE = 1.0  # seconds between packets that send a member its own newer record
+# Seconds between jumps of the packet counter; each loses the packets that it overtakes.
+RENUMBERING_PAUSE = 1.0
+_LARGEST_INTEGER = 2**64 - 1  # that a message can carry
+_ARRAY_HEADER_GROWTH = 2  # bytes; the array of updates has a longer header if it has many entries
+
+Address = tuple[str, int]
+Answer = Callable[[str, Any], None]
+
+_log = Logger()
+
+
+def piggyback_room(max_packet: int, overhead: int, ids: Iterable[str]) -> int:
+    """Return the bytes that the largest message leaves for piggybacked updates.
+
+    :param overhead: bytes added by encryption.
+    :param ids: all members.
+    """
+    return max_packet - overhead - largest_message(ids)
+
+
+def largest_message(ids: Iterable[str]) -> int:
+    """Return the size in bytes of the largest message, excluding updates and lease messages."""
+    longest = max(ids, key=lambda id: len(id.encode()))
+    largest = Ack(
+        incarnation=INCARNATIONS,
+        digest=_LARGEST_INTEGER,
+        nonce=_LARGEST_INTEGER,
+        target=longest,
+        target_incarnation=INCARNATIONS,
+        challenge=_LARGEST_INTEGER,
+    )
+    return len(encode(largest)) + _ARRAY_HEADER_GROWTH
+
+
+class GossipProtocol(DatagramProtocol):
+    """Sends and receives encrypted datagrams, with updates piggybacked on each.
+
+    :param addresses: the address of each member.
+    :ivar answers: the handler for each message type, called with the sender and the message after
+        its updates have been merged.
+    :ivar differing: the time since which each diverged peer's packets have carried a different
+        digest.
+    :param barred: returns whether this node must neither send nor handle datagrams.
+    :ivar traffic: counts of packets and bytes, by outcome.
+    :ivar mute: if set, nothing is sent, and received packets are ignored.
+    """
+
+    noisy = False
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        seal: Seal,
+        roster: Roster,
+        dissemination: Dissemination,
+        addresses: Mapping[str, Address],
+        barred: Callable[[], bool] = lambda: False,
+    ) -> None:
+        self.traffic: Counter[str] = Counter()
+        self.answers: dict[type[Datagram], Answer] = {}
+        self.mute = False
+        self._barred = barred
+        self._clock = clock
+        self._seal = seal
+        self._roster = roster
+        self._own = roster[roster.me]
+        self._dissemination = dissemination
+        self._addresses = dict(addresses)
+        self._largest_message = largest_message(addresses)
+        self._digests: dict[str, int] = {}  # by peer: the digest in its last packet
+        self.differing: dict[str, float] = {}
+        self._log_throttle = Throttle(clock.seconds, LOG_PAUSE)
+        self._show_throttle = Throttle(clock.seconds, SHOW_PAUSE)
+        self._renumbering_throttle = Throttle(clock.seconds, RENUMBERING_PAUSE)
+
+    def switch(self, addresses: Mapping[str, Address]) -> None:
+        """Apply a new set of members and their addresses."""
+        self._addresses = dict(addresses)
+        self._largest_message = largest_message(addresses)
+        for id in self._digests.keys() - addresses.keys():
+            del self._digests[id]
+            self.differing.pop(id, None)
+
+    def datagramReceived(self, datagram: bytes, addr: Address) -> None:
+        """Merge a packet's updates and handle its message; drop, count and log invalid packets."""
+        try:
+            opened = self._seal.unseal(datagram, Transport.UDP)
+            message = decode_datagram(opened.payload)
+        except WireError as error:
+            self.drop(error, addr)
+            return
+        if self.mute or self._barred():
+            self.traffic["unheard"] += 1
+            return
+        self.traffic["received"] += 1
+        self._learn(opened, message)
+        if opened.sender != self._roster.me and type(message) in self.answers:
+            self.answers[type(message)](opened.sender, message)
+
+    def receive_failed(self, error: OSError) -> None:
+        """Count and log a socket error that was returned instead of a datagram."""
+        self.traffic["unreceived"] += 1
+        if self._log_throttle.allows(f"receive {error.errno}"):
+            _log.warn(
+                "cannot receive UDP packets: {error} ({name})", error=error, name=_errno_name(error)
+            )
+
+    def passed_over(self) -> None:
+        """Count a datagram that was discarded because it was queued for too long."""
+        self.traffic["passed_over"] += 1
+
+    def _learn(self, opened: Opened, message: Datagram) -> None:
+        """Merge a packet's updates, and record its sender's version, incarnation and digest."""
+        sender = opened.sender
+        member = self._roster[sender]
+        record = member.record
+        # Until this run's record arrives, assume that the peer may be an older version of flip.
+        if record is not None and record.boot == opened.boot:
+            self._seal.set_version(sender, record.protocol)
+        else:
+            self._seal.set_version(sender, OLDEST_VERSION)
+        incarnation = member.incarnation
+        if message.incarnation < incarnation:  # the sender is behind what is known of it
+            self._show_its_own_record(sender)
+        if message.updates or message.incarnation > member.reported_incarnation:
+            self._roster.merge(message.updates, sender)
+            self._roster.witness(sender, message.incarnation)
+            incarnation = member.incarnation  # either call may have raised it
+        if message.incarnation == incarnation:  # so the packet is from the member's current run
+            self._seal.keep(sender, opened.boot)
+        self._digests[sender] = message.digest
+        if message.digest == self._roster.digest:
+            self.differing.pop(sender, None)
+        elif sender not in self.differing:
+            self.differing[sender] = self._clock.seconds()
+
+    def _show_its_own_record(self, sender: str) -> None:
+        """Send a member whose clock was set back its newer record, so it raises its incarnation."""
+        if sender != self._roster.me and self._show_throttle.allows(sender):
+            update = self._dissemination.about(sender)
+            if update is not None:
+                self._write(sender, Gossip(self._own.incarnation, self._roster.digest, (update,)))
+
+    def agrees(self, peer: str) -> bool:
+        """Return whether the last packet from `peer` carried this node's current digest."""
+        return self._digests.get(peer) == self._roster.digest
+
+    def all_agree(self) -> None:
+        """Assume that every peer has this node's current state, and drop the queued updates."""
+        self._digests.update(dict.fromkeys(self._roster.others, self._roster.digest))
+        self.differing.clear()
+        self._dissemination.forget()
+
+    def reconciled(self, peer: str) -> None:
+        """Clear the divergence from `peer` after a full state exchange.
+
+        In a large cluster, that has probably removed the difference from most other peers too. Each
+        of them has to show it again before it causes another exchange.
+        """
+        self.differing.pop(peer, None)
+        if len(self._roster.others) > SMALL:
+            self.differing = dict.fromkeys(self.differing, self._clock.seconds())
+
+    def renumber(self) -> None:
+        """Advance the packet counter, in case a peer rejects this node's packets as replays."""
+        if self._renumbering_throttle.allows():
+            self._seal.renumber()
+
+    def ping(self, peer: str, nonce: int, response: int = 0) -> None:
+        """Send a ping; `response` returns the challenge of the peer's last ack, or is 0."""
+        piggyback = self._piggyback(peer)
+        digest = self._roster.digest
+        self._write(peer, Ping(self._own.incarnation, digest, nonce, piggyback, response))
+
+    def ack(self, peer: str, nonce: int, target: str, incarnation: int, challenge: int = 0) -> None:
+        """Report that `target`, which is this node or one that it pinged for `peer`, is alive."""
+        piggyback = self._piggyback(peer)
+        own_incarnation = self._own.incarnation
+        digest = self._roster.digest
+        self._write(
+            peer, Ack(own_incarnation, digest, nonce, target, incarnation, piggyback, challenge)
+        )
+
+    def ping_req(self, peer: str, nonce: int, target: str) -> None:
+        """Ask `peer` to ping `target` on this node's behalf."""
+        piggyback = self._piggyback(peer)
+        digest = self._roster.digest
+        self._write(peer, PingReq(self._own.incarnation, digest, nonce, target, piggyback))
+
+    def nack(self, peer: str, nonce: int) -> None:
+        """Report that the target of the peer's `PingReq` has not answered, or was not pinged."""
+        self._write(
+            peer, Nack(self._own.incarnation, self._roster.digest, nonce, self._piggyback(peer))
+        )
+
+    def gossip(self, peer: str) -> None:
+        """Send a packet that carries only updates."""
+        self._write(peer, Gossip(self._own.incarnation, self._roster.digest, self._piggyback(peer)))
+
+    def send(
+        self, peer: str, message: GrantMessage | ProbeRequest | ProbeReport | SummaryMessage
+    ) -> None:
+        """Send a higher layer's message, filling in the sender's incarnation, digest and updates.
+
+        Nothing is sent to a node that was removed from the cluster, even if it still has a grant.
+        """
+        if peer not in self._roster:
+            return
+        message.incarnation = self._own.incarnation
+        message.digest = self._roster.digest
+        size = len(encode(message)) + _ARRAY_HEADER_GROWTH
+        # The usual room for updates allows for a message of `_largest_message` bytes.
+        message.updates = self._piggyback(peer, taken=max(0, size - self._largest_message))
+        self._write(peer, message)
+
+    grant = send  # for lease messages
+
+    def _piggyback(self, peer: str, taken: int = 0) -> tuple[Update, ...]:
+        """Return the updates for a packet to `peer`, in `taken` bytes less than the usual room."""
+        if len(self._roster.others) <= SMALL:  # a small cluster
+            differs = self._digests.get(peer) != self._roster.digest
+        else:
+            # Most peers were last seen before the latest change, which is still on its way to them.
+            # Only peers whose digest differed at the time are behind.
+            differs = peer in self.differing or peer not in self._digests
+        return self._dissemination.updates(peer, differs=differs, taken=taken)
+
+    def _write(self, peer: str, message: Datagram) -> None:
+        transport: IUDPTransport | None = self.transport
+        if transport is None or self.mute or self._barred():
+            return
+        packet = self._seal.seal(encode(message), Transport.UDP, peer)
+        try:
+            transport.write(packet, self._addresses[peer])
+        except OSError as error:
+            # A full buffer, a missing route and a firewall all look like packet loss to the peer,
+            # and the protocol tolerates loss.
+            self.traffic["unsent"] += 1
+            if self._log_throttle.allows(f"send {peer} {error.errno}"):
+                _log.warn(
+                    "cannot send to {peer} at {address}: {error} ({name})",
+                    peer=peer,
+                    address=_format_address(self._addresses[peer]),
+                    error=error.strerror or error,
+                    name=_errno_name(error),
+                )
+            return
+        self.traffic["sent"] += 1
+        self.traffic["sent_bytes"] += len(packet)
+
+    def reject_claims(self, owner: str, source: str) -> None:
+        """Report that the claims of `owner`, received from `source`, are malformed.
+
+        The owner is then assumed to claim everything, which an operator needs to know.
+        """
+        self.drop(MalformedPacket(f"(the claims of {owner})"), self._addresses[source])
+
+    def drop(self, error: WireError, addr: Address) -> None:
+        """Count a dropped packet and log it, rate-limited by cause."""
+        cause = type(error).__name__
+        self.traffic[f"dropped_{cause}"] += 1
+        is_guest = isinstance(error, UnknownSender) and self._seal.is_guest(error.sender)
+        if self._log_throttle.allows("guest" if is_guest else cause):
+            # A packet that is overtaken when its sender calls `renumber` looks like a replay.
+            log = _log.info if is_guest or isinstance(error, ReplayedPacket) else _log.warn
+            log(
+                "dropped a packet from {address}: {error} ({count} of this kind so far)",
+                address=_format_address(addr),
+                error=error,
+                count=self.traffic[f"dropped_{cause}"],
+            )
+
+
+def _errno_name(error: OSError) -> str:
+    return errno.errorcode.get(error.errno or 0, "?")
+
+
+def _format_address(address: Address) -> str:
+    return f"{address[0]} port {address[1]}"

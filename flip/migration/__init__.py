@@ -1,0 +1,1 @@
+"""The way from keepalived or vippy: `flip import` and `flip cutover`."""

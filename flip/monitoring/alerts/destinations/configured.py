@@ -1,0 +1,85 @@
+"""Creates the destinations of the `alert` setting.
+
+Each kind is imported here if it is configured, so that a delivery loads nothing from the disk.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any
+
+from twisted.internet.defer import Deferred, fail
+
+from flip.base.unexpected import UnexpectedErrors
+from flip.config.values import Alert, Config, Program
+from flip.errors import DeliveryFailed, FlipError
+from flip.monitoring.alerts.report import Destination, Report
+from flip.process.programs.hooks import find_hook
+from flip.process.programs.runner import HookProcesses
+
+
+def destinations_of(
+    config: Config, reactor: Any, runner: HookProcesses, environ: Mapping[str, str]
+) -> list[Destination]:
+    """Return the configured destinations. One that cannot be created fails each delivery."""
+    alert = config.alert
+    if alert is None:
+        return []
+    destinations = [
+        _created(f"mail to {address}", address, partial(_mail, reactor, alert, address))
+        for address in dict.fromkeys(alert.mail)
+    ]
+    if alert.webhook is not None:
+        create = partial(_webhook, reactor, alert.webhook)
+        destinations.append(_created("webhook", alert.webhook, create))
+    if alert.run is not None:
+        path = environ.get("PATH", os.defpath)
+        create = partial(_program, reactor, runner, alert.run, config, path)
+        destinations.append(_created("program", json.dumps(alert.run), create))
+    return destinations
+
+
+def _mail(reactor: Any, alert: Alert, address: str) -> Destination:
+    from flip.monitoring.alerts.destinations.mail import MailDestination
+
+    return MailDestination(reactor, alert, address, socket.gethostname())
+
+
+def _webhook(reactor: Any, url: str) -> Destination:
+    from flip.monitoring.alerts.destinations.webhook import WebhookDestination
+
+    return WebhookDestination(reactor, url)
+
+
+def _program(
+    reactor: Any, runner: HookProcesses, program: Program, config: Config, path: str
+) -> Destination:
+    from flip.monitoring.alerts.destinations.program import ProgramDestination
+
+    find = partial(find_hook, base=config.path.parent, hook_dir=config.hook_dir, path=path)
+    return ProgramDestination(reactor, runner, program, find)
+
+
+def _created(name: str, identity: str, create: Callable[[], Destination]) -> Destination:
+    try:
+        with UnexpectedErrors(f"preparing the {name}", DeliveryFailed).converted():
+            return create()
+    except FlipError as error:
+        return _Unusable(name, identity, error.details)
+
+
+@dataclass(frozen=True)
+class _Unusable:
+    """Stands for a destination that could not be created."""
+
+    name: str
+    identity: str = field(repr=False)
+    reason: str
+
+    def send(self, report: Report) -> Deferred[None]:
+        return fail(DeliveryFailed(self.reason))

@@ -1,0 +1,115 @@
+"""The events that are worth a report even if the failure has healed before a survey finds it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from flip.base.alarms import AlarmCode, Severity
+from flip.cluster.journal.journal import Event
+from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.wire.alerts import decode_notice
+from flip.cluster.wire.eligibility import has_failing_check
+from flip.cluster.wire.messages import Record, Status
+from flip.config import Config
+from flip.monitoring.alerts.findings import Finding, Key, absence, outage, service_failure
+from flip.monitoring.history.membership_log import is_unannounced_restart
+
+# The reasons for a move whose cause has an event of its own, which may be much earlier.
+_REPORTED_REASONS = ("down", "confirmed-down", "restarted", "check", "penalty", "double")
+_CUT_OFF_REASONS = ("isolated", "lapsed", "not-ready")
+_STOPPING = (Status.LEAVING, Status.LEFT)
+
+
+def failures_of(event: Event, config: Config, roster: Roster) -> Iterator[Finding]:
+    """Yield the failures that an event shows, under the keys that a survey would give them."""
+    failure = _named_failure(event, config)
+    if failure is None:
+        return
+    yield failure
+    system = failure.key.subject
+    if failure.key != outage(system):
+        return
+    for id in roster.others:  # so that they need not report their part of the outage
+        if roster.present(id) and has_failing_check(roster[id].record, system):
+            message = f"{system}: a check or link failed on {id}"
+            yield _failure(service_failure(id, system), message, node=id)
+
+
+def _named_failure(event: Event, config: Config) -> Finding | None:
+    about = event.about
+    if about.routine:
+        return None
+    match event.kind:
+        case "down" if about.source:
+            return _failure(absence(about.source), f"{about.source} was down")
+        case "taken" if about.system and about.source:
+            return _failover(event, about.system, about.source, config.id)
+        case "unfit" | "demoted" if about.system:
+            return _failed_check(event, about.system, config)
+        case "failed" | "drift" if about.system:
+            return _failure(
+                service_failure(config.id, about.system), event.text, event.kind, config.id
+            )
+        case "alarm" if about.system and about.code == AlarmCode.SERVICE_DOWN:
+            message = f"{about.system}: the service worked on no node"
+            return _failure(outage(about.system), message, about.code)
+    return None
+
+
+def peer_failures(change: Change) -> Iterator[Finding]:
+    """Yield the past failures that a change of a peer's record shows."""
+    id = change.member
+    if is_unannounced_restart(change):  # the event `restarted` also follows `flip restart`
+        yield crash_of(id)
+    if change.record_before is None or change.record is None:
+        return
+    for code in sorted(_healed(change.record) - _healed(change.record_before)):
+        message = f"{id} had the problem '{code}', and could not report it itself"
+        yield Finding(Key(code, id, is_critical=True), code, message, node=id, is_hearsay=True)
+
+
+def critical_departure(change: Change) -> Finding | None:
+    """Return the stop of a peer that has reported a critical problem, and cannot report its end."""
+    before, after = change.record_before, change.record
+    if before is None or after is None or before.status in _STOPPING:
+        return None
+    notice = decode_notice(before.alerts)
+    if after.status in _STOPPING and notice is not None and notice.severity is Severity.CRITICAL:
+        message = f"{change.member} was stopped while it had a critical problem"
+        return _failure(absence(change.member), message, AlarmCode.NODE_STOPPED)
+    return None
+
+
+def _healed(record: Record) -> set[str]:
+    notice = decode_notice(record.alerts)
+    return set() if notice is None else set(notice.healed)
+
+
+def crash_of(node: str) -> Finding:
+    """Return the failure of a node whose previous run did not end in order."""
+    return _failure(absence(node), f"flip on {node} crashed, or its host did")
+
+
+def _failover(event: Event, system: str, former_owner: str, me: str) -> Finding | None:
+    reason = event.about.reason
+    if reason in _CUT_OFF_REASONS:
+        return _failure(absence(former_owner), event.text, event.kind)
+    if reason in _REPORTED_REASONS or former_owner != me:  # that node knows the details
+        return None
+    return _failure(service_failure(me, system), event.text, event.kind, me)
+
+
+def _failed_check(event: Event, system: str, config: Config) -> Finding | None:
+    name = event.about.subject or ""
+    checks = config.systems[system].checks if system in config.systems else ()
+    check = next((check for check in checks if check.name == name), None)
+    if check is None:
+        return None
+    key = service_failure(config.id, system)
+    if check.penalty:
+        key = Key(AlarmCode.CHECK_FAILED, f"{system}/{name}" if name else system, is_local=True)
+    return _failure(key, event.text, AlarmCode.CHECK_FAILED, config.id)
+
+
+def _failure(key: Key, message: str, code: str | None = None, node: str | None = None) -> Finding:
+    return Finding(key, code or key.code, message, node=node)

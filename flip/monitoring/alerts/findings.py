@@ -1,0 +1,74 @@
+"""A *finding* is a problem as alerts see it: with an identity, and a time when it is news."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from flip.base.alarms import AlarmCode, Severity
+
+# The seconds of `Finding.patience`. With the time to notice a problem and a node's turn, those of
+# critical problems stay below 45 s, and those of other failures below a minute.
+PROMPT = 10.0  # lets a failover finish, so that one report has both the cause and the outcome
+LASTING = 20.0  # for a relapse, and for what a peer can report better
+TRANSITION = 28.0  # for a critical state that planned work or a failover may pass through
+DOUBTFUL = 40.0  # for a warning that often ends by itself
+
+
+class Key(NamedTuple):
+    """The identity of a problem. Unless it `is_local`, all nodes that see it use the same key."""
+
+    code: str
+    subject: str = ""
+    is_critical: bool = False
+    is_local: bool = False
+
+    @property
+    def severity(self) -> Severity:
+        return Severity.CRITICAL if self.is_critical else Severity.WARNING
+
+
+class Finding(NamedTuple):
+    """A problem of the present, or a failure that an event has shown.
+
+    :ivar code: the one to look up, which can be more specific than that of the key.
+    :ivar patience: the seconds after which it is news; None if it never is by itself.
+    :ivar is_symptom: whether it counts as reported with any other problem, despite its patience.
+    :ivar next_owners: of an outage, the nodes that are about to end it by a failover.
+    :ivar node: the node that has to be reachable to tell whether it has ended, if any.
+    :ivar summed_up_by: once it is over, a peer's report of this problem is enough.
+    :ivar is_hearsay: whether this node knows it only from the notice of `node`, which cannot
+        deliver. It counts only for the destinations that fail there.
+    """
+
+    key: Key
+    code: str
+    message: str
+    remedy: str | None = None
+    patience: float | None = PROMPT
+    is_symptom: bool = False
+    next_owners: tuple[str, ...] = ()
+    node: str | None = None
+    summed_up_by: Key | None = None
+    is_hearsay: bool = False
+
+    @property
+    def is_failure(self) -> bool:
+        """Whether any report covers it, because it is not doubtful, planned or about to end."""
+        if self.next_owners:
+            return False
+        return self.is_symptom or (self.patience is not None and self.patience <= TRANSITION)
+
+
+def absence(node: str) -> Key:
+    """Return the key of a node that is down, stopped or unreachable."""
+    return Key(AlarmCode.NODE_DOWN, node)
+
+
+def outage(system: str) -> Key:
+    """Return the key of a system whose clients are not served."""
+    return Key(AlarmCode.UNSERVED, system, is_critical=True)
+
+
+def service_failure(node: str, system: str) -> Key:
+    """Return the key of a failed check, link or hook that keeps a node from serving a system."""
+    return Key(AlarmCode.NOT_ELIGIBLE, f"{system}/{node}")

@@ -1,0 +1,74 @@
+"""Builds this node's notice, which tells its peers what it has reported and what it cannot."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from flip.base.alarms import AlarmCode, Severity
+from flip.cluster.wire.alerts import Notice
+from flip.monitoring.alerts.channel import AlertChannel
+from flip.monitoring.alerts.findings import Finding
+from flip.monitoring.alerts.ledger import AlertLedger
+from flip.monitoring.alerts.marks import own_marks
+
+MOST_UNDELIVERED = 2  # codes
+
+
+def own_notice(channels: Sequence[AlertChannel], setting: bytes, node: str, now: float) -> Notice:
+    """Return the notice of `node`, whose destinations have the hash `setting`."""
+    failing = 0
+    severity = Severity.OK
+    undelivered: set[tuple[str, bool]] = set()
+    healed: set[str] = set()
+    places_by_marks = defaultdict[bytes, int](int)
+    for place, channel in enumerate(channels):
+        present = {
+            key: entry
+            for key, entry in channel.ledger.entries.items()
+            if entry.is_present and key.code != AlarmCode.ALERT_FAILED  # `failing` says that
+        }
+        reported = (key.severity for key, entry in present.items() if entry.sent is not None)
+        severity = max([severity, *reported])
+        if channel.is_failing:
+            failing |= 1 << place
+            own = (entry for entry in present.values() if _is_about(node, entry.finding))
+            due = (entry.finding.key for entry in own if entry.news_at(turn=0.0) <= now)
+            undelivered.update((key.code, key.is_critical) for key in due)
+            healed.update(_healed_codes(channel.ledger, node))
+        elif marks := own_marks(channel.ledger, node, now):
+            places_by_marks[marks] |= 1 << place
+    critical_first = sorted(undelivered, key=lambda problem: (not problem[1], problem[0]))
+    return Notice(
+        setting,
+        failing,
+        severity,
+        undelivered=tuple(critical_first[:MOST_UNDELIVERED]),
+        marks=tuple((places, marks) for marks, places in places_by_marks.items()),
+        healed=tuple(sorted(healed)[:MOST_UNDELIVERED]),
+    )
+
+
+def _is_about(node: str, finding: Finding) -> bool:
+    """Return whether peers may ascribe a problem to a node, as they do with all in its notice."""
+    return finding.node in (None, node)
+
+
+def _healed_codes(ledger: AlertLedger, node: str) -> Iterator[str]:
+    for key, entry in ledger.entries.items():
+        is_owed = entry.owed is not None and entry.finding.summed_up_by is None
+        if key.is_critical and is_owed and not entry.is_present and _is_about(node, entry.finding):
+            yield key.code
+
+
+def next_change(channels: Sequence[AlertChannel], now: float) -> float:
+    """Return when the passing of time alone calls for a new notice."""
+    times = []
+    for channel in channels:
+        times.append(channel.stalls_at)
+        for entry in channel.ledger.entries.values():
+            times.append(entry.recent_until)
+            if channel.is_failing:
+                times.append(entry.news_at(turn=0.0))
+    return min((time for time in times if time > now), default=math.inf)

@@ -1,0 +1,91 @@
+"""Which peers send alerts too, what they have reported, and whose turn it is.
+
+There is no election. Each node waits a little longer than the one before it in the order of IDs,
+and then sends what no peer has reported.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Container, Iterator
+
+from flip.base.alarms import Severity
+from flip.cluster.wire.alerts import Mark, Notice, decode_notice
+from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause
+from flip.cluster.wire.messages import Record, Status
+from flip.monitoring.alerts.findings import absence
+from flip.monitoring.alerts.ledger import AlertLedger
+from flip.monitoring.parts import NodeParts
+
+TURN = 4.0  # seconds for a node to deliver a report, and for its peers to learn of that
+LAST_RANK = 3  # later nodes share a turn, so that the size of a cluster delays no report
+
+
+class AlertPeers:
+    """This node's view of its peers at one moment.
+
+    :param setting: the hash of this node's destinations.
+    :param just_left: the peers whose last report, sent as they stopped, is still news.
+    :ivar records: those of the peers that this node reaches.
+    :ivar notices: those of the same peers, if they have the same destinations.
+    """
+
+    def __init__(self, node: NodeParts, setting: bytes, just_left: Container[str] = ()) -> None:
+        self._me = node.config.id
+        self.records: dict[str, Record] = {}
+        self.notices: dict[str, Notice] = {}
+        self._credible: dict[str, Notice] = {}
+        roster = node.membership.roster
+        reachable = node.membership.quorum_tracker.reachable
+        for id in roster.others:
+            record = roster[id].record
+            is_reached = roster.present(id) and reachable.get(id) is not False
+            if record is None or not (is_reached or id in just_left):
+                continue
+            if is_reached:
+                self.records[id] = record
+            notice = decode_notice(record.alerts)
+            if notice is None or notice.setting != setting:
+                continue
+            if is_reached:
+                self.notices[id] = notice
+            # Without its link, a host's mail may be stuck in the queue of its own mail server.
+            if not _has_lost_link(record):
+                self._credible[id] = notice
+
+    def reports_itself(self, id: str) -> bool:
+        """Return whether a peer can be relied on to report its own problems."""
+        return id in self._credible and not self._credible[id].failing
+
+    def marks(self, place: int) -> Iterator[tuple[int, Mark]]:
+        """Yield the peers' marks for a destination. A peer has none while it cannot deliver."""
+        for notice in self._credible.values():
+            yield from notice.marks_of(place)
+
+    def delivering(self, place: int) -> dict[str, Severity]:
+        """Return the peers that can deliver to a destination, each with its `Notice.severity`."""
+        notices = self._credible.items()
+        return {id: notice.severity for id, notice in notices if notice.delivers(place)}
+
+    def senders(self, place: int) -> list[str]:
+        """Return the peers that can deliver to a destination, and are not shutting down."""
+        return [id for id in self.delivering(place) if self.stays(id)]
+
+    def stays(self, id: str) -> bool:
+        """Return whether a peer is reachable, and is not shutting down."""
+        return id in self.records and self.records[id].status in (Status.JOINING, Status.ACTIVE)
+
+    def turn(self, place: int, ledger: AlertLedger) -> float:
+        """Return the seconds for which this node lets others deliver to a destination first."""
+        # A node that has just come back goes last, because it may not know that it has been away.
+        is_last = ledger.owes(absence(self._me))
+        informed = (id for id in self.senders(place) if not ledger.owes(absence(id)))
+        ahead = sum(is_last or id < self._me for id in informed)
+        return min(ahead, LAST_RANK) * TURN
+
+    def troubled(self) -> dict[str, Severity]:
+        """Return the peers that still have a problem that they have reported."""
+        return {id: notice.severity for id, notice in self.notices.items() if notice.severity}
+
+
+def _has_lost_link(record: Record) -> bool:
+    return any(exclusion_cause(record, name) is ExclusionCause.LINK for name in record.ineligible)

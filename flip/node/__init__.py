@@ -1,0 +1,1 @@
+"""The daemon: wires all other parts together, and switches their configuration."""

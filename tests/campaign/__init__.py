@@ -1,0 +1,1 @@
+"""Campaigns of random schedules: their generators, their runs, and shrinking a failure."""

@@ -1,0 +1,189 @@
+"""Tests for `flip.config.sections.alert`: the destinations of alerts."""
+
+from hamcrest import (
+    assert_that,
+    contains_exactly,
+    equal_to,
+    none,
+    string_contains_in_order,
+)
+
+from flip.cluster.consensus.host import LocalHost
+from flip.config.values import Alert
+from tests.config.case import ConfigurationCase
+
+MAIL = "ops@example.org"
+URL = "https://user:Xq7pass@chat.example.org/hooks/Xq7token"
+
+
+class AlertCase(ConfigurationCase):
+    def alert(self, **settings):
+        self.description["alert"] = settings
+        return self.load().alert
+
+    def assert_refused(self, given, *phrases):
+        self.description["alert"] = given
+        expected = contains_exactly(string_contains_in_order(*phrases))
+        assert_that(self.problems(), expected, repr(given))
+
+
+class ValueTests(AlertCase):
+    def test_there_is_no_destination_by_default(self):
+        assert_that(self.load().alert, none())
+
+    def test_each_destination_is_sufficient(self):
+        assert_that(self.alert(mail=MAIL), equal_to(Alert((MAIL,), ("localhost", 25))))
+        assert_that(self.alert(webhook=URL), equal_to(Alert(webhook=URL)))
+        assert_that(self.alert(run=["page", "-v"]), equal_to(Alert(run=("page", "-v"))))
+
+    def test_usual_addresses_are_accepted(self):
+        for address in (
+            "root",
+            "root@localhost",
+            "o'neil+flip@a-b.example",
+            "a.b_c@xn--kln-sna.de",
+        ):
+            alert = self.alert(mail=address, **{"from": address})
+            assert_that(alert, equal_to(Alert((address,), sender=address)))
+
+    def test_duplicate_recipients_are_dropped(self):
+        alert = self.alert(mail=[MAIL, "root", MAIL, "ops@EXAMPLE.org"])
+        assert_that(alert.mail, equal_to((MAIL, "root")))
+
+    def test_mail_server_has_an_optional_port(self):
+        for written, server in {
+            "Mail.example.org": ("mail.example.org", 25),
+            "mail:2525": ("mail", 2525),
+            "10.0.0.1": ("10.0.0.1", 25),
+            "FD00:0::25": ("fd00::25", 25),
+            "[::1]": ("::1", 25),
+            "[::1]:26": ("::1", 26),
+        }.items():
+            assert_that(self.alert(mail=MAIL, smtp=written).smtp, equal_to(server))
+
+    def test_digest_does_not_depend_on_it(self):
+        digest = self.load().digest
+        self.alert(mail=MAIL, webhook=URL, run="page")
+        assert_that(self.load().digest, equal_to(digest))
+
+
+class ErrorTests(AlertCase):
+    def test_anything_but_an_object_gets_an_example(self):
+        for given in (MAIL, URL, [MAIL], True):
+            self.assert_refused(given, "alert: ", '{"mail": "')
+
+    def test_a_destination_is_required(self):
+        self.assert_refused({}, "alert: ", "no destination")
+
+    def test_misspelled_destination_is_one_error(self):
+        self.assert_refused({"email": MAIL, "smtp": "mail"}, "alert.email", '"mail"')
+
+    def test_mail_settings_require_a_recipient(self):
+        self.assert_refused({"smtp": "mail"}, "alert.smtp", '"mail"')
+        self.assert_refused({"run": "page", "from": MAIL}, "alert.from", '"mail"')
+
+    def test_number_of_recipients_is_limited(self):
+        for count in (0, 11):
+            recipients = [f"user{number}" for number in range(count)]
+            self.assert_refused({"mail": recipients}, "alert.mail", "1 to 10")
+
+    def test_mistaken_addresses_get_their_remedy(self):
+        for address, remedy in {
+            f"{MAIL}, root": "as a list",
+            f"{MAIL};{MAIL}": "as a list",
+            f"{MAIL} {MAIL}": "as a list",
+            f"Operations <{MAIL}>": "without a name",
+            f"mailto:{MAIL}": 'remove "mailto:"',
+            f"{MAIL} ": "whitespace",
+            "ops@köln.example": "ASCII",
+            URL: '"webhook"',
+        }.items():
+            self.assert_refused({"mail": address}, "alert.mail: ", remedy)
+
+    def test_address_cannot_extend_a_command_or_a_header(self):
+        for address in (
+            f"{MAIL}\n", f"{MAIL}\r\nBcc: root", f"{MAIL}> NOTIFY=NEVER", "a\0b", "a\u2028", "",
+            "|program", "/tmp/file", "-option", '"a"@b', "a@b@c", "a@", "@b", "a..b@c", "a@b..c",
+            "=?utf-8?q?a?=@b", "a(b)@c", "a" * 65, "a@" + "b." * 130 + "c",
+        ):  # fmt: skip
+            self.assert_refused({"mail": [MAIL, address]}, "alert.mail[1]: ")
+            self.assert_refused({"mail": MAIL, "from": address}, "alert.from: ")
+
+    def test_mistaken_mail_servers_get_their_remedy(self):
+        for server, remedy in {
+            "smtp://mail:25": "not a URL",
+            "user:password@mail": "does not log in",
+            "mail:0": "port from 1",
+            "mail:65536": "port from 1",
+            **dict.fromkeys(
+                (
+                    "mail 25",
+                    "mail:",
+                    "mail:smtp",
+                    "mail\n",
+                    "25",
+                    "10.0.0.256",
+                    "[mail]",
+                    "",
+                    "::1%\n",
+                ),
+                "HOST:PORT",
+            ),
+        }.items():
+            self.assert_refused({"mail": MAIL, "smtp": server}, "alert.smtp: ", remedy)
+
+    def test_mistaken_urls_get_their_remedy(self):
+        for url, remedy in {
+            "chat.example.org/hook": "https://",
+            "ftp://chat/hook": "https://",
+            "https:///hook": "host",
+            "https://a..b/hook": "host",
+            "https://[::1/hook": "host",
+            "https://chat:0/hook": "port",
+            "https://user:pass/word@chat/": "percent-encode",
+            "https://chat/a b": "percent-encode",
+            "https://chat/a\r\nHost: b": "percent-encode",
+            "https://chat/?channel=#ops": "%23",
+        }.items():
+            self.assert_refused({"webhook": url}, "alert.webhook: ", remedy)
+
+
+class WarningTests(AlertCase):
+    def test_webhook_in_a_world_readable_file_beside_a_private_key_file(self):
+        key_file = self.path.with_name("cluster.key")
+        key_file.write_text(self.description.pop("key"))
+        key_file.chmod(0o600)
+        self.description["key_file"] = key_file.name
+        for mode, given, places in (
+            (0o644, {"webhook": URL}, ["alert.webhook"]),
+            (0o640, {"webhook": URL}, []),
+            (0o644, {"mail": MAIL}, []),
+        ):
+            self.mode = mode
+            self.description["alert"] = given
+            assert_that([warning.place for warning in self.load().warnings], equal_to(places))
+
+    def test_receiver_behind_a_vip(self):
+        for given, places in (
+            ({"mail": MAIL, "smtp": "192.168.0.2:2525"}, ["alert.smtp"]),
+            ({"webhook": "http://user:secret@192.168.0.1:8080/hook"}, ["alert.webhook"]),
+            ({"mail": MAIL, "smtp": "192.168.0.3", "webhook": URL}, []),
+        ):
+            self.description["alert"] = given
+            assert_that([warning.place for warning in self.load().warnings], equal_to(places))
+
+    def test_node_only_warns_until_it_can_run_the_program(self):
+        self.alert(run="./page")
+        host = LocalHost(str(self.path))
+
+        def warnings():
+            config = host.configure(host.read(), "flip")
+            host.programs(config)  # raises for a program that a node cannot do without
+            return [str(warning) for warning in config.warnings]
+
+        assert_that(warnings(), contains_exactly(string_contains_in_order("alert.run", "exist")))
+        program = self.path.with_name("page")
+        program.write_text("#!/bin/sh\n")
+        assert_that(warnings(), contains_exactly(string_contains_in_order("alert.run", "chmod")))
+        program.chmod(0o700)
+        assert_that(warnings(), equal_to([]))

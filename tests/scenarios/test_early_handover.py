@@ -1,0 +1,247 @@
+"""The handover before a stop: the command of flip-handover.service against simulated nodes."""
+
+from hamcrest import (
+    assert_that,
+    close_to,
+    contains_exactly,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    less_than,
+    starts_with,
+)
+
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
+from flip.control.early_handover import EXPIRY
+from flip.control.stop_command import LIMIT, wait_for_handover
+from tests.control.requests import ask
+from tests.scenarios.case import CHECK, SETTLING, larger
+from tests.scenarios.draining_case import SECONDS, VIP, DrainingCase, described
+from tests.scenarios.log_case import HOOKS
+from tests.scenarios.role_case import ROLE
+from tests.scenarios.service_case import MOUNT
+
+PLAIN = {"connection_draining": False}
+AT_ONCE = 0.5  # seconds
+
+
+class HandoverCase(DrainingCase):
+    def stop_command(self, id="n0", *, host=True, then=lambda: None):
+        """Return the outcome of the wait, and its seconds; `then` runs after the first second."""
+        began = self.world.now
+        pending = [then]
+
+        def sleep(seconds):
+            self.world.run(seconds)
+            if pending and self.world.now > began + 1:
+                pending.pop()()
+
+        outcome = wait_for_handover(
+            lambda waited: ask(self.world, id, "hand-over", host=host, waited=waited),
+            lambda: self.world.now,
+            sleep,
+        )
+        return outcome, self.world.now - began
+
+    def expect_no_handover(self, words, **options):
+        outcome, seconds = self.stop_command(**options)
+        assert_that(seconds, equal_to(0))
+        assert_that(outcome, contains_string(words))
+        self.world.run(2)
+        assert_that(self.world["n0"].held("ip"), equal_to({VIP}))
+
+    def state(self, id="n0"):
+        return self.world[id].eligibility_state("ip")
+
+
+class PlainTests(HandoverCase):
+    def test_vip_moves_before_the_host_stops(self):
+        self.serving(PLAIN, check=CHECK)
+        outcome, seconds = self.stop_command()
+        assert_that((outcome, self.owners()), equal_to(("other nodes serve ip", ["n1"])))
+        assert_that(seconds, less_than(1))
+        *_, moved = (
+            event for event in self.node("n1").parts.events.after(0) if event.kind == "taken"
+        )
+        assert_that(moved.about.reason, equal_to("stopped"))
+
+    def test_service_that_stops_afterwards_is_no_news(self):
+        self.serving(PLAIN, check=CHECK)
+        self.stop_command()
+        self.inject("fail-check n0", then=10)
+        assert_that([self.warnings(), self.mails("n0")], equal_to([[], []]))
+
+    def test_stop_of_the_node_alone_keeps_its_order(self):
+        self.serving(PLAIN)
+        self.expect_no_handover("none is needed", host=False)
+
+    def test_standby_does_not_wait(self):
+        self.serving(PLAIN)
+        assert_that(self.stop_command("n1"), equal_to(("other nodes serve ip", 0)))
+
+    def test_slow_next_owner_is_waited_for(self):
+        self.serving(PLAIN)
+        self.world["n1"].slowness = 0.05
+        self.world.fault("n1 is slow")
+        self.stop_command()
+        assert_that(self.owners(), equal_to(["n1"]))
+
+    def test_delay_is_waited_for(self):
+        self.serving(PLAIN, delay=8000)
+        self.stop_command()
+        assert_that(self.owners(), equal_to(["n1"]))
+
+
+class DrainingTests(HandoverCase):
+    def test_stop_of_the_node_alone_waits_for_the_connections(self):
+        self.serving()
+        outcome, seconds = self.stop_command(host=False, then=self.kernel("n0").connections.clear)
+        assert_that(outcome, equal_to("other nodes serve ip"))
+        assert_that(seconds, less_than(5))
+        assert_that(
+            self.events("n0", "connections-drained"), contains_exactly(contains_string("reset 0"))
+        )
+
+    def test_wait_ends_with_the_drain(self):
+        self.serving()
+        outcome, seconds = self.stop_command()
+        assert_that(seconds, close_to(SECONDS, 2))
+        assert_that(outcome, contains_string("the remaining connections to ip were reset"))
+
+    def test_wait_is_bounded(self):
+        self.serving({"connection_draining": 600_000})
+        outcome, seconds = self.stop_command()
+        assert_that(outcome, starts_with("gave up waiting for connections to ip"))
+        assert_that(seconds, close_to(LIMIT, AT_ONCE))
+
+    def test_old_owner_waits_for_the_connections_of_an_earlier_move(self):
+        self.draining()
+        assert_that(self.stop_command()[1], close_to(SECONDS - 1, 2))
+
+    def test_wait_ends_when_the_last_peer_dies(self):
+        self.serving()
+        self.inject("drain n2")
+        outcome, seconds = self.stop_command(then=self.world["n1"].reboot)
+        assert_that(outcome, equal_to("no peer can take over"))
+        assert_that(seconds, less_than(SETTLING))
+
+    def test_wait_ends_when_the_node_loses_quorum(self):
+        self.serving()
+        _, seconds = self.stop_command(then=lambda: self.world.cut(["n0"], ["n1", "n2"]))
+        assert_that(seconds, less_than(SETTLING))
+
+    def test_last_node_to_stop_keeps_the_vip(self):
+        self.serving()
+        ask(self.world, "n2", "hand-over", host=True)
+        ask(self.world, "n0", "hand-over", host=True)
+        self.world.run(2)
+        assert_that(self.stop_command("n1"), equal_to(("no peer can take over", 0)))
+        self.world.run(2)
+        assert_that(self.owners(), equal_to(["n1"]))
+
+
+class NoHandoverTests(HandoverCase):
+    def serving_beside(self, other):
+        description = described()
+        description["cluster"]["system"]["other"] = {"type": "failover", "data": ["job"], **other}
+        for server in description["servers"].values():
+            server["systems"] = ["ip", "other"]
+        self.running(description, founded=False)
+        self.world.run(15)
+
+    def test_node_with_hooks(self):
+        self.serving_beside(HOOKS)
+        self.expect_no_handover("units, hooks or exclusive")
+
+    def test_node_with_units(self):
+        self.serving_beside({"units": [MOUNT]})
+        self.expect_no_handover("units, hooks or exclusive")
+
+    def test_node_with_an_exclusive_vip(self):
+        address = {"provider": "address", "config": {"interface": "eth0"}, "data": ["192.0.2.20"]}
+        self.serving_beside(address | {"exclusive": True})
+        self.expect_no_handover("units, hooks or exclusive")
+
+    def test_replicated_vip(self):
+        self.serving(PLAIN, type="replicate")
+        self.expect_no_handover("none is needed")
+
+    def test_disabled_system(self):
+        self.serving(disabled=True)
+        assert_that(self.stop_command(), equal_to(("none is needed", 0)))
+
+    def test_standby_of_a_role_check(self):
+        self.serving(PLAIN, check=[ROLE])
+        assert_that(self.stop_command("n1"), equal_to(("none is needed", 0)))
+
+    def test_minority_that_reaches_a_peer(self):
+        description = described()
+        description["servers"] = larger(5, 0)["servers"]
+        self.running(description, founded=False)
+        self.world.cut(["n0", "n1"], ["n2", "n3", "n4"])
+        self.world.run(SETTLING)
+        self.expect_no_handover("not ready")
+
+    def test_vip_with_notify_scripts(self):
+        self.serving(PLAIN, keepalived_notify=[{"name": "web", "notify": "/bin/true"}])
+        self.expect_no_handover("none is needed")
+
+    def test_peers_that_are_unhealthy_or_drained(self):
+        self.serving(check=CHECK)
+        self.inject("drain n1")
+        self.inject("fail-check n2", then=10)
+        self.expect_no_handover("no peer can take over")
+
+    def test_peers_with_a_host_setting(self):
+        self.serving()
+        for id in ("n1", "n2"):
+            self.node(id).parts.reconciler.eligibility.add(ExclusionCause.SETTING, ["ip"])
+        self.world.run(1)
+        assert_that(self.stop_command(), equal_to(("no peer can take over", 0)))
+
+
+class NothingIsKeptTests(HandoverCase):
+    def restart(self):
+        self.inject("leave n0", 3, then=8)
+
+    def test_node_serves_again_after_its_start(self):
+        self.serving(PLAIN)
+        self.stop_command()
+        self.restart()
+        assert_that(self.owners(), equal_to(["n0"]))
+
+    def test_drain_of_an_operator_remains(self):
+        self.serving(PLAIN)
+        self.inject("drain n0", then=1)
+        self.stop_command()
+        eligibility = self.node("n0").parts.reconciler.eligibility
+        assert_that(eligibility.advertised_cause("ip"), equal_to(ExclusionCause.DRAINED))
+        self.restart()
+        assert_that(ask(self.world, "n0", "status"), has_entries(drained=True))
+
+    def test_manual_failback_remains(self):
+        self.serving(PLAIN, failback="manual")
+        self.stop_command()
+        self.restart()
+        assert_that([self.owners(), self.state()], equal_to([["n1"], EligibilityState.RETURNED]))
+
+    def test_node_whose_stop_was_cancelled_returns_by_itself(self):
+        self.serving(PLAIN)
+        self.stop_command()
+        self.world.run(EXPIRY + 1)
+        assert_that(self.owners(), equal_to(["n0"]))
+
+    def test_that_return_respects_manual_failback(self):
+        self.serving(PLAIN, failback="manual")
+        self.stop_command()
+        self.world.run(EXPIRY + 1)
+        assert_that(self.owners(), equal_to(["n1"]))
+
+    def test_undrain_ends_a_cancelled_stop(self):
+        self.serving(PLAIN, failback="manual")
+        self.stop_command()
+        ask(self.world, "n0", "undrain")
+        self.world.run(2)
+        assert_that(self.owners(), equal_to(["n0"]))
+        assert_that(self.warnings(), empty())
