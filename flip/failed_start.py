@@ -16,10 +16,12 @@ import sys
 import time
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any
 
+from twisted.internet.defer import maybeDeferred
 from twisted.logger import globalLogBeginner, textFileLogObserver
 
 from flip.errors import CannotListen
@@ -62,11 +64,13 @@ def rehearse_release(reactor: Any, id: str) -> None:
 def _node(reactor: Any, state_dir: Path, id: str) -> Node:
     """Build a node without systems and peers on an existing state directory."""
     # Imported late, so that an error in a broken installation reaches the handler at the end.
+    from flip.cluster.consensus.active_config import ActiveConfig
+    from flip.cluster.consensus.host import LocalHost
     from flip.cluster.journal.disk import StateDirectory
-    from flip.cluster.journal.journal import Journal
     from flip.config.loading import OWNERS_ONLY, from_document
     from flip.config.parsing.document import Document
-    from flip.kernel.linux import LinuxKernel
+    from flip.node import host_parts
+    from flip.node.environment import NodeEnvironment
     from flip.node.node import Node
     from flip.process.programs.runner import HookRunner
     from flip.process.programs.running_hooks import RunningHooks
@@ -84,19 +88,24 @@ def _node(reactor: Any, state_dir: Path, id: str) -> Node:
     config = from_document("/unused", Document(settings, (), OWNERS_ONLY), id)
     config = replace(config, state_dir=state_dir, servers={id: replace(config.me, port=0)})
     runner = HookRunner(reactor, os.environ, running_hooks=RunningHooks(state_dir / "hooks"))
-    return Node(
-        config,
-        reactor,
-        random.SystemRandom(),
-        keys=(secrets.token_bytes(32),),
+    # Nothing else runs in this process, so the node may block on the disk.
+    environment = NodeEnvironment(
+        reactor=reactor,
+        rng=random.SystemRandom(),
         wall=time.time,
-        journal=Journal(StateDirectory(state_dir), now=time.time),
+        disk=StateDirectory(state_dir),
+        sync=maybeDeferred,
+        in_thread=maybeDeferred,
+        host=LocalHost(str(config.path)),
         runner=runner,
-        hooks={},
+        kernel=partial(host_parts.make_kernel, reactor),
+        guard=partial(host_parts.make_guard, reactor, runner),
+        prober=lambda active: Probes(active.config, reactor, runner, active.hooks),
+        echo=partial(host_parts.make_echo, reactor),
         failed=lambda: None,
-        kernel=lambda: LinuxKernel(reactor),
-        prober=Probes(config, reactor, runner, {}),
     )
+    keys = (secrets.token_bytes(32),)
+    return Node(environment, ActiveConfig(config, {}, keys, file={}, shared={}))
 
 
 if __name__ == "__main__":

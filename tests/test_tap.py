@@ -39,7 +39,10 @@ from twisted.trial.unittest import SynchronousTestCase
 import flip.node.daemon
 from flip.base import log
 from flip.base.log import LEVELS
+from flip.cluster.consensus.acceptor_store import read
+from flip.cluster.consensus.active_config import ActiveConfig
 from flip.cluster.journal.disk import DirectoryLock
+from flip.cluster.wire.seal import stretch
 from flip.config import load
 from flip.errors import CannotListen, StateDirectoryInUse
 from flip.node.daemon import Daemon
@@ -199,7 +202,7 @@ class MakeServiceTests(TapTestCase):
 
     def test_arbiter_needs_no_hooks(self) -> None:
         (self.directory / "ip_up").chmod(0o600)
-        assert_that(self.make(self.file(id="flip2")).node._hooks, empty())
+        assert_that(self.make(self.file(id="flip2")).node._equipment.hooks, empty())
 
     def test_only_servers_of_an_exclusive_system_get_a_guard(self) -> None:
         """The guard process is not spawned until the node starts."""
@@ -210,7 +213,7 @@ class MakeServiceTests(TapTestCase):
             ("flip2", exclusive, False),  # an arbiter
             ("flip", EXAMPLE_CONFIG["cluster"], False),
         ):
-            guard = self.make(self.file(id=id, cluster=cluster)).node._guard
+            guard = self.make(self.file(id=id, cluster=cluster)).node.guard
             assert_that(guard is not None, equal_to(needed))
             if guard is not None:
                 assert_that(guard.condition.pid, equal_to(None))
@@ -274,7 +277,9 @@ class DaemonTests(TapTestCase):
         self.reactor = StoppableReactor()
         config = load(self.file(**changes), id="flip", environ={})
         hook = Hook("true", ("/bin/true",))
-        return Daemon(config, self.reactor, {"ip": {"alive": hook, "down": hook}})
+        hooks = {"ip": {"alive": hook, "down": hook}}
+        loaded = ActiveConfig(config, hooks, tuple(map(stretch, config.keys)), file={}, shared={})
+        return Daemon(self.reactor, loaded, read(None, lambda: "storage"))
 
     def test_startup_error_is_logged_once_and_raised_without_a_traceback(self) -> None:
         self.patch(sys, "excepthook", sys.excepthook)
@@ -350,7 +355,7 @@ class DaemonTests(TapTestCase):
         self.patch(atexit, "register", lambda *call: at_exit.append(call))
         daemon = self.daemon()
         for _ in range(2):  # the reactor may be stopping already, after a signal
-            daemon.node._failed()
+            daemon.node._env.failed()
         assert_that(self.reactor.stops, equal_to(2))
         assert_that(at_exit[0], equal_to((os._exit, BAD_CONFIGURATION)))
 

@@ -75,8 +75,7 @@ class _NodeCommands:
         if not any(retried):
             self._named_systems(request)  # raises for an unknown name
         parts = self._running.parts
-        if parts.incidents is not None:
-            parts.incidents.retry(system)
+        parts.incidents.retry(system)
         parts.reconciler.retry(system)
 
     def drain(self, request: Mapping[str, Any]) -> Deferred[bool]:

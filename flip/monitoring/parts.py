@@ -75,15 +75,15 @@ class NodeParts:
     addresses: AddressService | None
     health: HealthChecks
     consensus: ConsensusService | None
-    adopted: bool = False
-    shutdown: Shutdown | None = None
+    shutdown: Shutdown
+    units: UnitWatch
+    voter_watch: VoterWatch
+    incidents: Incidents
+    witness_routes: WitnessRoutes | None
+    adopted: bool
+    invited: bool
     notifiers: list[ProgramControl] = field(default_factory=list)
     hooked_addresses: list[HookedAddresses] = field(default_factory=list)
-    units: UnitWatch | None = None
-    voter_watch: VoterWatch | None = None
-    witness_routes: WitnessRoutes | None = None
-    incidents: Incidents | None = None
-    invited: bool = False
     paused_outages: frozenset[str] = frozenset()
 
 

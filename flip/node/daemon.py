@@ -18,9 +18,9 @@ import random
 import signal
 import sys
 import time
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from functools import cache, partial
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -41,8 +41,6 @@ from flip.cluster.consensus.active_config import ActiveConfig
 from flip.cluster.consensus.history import REVISIONS, RevisionHistory
 from flip.cluster.consensus.host import LocalHost
 from flip.cluster.journal.disk import StateDirectory
-from flip.cluster.membership.witness import Echo
-from flip.cluster.wire.seal import stretch
 from flip.config import Config
 from flip.control.commands import commands
 from flip.control.postponement import Postponement
@@ -50,11 +48,11 @@ from flip.control.server import Command, ControlService
 from flip.control.socket_discovery import directories
 from flip.control.web.service import WebService
 from flip.errors import BAD_CONFIGURATION, FlipError, NotifyTestFailed
-from flip.guard.fence import RECORD
-from flip.kernel.interface import Kernel
 from flip.monitoring.history.notify import Notifier
 from flip.monitoring.reports.systemd_reporter import SystemdReporter
-from flip.node.assembly import NodeEnvironment, ReconfigurableNode
+from flip.node import host_parts
+from flip.node.environment import NodeEnvironment
+from flip.node.node import Node
 from flip.node.reconfiguration.file_watch import summary
 from flip.node.reconfiguration.restart_command import ProcessRestart, encode_ticket, leave_state
 from flip.process import realtime, reexec
@@ -62,7 +60,6 @@ from flip.process.heap import release_free_memory, size_collector
 from flip.process.host_shutdown import HostShutdownWatch, host_is_stopping
 from flip.process.output import Output
 from flip.process.preflight import wait_until_thawed
-from flip.process.programs.hooks import Hook
 from flip.process.programs.listing import ResourceListing
 from flip.process.programs.runner import HookRunner
 from flip.process.programs.running_hooks import RunningHooks
@@ -72,18 +69,14 @@ from flip.process.systemd import SystemdLink
 from flip.process.write_threads import WriteThreads
 from flip.reconciler.checks.probes import Probes
 from flip.reconciler.exits.shutdown import RetryPolicy
-from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.units.findings import CrashObserver, CrashSource
 
 if TYPE_CHECKING:
-    from flip.guard.remote import RemoteGuard
-    from flip.monitoring.alerts.report import Destination
+    pass
 
 # Seconds for `notify` programs after the node has left. They only report, and no peer waits for
 # them, so a hung mail server must not hold up a reboot.
 NOTIFY_LIMIT = 12.0
-GUARD_LOCK = "guard"  # in the state directory
 
 _log = log.Logger()
 
@@ -93,12 +86,11 @@ class Daemon(MultiService):
 
     def __init__(
         self,
-        config: Config,
         reactor: Any,
-        hooks: Mapping[str, Mapping[str, Hook]],
-        output: Output | None = None,
-        consensus_state: tuple[ActiveConfig, AcceptorState] | None = None,
+        loaded: ActiveConfig,
+        stored: AcceptorState,
         *,
+        output: Output | None = None,
         systemd: SystemdLink | None = None,
         ticket: RestartTicket | None = None,
         no_restart: str | None = None,
@@ -107,9 +99,8 @@ class Daemon(MultiService):
     ) -> None:
         """Build the services without starting them.
 
+        :param stored: the consensus state on the disk.
         :param output: the log pipeline.
-        :param consensus_state: the result of `flip.cluster.consensus.active_config.start`. Without
-            it, the node does not take part in the consensus on the configuration.
         :param systemd: receives the node's state, and has the process's original environment.
         :param ticket: from the previous run, after ``flip restart``.
         :param no_restart: why this process cannot replace itself, or None.
@@ -117,6 +108,7 @@ class Daemon(MultiService):
         :param given_id: the value of ``--id``.
         """
         super().__init__()
+        config = loaded.config
         self._reactor = reactor
         self._output = output or Output()
         self._signals = Signals(reactor, self._output, self._reload_on_signal)
@@ -134,18 +126,11 @@ class Daemon(MultiService):
         muted = ticket.muted_hooked if ticket else None  # the VIPs of `ip_up` that it had muted
         # For the VIPs that the hook `ip_up` adds. Hooks find this part through FLIP_GATE.
         self._hooked = HookedAddresses(
-            reactor, random.Random(), config, partial(_kernel, reactor), muted
+            reactor, random.Random(), config, partial(host_parts.make_kernel, reactor), muted
         )
         environ = os.environ | {"FLIP_GATE": self._hooked.name}
         self._runner = runner = HookRunner(reactor, environ, running_hooks=running_hooks)
         self._alert_runner = HookRunner(reactor, os.environ, running_hooks=running_hooks)
-        stored: AcceptorState | None = None
-        if consensus_state is None:
-            loaded = ActiveConfig(
-                config, hooks, tuple(map(stretch, config.keys)), file={}, shared={}
-            )
-        else:
-            loaded, stored = consensus_state
         disk = StateDirectory(config.state_dir)
         history = RevisionHistory(config.state_dir / REVISIONS, self._in_thread)
         environment = NodeEnvironment(
@@ -158,28 +143,28 @@ class Daemon(MultiService):
             in_thread=self._in_thread,  # other blocking work
             host=LocalHost(str(config.path), given_id),
             runner=runner,
-            kernel=partial(_kernel, reactor),
-            guard=partial(_guard, reactor, runner),
-            left_armed=_left_armed,
+            kernel=partial(host_parts.make_kernel, reactor),
+            guard=partial(host_parts.make_guard, reactor, runner),
+            left_armed=host_parts.left_armed,
             prober=lambda active: Probes(active.config, reactor, runner, active.hooks),
-            echo=partial(_echo, reactor),
+            echo=partial(host_parts.make_echo, reactor),
             failed=self._fail,
             history=history,
             switching=self._switching,
             before_switch=self._before_switch,
-            crash_source=partial(_crash_source, reactor),
-            unit_query=_unit_query(reactor),
+            crash_source=partial(host_parts.make_crash_source, reactor),
+            unit_query=host_parts.make_unit_query(reactor),
             route_lookup=host_route,
-            destinations=partial(_destinations, reactor, self._alert_runner),
+            destinations=partial(host_parts.make_destinations, reactor, self._alert_runner),
         )
-        self.node = node = ReconfigurableNode(environment, loaded, stored, ticket)
+        self.node = node = Node(environment, loaded, stored, ticket)
         extra_commands = self._extra_commands(disk, history, no_restart)
         # The node registers in the first directory that commands search, if there is one.
         registry = next(iter(directories(os.environ, os.geteuid())), None)
         self.control = ControlService(
             reactor,
             config.control,
-            commands(node, node.file_watch.reload, extra_commands),
+            commands(node, lambda: node.file_watch.reload(), extra_commands),
             registry,
             self._in_thread,
         )
@@ -196,11 +181,13 @@ class Daemon(MultiService):
     def _extra_commands(
         self, disk: StateDirectory, history: RevisionHistory, no_restart: str | None
     ) -> dict[str, Command]:
-        """Return the control commands that reconfigure or restart the node, by request name."""
+        """Return the control commands that reconfigure or restart the node, by request name.
+
+        The node's parts exist only after its start, so each request looks them up.
+        """
         node = self.node
         restart = ProcessRestart(
             node,
-            # `node.restart` and `node.parts` exist only after the start, hence the lambdas.
             prepare=lambda check: node.restart.prepare(check),
             replace=self._restart_process,
             in_thread=self._in_thread,
@@ -210,13 +197,12 @@ class Daemon(MultiService):
             awaited=lambda: node.restart.awaited,
         )
         return {
-            "apply": node.config_commands.apply,
-            "config": node.config_commands.config,
-            "plan": node.config_commands.plan,
-            "first-revision": node.config_commands.first_revision,
+            "apply": lambda request: node.config_commands.apply(request),
+            "config": lambda request: node.config_commands.config(request),
+            "plan": lambda request: node.config_commands.plan(request),
+            "first-revision": lambda request: node.config_commands.first_revision(request),
             "revisions": history.answer,
-            "drop-key": node.config_commands.drop_key,
-            # These properties import their modules, which must wait for the first request.
+            "drop-key": lambda request: node.config_commands.drop_key(request),
             "move": lambda request: node.move_command.commit(request),
             "move-progress": lambda request: node.move_command.progress(request),
             "set-disabled": lambda request: node.disable_command.commit(request),
@@ -301,7 +287,7 @@ class Daemon(MultiService):
         except OSError:
             return  # the node reports an unusable state directory
         with suppress(OSError):  # the lease watchdog reports that
-            os.close(open_file(self._state_dir / GUARD_LOCK, os.O_RDWR))
+            os.close(open_file(self._state_dir / host_parts.GUARD_LOCK, os.O_RDWR))
         try:
             volatile.create_directory(self._state_dir)
         except OSError as error:
@@ -446,93 +432,6 @@ class Daemon(MultiService):
     def _stop_reactor(self) -> None:
         with suppress(ReactorNotRunning):  # a signal has already stopped it
             self._reactor.stop()
-
-
-def _guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> RemoteGuard:
-    """Return the lease watchdog, imported lazily because only exclusive systems need it.
-
-    :param longest: the longest hook timeout of those systems, in seconds.
-    """
-    from flip.guard.device import LinuxWatchdog, device_path
-    from flip.guard.fencing import DeviceAccess
-    from flip.guard.link import ProcessLink
-    from flip.guard.lock import GuardLock
-    from flip.guard.remote import RemoteGuard
-
-    lock = str(config.state_dir / GUARD_LOCK)
-    arguments = [config.id, lock]  # of the watchdog's process
-    if config.realtime:
-        arguments.append(str(config.realtime))
-    # `daemon` is the PID of the daemon for which a watchdog holds the lock; this is the daemon.
-    guard_lock = GuardLock(
-        lock, lambda text: _log.warn("lease watchdog: {text}", text=text), daemon=None
-    )
-    device = DeviceAccess(
-        LinuxWatchdog(str(config.state_dir)), partial(device_path, environ=os.environ)
-    )
-    return RemoteGuard(
-        reactor,
-        # Starts the process. After startup it writes no bytecode, in case the disk is frozen.
-        lambda received, lost: ProcessLink(
-            reactor, arguments, os.environ, received, lost, writes_bytecode=not reactor.running
-        ),
-        runner,
-        guard_lock,
-        longest,
-        device,
-    )
-
-
-def _left_armed(config: Config) -> bool:
-    """Return whether an earlier run has left the watchdog device armed."""
-    paths = volatile.VolatileFile(config.state_dir / RECORD).for_reading()
-    if not any(map(os.path.exists, paths)):
-        return False
-    from flip.guard.device import LinuxWatchdog
-
-    return LinuxWatchdog(str(config.state_dir)).recorded() is not None
-
-
-def _kernel(reactor: Any) -> Kernel:
-    """Return the kernel interface, imported lazily because only the address provider needs it."""
-    from flip.kernel.linux import LinuxKernel
-
-    return LinuxKernel(reactor)
-
-
-def _destinations(reactor: Any, runner: HookRunner, config: Config) -> list[Destination]:
-    """Return the destinations of the setting `alert`, imported lazily."""
-    from flip.monitoring.alerts.destinations.configured import destinations_of
-
-    return destinations_of(config, reactor, runner, os.environ)
-
-
-def _echo(reactor: Any) -> Echo:
-    """Return a pinger for the witnesses, imported lazily."""
-    from flip.cluster.membership.ping import Pinger
-
-    return Pinger(reactor, random.SystemRandom())
-
-
-def _crash_source(reactor: Any, crashed: CrashObserver) -> CrashSource:
-    """Return a listener on the system bus, imported lazily."""
-    from flip.units.bus import system_socket
-    from flip.units.crashes import CrashListener
-
-    return CrashListener(reactor, system_socket(os.environ), crashed)
-
-
-def _unit_query(reactor: Any) -> UnitQuery:
-    """Return a query over the system bus, which is imported on first use."""
-
-    @cache
-    def load() -> UnitQuery:
-        from flip.units.bus import system_socket
-        from flip.units.query import BusUnitQuery
-
-        return BusUnitQuery(reactor, system_socket(os.environ)).active
-
-    return lambda names: load()(names)
 
 
 def _data_points(config: Config) -> int:

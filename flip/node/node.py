@@ -1,170 +1,139 @@
-"""A cluster node: the wiring of its parts, and the order in which they start and stop."""
+"""A cluster node: the order in which its parts start, switch configuration and stop."""
 
 from __future__ import annotations
 
-import random
-from collections.abc import Callable, Mapping
-from functools import partial
-from typing import Any
+from functools import cached_property, partial
+from typing import TYPE_CHECKING
 
-from flip.addresses.diagnosis.witness_routes import WitnessRoutes
-from flip.addresses.on_demand import OnDemandAddresses
-from flip.cluster.consensus.acceptor_store import AcceptorStore
-from flip.cluster.consensus.applier import Configurable
-from flip.cluster.consensus.service import ConsensusService
+from twisted.internet.defer import succeed
+from twisted.python.failure import Failure
+
+from flip.cluster.consensus.acceptor_store import AGREEMENT, AcceptorState, AcceptorStore
+from flip.cluster.consensus.active_config import ActiveConfig
+from flip.cluster.consensus.former_lists import FormerLists
 from flip.cluster.consensus.state_loss import may_hold_added_points
 from flip.cluster.journal.journal import Journal
-from flip.cluster.journal.writer import RETRY
-from flip.cluster.leases.claim_numbers import ClaimNumberSource
-from flip.cluster.leases.hold_down import VoterHoldDown
-from flip.cluster.leases.lease_client import LeaseClient
-from flip.cluster.leases.lease_server import LeaseServer
-from flip.cluster.leases.transport import LeaseTransport
-from flip.cluster.leases.voter import Voter
-from flip.cluster.leases.voter_poll import VoterPoll
+from flip.cluster.journal.writer import RETRY, Background
 from flip.cluster.membership.repeat import repeating
-from flip.cluster.membership.service import Membership, remembering
-from flip.cluster.membership.witness import Echo
-from flip.cluster.wire.messages import Status
-from flip.cluster.wire.seal import Cipher, Ciphers, Seal
-from flip.config import Config, ConfigHolder
-from flip.guard.interface import Guard
-from flip.kernel.interface import Kernel, RouteLookup
-from flip.monitoring.alerts.on_demand import DestinationFactory, OnDemandAlerts
-from flip.monitoring.conditions.absences import Absences
-from flip.monitoring.conditions.alarm_conditions import derived_alarms
-from flip.monitoring.conditions.expected_alarms import explain_alarms
-from flip.monitoring.history.alarm_registry import AlarmRegistry
-from flip.monitoring.history.events import EventLog
-from flip.monitoring.history.incidents import Incidents
+from flip.cluster.membership.service import remembering
+from flip.config import Config
+from flip.monitoring.alerts.on_demand import OnDemandAlerts
 from flip.monitoring.history.log_limit import LogLimit
-from flip.monitoring.history.membership_log import MembershipLogger
 from flip.monitoring.movement.local_moves import LocalMoves
-from flip.monitoring.movement.moves import MoveTracker
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.draining_status import awaited_connections
 from flip.monitoring.reports.impairments import ImpairmentReporter
-from flip.monitoring.reports.status import data_status
-from flip.monitoring.unit_watch import Surveyor, UnitWatch
+from flip.node.assembly import Assembly
+from flip.node.environment import NodeEnvironment
+from flip.node.equipment import Equipment
 from flip.node.node_exit import NodeExit
+from flip.node.reconfiguration.config_commands import ConfigCommands
+from flip.node.reconfiguration.file_watch import FileWatch
+from flip.node.reconfiguration.reload import MissingPrograms, Reload
 from flip.process.lifecycle import Component, OrderedService
 from flip.process.memories import Parts
-from flip.process.programs.hooks import Hook
-from flip.process.programs.runner import HookProcesses
-from flip.reconciler.checks.health import HealthChecks
 from flip.reconciler.checks.prober import Prober
-from flip.reconciler.cluster.summary_exchange import SummaryFetcher, SummarySender
 from flip.reconciler.exits.hook_retries import resumed_late
 from flip.reconciler.exits.restart import GracefulRestart
-from flip.reconciler.exits.shutdown import Shutdown
-from flip.reconciler.per_system.active_units import UnitQuery
-from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.supervision.fence_supervisor import FenceSupervisor
 from flip.reconciler.supervision.guard_supervisor import GuardSupervisor, guards_of
 from flip.reconciler.supervision.notify_scripts import NotifyScriptRunner
-from flip.reconciler.supervision.state_hooks import StateHooks
-from flip.reconciler.supervision.voter_watch import VoterWatch
-from flip.units.findings import CrashSourceFactory
+
+if TYPE_CHECKING:
+    from flip.guard.remote import RemoteGuard
+    from flip.node.reconfiguration.disable_command import DisableCommand
+    from flip.node.reconfiguration.move_command import MoveCommand
+    from flip.node.reconfiguration.save_command import SaveCommand
 
 
 class Node(OrderedService):
     """One member of the cluster. Its child services are listed in `_components`.
 
-    :param reactor: provides time, UDP and TCP; the simulator passes one on virtual time.
-    :param keys: 32 bytes each; the first encrypts, and all decrypt.
-    :param wall: returns the wall clock in seconds, for numbers that must increase over restarts.
-    :param runner: runs hooks, except those of exclusive systems.
-    :param guard: runs the hooks of exclusive systems, and releases their resources at the lease
-        deadline if this process does not. None if this node has no such system.
-    :param kernel: connects to the host's network stack. Called only if this node manages
-        addresses, or a previous run left some behind.
-    :param prober: runs health checks.
-    :param hooks: the hooks of this node's systems, by system and event.
-    :param failed: called when this node must exit, after it has released its resources.
-    :param echo: pings the witnesses; required if the configuration names any.
-    :param ciphers: see `Seal`.
-    :param consensus_state: the stored consensus state, and the object that applies revisions.
-        Without it, the node takes no part in consensus.
+    Its parts begin with the stored state, so they exist only once the node has started: `parts`,
+    and the attributes from `alerts` on.
+
+    :param stored: the consensus state on the disk. Without it, the node takes no part in consensus.
     :param ticket: from the previous run, if it ended in a graceful restart.
-    :param is_local: returns whether this host has an IP address. Without it, the node assumes
-        that the host has its own address, and that of no peer.
-    :param surveyor: examines the host's systemd units.
-    :param crash_source: makes the listener for units that systemd restarts after a failure.
-    :param unit_query: asks systemd which units are active.
-    :param route_lookup: returns the host's route to a witness.
-    :param watch_expiry: tells the lease watchdog when exclusive VIPs may expire.
-    :param destinations: makes the destinations of the setting `alert`.
-    :ivar alerts: reports problems to those; available once the node has started.
+    :ivar acceptor_store: holds the consensus state, if there is any.
     :ivar log_limit: omits repeated log lines, once the daemon has installed it.
-    :ivar restart: prepares a graceful restart; available once the node has started.
-    :ivar shutdown: takes the node out of the cluster; available once the node has started.
     :ivar next_ticket: set after the node has stopped for a restart.
+    :ivar alerts: reports problems to the destinations of the setting `alert`.
+    :ivar restart: prepares a graceful restart.
+    :ivar shutdown: takes the node out of the cluster.
+    :ivar config_commands: the node's side of ``flip apply`` and related commands.
+    :ivar file_watch: reloads the node's file.
     """
 
     def __init__(
         self,
-        config: Config,
-        reactor: Any,
-        rng: random.Random,
-        *,
-        keys: tuple[bytes, ...],
-        wall: Callable[[], float],
-        journal: Journal,
-        runner: HookProcesses,
-        hooks: Mapping[str, Mapping[str, Hook]],
-        failed: Callable[[], None],
-        guard: Guard | None = None,
-        kernel: Callable[[], Kernel] | None = None,
-        prober: Prober,
-        echo: Echo | None = None,
-        ciphers: Ciphers = Cipher,
-        consensus_state: tuple[AcceptorStore, Configurable] | None = None,
+        env: NodeEnvironment,
+        loaded: ActiveConfig,
+        stored: AcceptorState | None = None,
         ticket: RestartTicket | None = None,
-        is_local: Callable[[str], bool] | None = None,
-        surveyor: Surveyor | None = None,
-        crash_source: CrashSourceFactory | None = None,
-        unit_query: UnitQuery | None = None,
-        route_lookup: RouteLookup | None = None,
-        watch_expiry: Callable[[float | None, float], None] = lambda begin, end: None,
-        destinations: DestinationFactory = lambda config: (),
     ) -> None:
         super().__init__()
         self.setName("flip")
-        self._config = ConfigHolder(config)
-        self.reactor = reactor
-        self.journal = journal
-        self.log_limit = LogLimit(reactor.seconds)
-        self._rng = rng
-        self._keys = keys
-        self._wall = wall
-        self._runner = runner
-        self._hooks = hooks
-        self._failed = failed
-        self._echo = echo
-        self._ciphers = ciphers
-        self._consensus_state = consensus_state
-        self._guard = guard
-        self._prober = prober
-        self._crash_source = crash_source
-        self._unit_query = unit_query
-        self._route_lookup = route_lookup
-        self._watch_expiry = watch_expiry
-        self._destinations = destinations
-        self._is_restart = ticket is not None  # even if the ticket expires
-        self._kernel = kernel
-        self._has_address = is_local
-        self._is_local = is_local or (lambda ip: False)
-        self._surveyor = surveyor
-        self._ticket = ticket
-        self._muted = ticket.muted if ticket else None  # applies even if the ticket expires
+        self.reactor = env.reactor
+        self.journal = Journal(
+            env.disk,
+            now=env.wall,
+            in_thread=env.sync,
+            background=Background(env.reactor, env.write),
+        )
+        self.acceptor_store = None if stored is None else _acceptor_store(env, stored)
+        self.log_limit = LogLimit(env.reactor.seconds)
         self.next_ticket: RestartTicket | None = None
-        self._previous = config  # the configuration before the last switch
+        self._env = env
+        self._equipment = Equipment(env, loaded)
+        self._ticket = ticket
+        self._is_restart = ticket is not None  # even if the ticket expires
+        self._muted = ticket.muted if ticket else None  # applies even if the ticket expires
+        # The configuration and the error of the last switch that failed midway. That configuration
+        # is refused until a different one fails too, or the process restarts.
+        self._failed_switch: tuple[Config, Failure] | None = None
+        # Consensus is one of the parts and needs this object, so this one looks them up later.
+        self._reload = Reload(
+            loaded,
+            parts=lambda: self.parts,
+            in_thread=env.in_thread,
+            switch=self._switch,
+            host=env.host,
+            prober=self._try_out,
+        )
 
     @property
     def config(self) -> Config:
         """The active configuration."""
-        return self._config.current
+        return self._equipment.config
+
+    @property
+    def guard(self) -> RemoteGuard | None:
+        """The lease watchdog, once a configuration has needed one."""
+        return self._equipment.guard
+
+    @property
+    def move_command(self) -> MoveCommand:
+        """The node's side of ``flip move``."""
+        from flip.node.reconfiguration.move_command import MoveCommand  # most runs never need it
+
+        return MoveCommand(self.parts, self.config_commands, self._env.in_thread)
+
+    @property
+    def disable_command(self) -> DisableCommand:
+        """The node's side of ``flip disable`` and ``flip enable``."""
+        from flip.node.reconfiguration.disable_command import (
+            DisableCommand,  # most runs never need it
+        )
+
+        return DisableCommand(self.parts, self.config_commands)
+
+    @cached_property
+    def save_command(self) -> SaveCommand:
+        """The node's side of ``flip config --save``."""
+        from flip.node.reconfiguration.save_command import SaveCommand  # most runs never need it
+
+        return SaveCommand(self.parts, self._reload, self.config_commands, self.file_watch)
 
     def startService(self) -> None:
         """Open the state database, build the parts from the stored state, and start them.
@@ -179,16 +148,25 @@ class Node(OrderedService):
         self.journal.inherit_fences(self.config.watchdog_device, self.config.fenced_leases.values())
         # Without the lock, the recorded hooks may be those of a running node.
         if self.journal.locked:
-            self._runner.end_former()
+            self._env.runner.end_former()
         # Some memories also apply if the ticket has expired; see `Memory.lasting`.
         memories = self._ticket.memories if self._ticket else {}
         if self._ticket is not None and not self._ticket.valid(self.reactor.seconds()):
             self._ticket = None
-        self.parts = parts = self._assemble()
-        self._absences = Absences(parts)
-        explain_alarms(parts)
+        store = self.acceptor_store
+        self._assembly = Assembly(
+            self._env,
+            self._equipment,
+            self.journal,
+            self.log_limit,
+            None if store is None else (store, self._reload),
+            adopts=self._can_adopt(),
+        )
+        self.parts: NodeParts = self._assembly.parts
+        parts = self.parts
+        self.shutdown = parts.shutdown
         self._supervisor = GuardSupervisor(
-            self._config, parts.reconciler.eligibility, parts.alarms.set
+            self._equipment.source, parts.reconciler.eligibility, parts.alarms.set
         )
         self._fences = FenceSupervisor(
             self.reactor, parts.reconciler, parts.alarms.set, self.journal.has_inherited_fence
@@ -196,13 +174,13 @@ class Node(OrderedService):
         reactor = self.reactor
         membership = parts.membership
         reconciler = parts.reconciler
-        runner = self._runner
+        runner = self._env.runner
         alarm = parts.alarms.set
         self._scripts = scripts = NotifyScriptRunner(reactor, runner, reconciler, membership, alarm)
         parts.notifiers.append(scripts)
         self.restart = GracefulRestart(
             reactor,
-            self._rng,
+            self._env.rng,
             membership,
             reconciler,
             parts.state_hooks,
@@ -211,7 +189,7 @@ class Node(OrderedService):
             partial(awaited_connections, parts),
         )
         self.alerts = OnDemandAlerts(
-            parts, self._wall, self._destinations, is_restart=self._is_restart
+            parts, self._env.wall, self._env.destinations, is_restart=self._is_restart
         )
         self._exit = NodeExit(
             parts,
@@ -219,10 +197,14 @@ class Node(OrderedService):
             self.restart,
             scripts=scripts,
             memories=self.memories,
-            failed=self._failed,
+            failed=self._env.failed,
             report_exit=self.alerts.send_last,
         )
         membership.on_duplicate(self._exit.duplicate_found)
+        history = self._env.history
+        former_keys = history.keys if history else lambda: succeed([])
+        self.config_commands = ConfigCommands(parts, self._reload, former_keys)
+        self.file_watch = FileWatch(parts, self._reload, self.config_commands, reactor)
         self.add(self._components(), memories, graceful=self._ticket is not None)
         super().startService()
         # A node that has adopted resources is serving already, so it does not count as starting.
@@ -246,26 +228,12 @@ class Node(OrderedService):
         maintenance = repeating(self.reactor, self._maintain, "periodic maintenance")
         local_moves = LocalMoves(config.id, self.reactor, self.journal, reconciler, parts.moves)
         reporter = ImpairmentReporter(parts)
-        self._addresses.conflicts_changed = reporter.soon
-        units = UnitWatch(
-            self._config,
-            self.reactor,
-            reconciler,
-            self._surveyor,
-            self._is_local,
-            self._crash_source,
-        )
-        parts.units = units
-        voter_watch = VoterWatch(
-            config,
-            self.reactor,
-            membership,
-            reconciler,
-            parts.lease_client,
-            self._voter_poll,
-            self.journal,
-        )
-        parts.voter_watch = voter_watch
+        assembly = self._assembly
+        equipment = self._equipment
+        assembly.addresses.conflicts_changed = reporter.soon
+        units = parts.units
+        voter_watch = parts.voter_watch
+        missing_programs = MissingPrograms(parts, self._reload, self.reactor)
         ticket = self._ticket or RestartTicket(deadline=0.0)  # by default, one that keeps nothing
         # Nothing is adopted in the systems in which the previous run had unsure claims.
         adopted_all = parts.adopted and not ticket.unsure
@@ -276,35 +244,41 @@ class Node(OrderedService):
             return {**remembering(membership), **(addresses.remembering() if addresses else {})}
 
         def start_guard() -> None:
-            self._supervisor.start(self._guard)
+            self._supervisor.start(self.guard)
 
         def follow_fences() -> None:
-            self._fences.follow(self._guard)
+            self._fences.follow(self.guard)
+
+        def watch_programs() -> None:
+            if parts.consensus is not None:
+                missing_programs.start()
 
         return [
+            # Stops last, because the shutdown may need a program that is still missing.
+            Component("program search", stop=missing_programs.stop),
             Component("state database", stop=self.journal.finish),
             Component("event log", stop=parts.events.stop),
             Component(
                 "incidents",
-                stop=self._incidents.stop,
-                switch=lambda: self._incidents.switch(self.config),
-                remembers={"incidents": self._incidents}.copy,
+                stop=parts.incidents.stop,
+                switch=lambda: parts.incidents.switch(self.config),
+                remembers={"incidents": parts.incidents}.copy,
             ),
             Component("alarms", stop=parts.alarms.stop, remembers={"alarms": parts.alarms}.copy),
-            Component("absences", remembers={"absences": self._absences}.copy),
+            Component("absences", remembers={"absences": assembly.absences}.copy),
             Component(
                 # Only opens the sockets. The node announces itself in "presence".
                 "membership",
                 start=membership.listen,
                 stop=membership.stopService,
-                switch=lambda: membership.switch(self.config, self._keys, self._echo),
+                switch=lambda: membership.switch(self.config, equipment.keys, equipment.echo),
             ),
             Component(
                 "maintenance",
                 start=lambda: maintenance.start(RETRY, now=False),
                 stop=maintenance.stop,
             ),
-            Component("addresses", start=self._start_addresses, stop=self._addresses.stop),
+            Component("addresses", start=self._start_addresses, stop=assembly.addresses.stop),
             Component("guard", start=start_guard, stop=self._supervisor.stop, switch=start_guard),
             Component(
                 "voter hold-down",
@@ -321,7 +295,7 @@ class Node(OrderedService):
             ),
             Component("lease voter", start=self._switch_voter),  # the hold-down may have resumed
             Component("hook processes", stop=self._kill_hooks),
-            Component("voter poll", stop=self._voter_poll.stop),
+            Component("voter poll", stop=assembly.voter_poll.stop),
             Component("lease client", stop=parts.lease_client.stop),
             Component(
                 "reconciler",
@@ -337,7 +311,7 @@ class Node(OrderedService):
                 switch=lambda: voter_watch.switch(self.config),
                 remembers={"voter watch": voter_watch}.copy,
             ),
-            Component("summaries", stop=self._summaries.stop),
+            Component("summaries", stop=assembly.summaries.stop),
             Component("fences", start=follow_fences, stop=self._fences.stop, switch=follow_fences),
             # After the reconciler, because these memories resume after its start.
             Component("hook retries", remembers=partial(resumed_late, self.reactor, reconciler)),
@@ -354,7 +328,7 @@ class Node(OrderedService):
                 start=lambda: parts.health.start(ticket.eligible, ticket.penalized),
                 stop=parts.health.stop,
                 switch=lambda: parts.health.switch(
-                    self.config, self._prober, self._previous.me.systems
+                    self.config, equipment.prober, equipment.previous.me.systems
                 ),
                 remembers={"health checks": parts.health}.copy,
             ),
@@ -368,17 +342,19 @@ class Node(OrderedService):
             *self._consensus_components(),
             Component(
                 "notify scripts",
-                start=lambda: self._scripts.start(config, self._hooks, ticket.roles, self.journal),
+                start=lambda: self._scripts.start(
+                    config, equipment.hooks, ticket.roles, self.journal
+                ),
                 stop=self._scripts.abort,
-                switch=lambda: self._scripts.switch(self.config, self._hooks),
+                switch=lambda: self._scripts.switch(self.config, equipment.hooks),
             ),
             Component(
                 "state hooks",
                 start=lambda: parts.state_hooks.start(
-                    config, self._hooks, adopted=adopted_all, complete=missed_no_hook
+                    config, equipment.hooks, adopted=adopted_all, complete=missed_no_hook
                 ),
                 stop=parts.state_hooks.abort,
-                switch=lambda: parts.state_hooks.switch(self.config, self._hooks),
+                switch=lambda: parts.state_hooks.switch(self.config, equipment.hooks),
                 remembers={"state hooks": parts.state_hooks}.copy,
             ),
             # `about_peers` must resume after every observer of the roster has subscribed.
@@ -391,11 +367,14 @@ class Node(OrderedService):
                 switch=self.alerts.switch,
                 remembers={"alerts": self.alerts}.copy,
             ),
-            # Last, so that the first packet carries this node's claims (R4), and so that every
-            # other component still runs while the node hands over its resources (R5).
+            # So late that the first packet carries this node's claims (R4), and that all of the
+            # above still run while the node hands over its resources (R5).
             Component(
                 "presence", start=membership.startService, stop=self._leave, switch=self._publish
             ),
+            Component("missing programs", start=watch_programs),
+            *self._history_components(),
+            Component("file watch", start=self.file_watch.start, stop=self.file_watch.stop),
         ]
 
     def _consensus_components(self) -> list[Component]:
@@ -404,196 +383,46 @@ class Node(OrderedService):
             return []
         return [Component("consensus", start=consensus.start, stop=consensus.stop)]
 
-    def switch(
-        self,
-        config: Config,
-        *,
-        keys: tuple[bytes, ...],
-        hooks: Mapping[str, Mapping[str, Hook]],
-        prober: Prober,
-        guard: Guard | None = None,
-        echo: Echo | None = None,
-    ) -> None:
-        """Activate a different configuration.
+    def _history_components(self) -> list[Component]:
+        if self._env.history is None:
+            return []
+        lists = FormerLists(self._env.history, lambda: self.config.revision)
+        start = partial(lists.start, self.parts.membership.roster)
+        return [Component("former lists", start=start, stop=lists.stop)]
+
+    def activate(self, loaded: ActiveConfig) -> None:
+        """Switch to a configuration whose gossip sockets are already bound.
 
         Members, probes, running hooks, held resources, leases and health check results are kept
-        for everything that both configurations contain. The caller must have moved the sockets
-        with `flip.cluster.membership.service.Membership.move`.
-
-        :param guard: this node's guard, if it has one.
+        for everything that both configurations contain.
         """
-        self._previous = self.config
-        self._config.current = config
-        self._keys = keys
-        self._hooks = hooks
-        self._prober = prober
-        self._echo = echo
-        self._guard = guard or self._guard
+        self._equipment.switch(loaded)
         for component in self:
             component.switch()
 
-    def _assemble(self) -> NodeParts:
-        """Construct the parts, each after those that it depends on."""
-        config = self.config
-        journal = self.journal
-        reactor = self.reactor
-        rng = self._rng
-        # This run's first incarnation, which exceeds those of all earlier runs.
-        birth = max(int(self._wall() * 1000), journal.incarnation + 1)
-        boot = rng.getrandbits(63)  # identifies this run
-        self._seal = Seal(
-            self._keys, config.id, boot, config.servers, ciphers=self._ciphers, wall=self._wall
-        )
-        numbers = ClaimNumberSource(birth, rng, journal.remember_incarnation)
-        membership = self._make_membership(birth, boot, numbers)
-        self._incidents = Incidents(config, reactor, journal, self.log_limit.lift)
-        log = MembershipLogger(self._config, membership, journal, self._is_removed)
-        self._alarms = AlarmRegistry(
-            reactor, journal, lambda: [*derived_alarms(self.parts), *self._absences.alarms()]
-        )
-        consensus = self._make_consensus(boot, membership, log)
-        was_known = consensus.acceptor_set.was_known if consensus else lambda revision: False
-        hold_down = VoterHoldDown(config, reactor, journal, was_known)
-        voter = Voter(
-            config,
-            journal,
-            timeout=config.ping_timeout,
-            now=reactor.seconds(),
-            hold_down_until=hold_down.until,
-            barred=(lambda: False) if consensus is None else consensus.acceptor_set.has_lost_vote,
-            # `reconciler` is assigned below, before the voter handles a request.
-            unleased=lambda point: reconciler.former_holders.awaited(*point),
-        )
-        self._addresses = addresses = OnDemandAddresses(
-            reactor,
-            self._kernel,
-            rng,
-            journal,
-            self._runner,
-            events=log,
-            alarm=self._alarms.set,
-            watch_expiry=self._watch_expiry,
-        )
-        addresses.dispatcher.prober = lambda: self._prober
-        guards = guards_of(config, self._guard, addresses.prepare(config, self._hooks))
-        self._transport = transport = LeaseTransport(
-            config.id, membership.protocol, config.max_packet - self._seal.overhead
-        )
-        leases = LeaseClient(
-            config, reactor, rng, transport, numbers, guards, wall=self._wall, note=log.warn
-        )
-        self._voter_poll = VoterPoll(reactor, transport, membership.roster, boot)
-        reconciler = Reconciler(
-            config,
-            reactor,
-            membership,
-            journal,
-            runner=addresses.dispatcher,
-            hooks=self._hooks,
-            grants=leases,
-            voter_poll=self._voter_poll,
-            is_local=self._is_local,
-            unit_query=self._unit_query,
-        )
-        self.shutdown = Shutdown(reactor, membership, reconciler)
-        view = reconciler.cluster_view
-        eligibility = reconciler.eligibility
-        self._summaries = self._exchange_summaries(boot, membership, reconciler)
-        return NodeParts(
-            config=config,
-            clock=reactor,
-            started=reactor.seconds(),
-            journal=journal,
-            membership=membership,
-            reconciler=reconciler,
-            state_hooks=StateHooks(
-                config.id, reactor, self._runner, journal, reconciler.ownership, self._alarms.set
-            ),
-            membership_log=log,
-            alarms=self._alarms,
-            events=EventLog(journal, reactor),
-            moves=MoveTracker(
-                config,
-                reactor,
-                membership,
-                journal,
-                view.claimants,
-                eligibility.reasons,
-                view.yielded,
-                lease_loss=leases.recent_loss,
-                last_passes=lambda system: self.parts.health.last_passes(system),
-                service=lambda: data_status(self.parts),
-                is_removed=self._is_removed,
-            ),
-            lease_client=leases,
-            lease_server=LeaseServer(reactor, transport, voter, journal.grant),
-            hold_down=hold_down,
-            guard=self._guard,
-            addresses=addresses.service,
-            health=HealthChecks(
-                config,
-                reactor,
-                self._prober,
-                eligibility,
-                journal.note_event,
-                reconciler.pauses.overlaps,
-                reconciler.roles.checked,
-                journal.batch,
-                lambda: membership.own.record.status == Status.LEAVING,
-            ),
-            consensus=consensus,
-            adopted=self._can_adopt(),
-            invited=config.joining,
-            shutdown=self.shutdown,
-            incidents=self._incidents,
-            witness_routes=WitnessRoutes(self._route_lookup) if self._route_lookup else None,
-        )
+    async def _switch(self, loaded: ActiveConfig) -> None:
+        """Switch to a different configuration, completely or not at all."""
+        if self._failed_switch is not None:
+            failed_config, failure = self._failed_switch
+            if failed_config == loaded.config:
+                failure.raiseException()  # retries would keep switching back and forth
+        if self._env.before_switch is not None:
+            await self._env.before_switch(loaded)
+        self._try_out(loaded)
+        before = self._reload.loaded
+        membership = self.parts.membership
+        with self._env.switching(loaded):
+            await membership.move(loaded.config)  # rebinds the gossip sockets, if necessary
+            try:
+                self.activate(loaded)
+            except Exception:
+                self._failed_switch = loaded.config, Failure()
+                await membership.move(before.config)
+                self.activate(before)
+                raise
 
-    def _make_membership(self, birth: int, boot: int, numbers: ClaimNumberSource) -> Membership:
-        """Construct the gossip layer. The database and the claim numbers follow its incarnation."""
-
-        def raised(incarnation: int) -> None:
-            self.journal.remember_incarnation(incarnation)
-            numbers.follow(incarnation)
-
-        return Membership(
-            self.config,
-            self.reactor,
-            self._rng,
-            self._seal,
-            birth=birth,
-            boot=boot,
-            raised=raised,
-            echo=self._echo,
-            is_local=self._has_address,
-        )
-
-    def _make_consensus(
-        self, boot: int, membership: Membership, log: MembershipLogger
-    ) -> ConsensusService | None:
-        if self._consensus_state is None:
-            return None
-        store, configurable = self._consensus_state
-        return ConsensusService(
-            self.config.id, boot, self.reactor, self._rng, store, membership, configurable, log.warn
-        )
-
-    def _exchange_summaries(
-        self, boot: int, membership: Membership, reconciler: Reconciler
-    ) -> SummaryFetcher:
-        """Answer requests for configuration summaries (R7), and return what fetches them."""
-        protocol = membership.protocol
-        view = reconciler.cluster_view
-        # Registers itself with the protocol, which keeps it alive.
-        SummarySender(self._config, protocol, reconciler.former_holders.blocked)
-        fetcher = SummaryFetcher(
-            self.reactor, protocol, membership.roster, view, boot, reconciler.reconsider
-        )
-        reconciler.mismatch.observers.append(fetcher.update)
-        return fetcher
-
-    def _is_removed(self) -> bool:
-        return self.parts.consensus is not None and self.parts.consensus.is_removed
+    def _try_out(self, loaded: ActiveConfig) -> Prober:
+        return self._equipment.try_out(loaded, has_provider=self.parts.addresses is not None)
 
     def _can_adopt(self) -> bool:
         """Return whether this run takes over the resources of the previous one (R9).
@@ -606,14 +435,16 @@ class Node(OrderedService):
     def _start_addresses(self) -> None:
         parts = self.parts
         anchors = self._ticket.anchors if self._ticket else {}
-        self._addresses.start(self.config, parts.reconciler, parts.membership, anchors, self._muted)
-        parts.addresses = self._addresses.service
+        self._assembly.addresses.start(
+            self.config, parts.reconciler, parts.membership, anchors, self._muted
+        )
+        parts.addresses = self._assembly.addresses.service
 
     def _switch_voter(self) -> None:
         config = self.config
         parts = self.parts
         parts.lease_server.voter.switch(config, config.ping_timeout, parts.hold_down.until)
-        self._transport.switch(config.max_packet - self._seal.overhead)
+        self._assembly.transport.switch(config.max_packet - self._assembly.seal.overhead)
 
     def _switch_systems(self) -> None:
         """Reconfigure addresses, leases and the reconciler together.
@@ -622,15 +453,15 @@ class Node(OrderedService):
         reconciler then calls this method again.
         """
         parts = self.parts
-        addresses = self._addresses
-        config, hooks = parts.reconciler.prepare(self.config, self._hooks)
+        addresses = self._assembly.addresses
+        config, hooks = parts.reconciler.prepare(self.config, self._equipment.hooks)
         parts.lease_client.switch(
-            config, guards_of(config, self._guard, addresses.prepare(config, hooks))
+            config, guards_of(config, self.guard, addresses.prepare(config, hooks))
         )
         parts.reconciler.switch(config, hooks, self._switch_systems)
         addresses.switched(config, parts.reconciler, parts.membership)
         parts.config = self.config
-        parts.guard = self._guard
+        parts.guard = self.guard
         parts.addresses = addresses.service
         self._supervisor.refresh()
 
@@ -638,8 +469,10 @@ class Node(OrderedService):
         """Tell the peers about the new configuration, and claim what a lost state may hide."""
         self.parts.membership.switched()
         consensus = self.parts.consensus
-        if may_hold_added_points(consensus, self._previous, knows_holdings=self.journal.clean):
-            self.parts.reconciler.claim_added(self._previous)
+        if may_hold_added_points(
+            consensus, self._equipment.previous, knows_holdings=self.journal.clean
+        ):
+            self.parts.reconciler.claim_added(self._equipment.previous)
 
     async def _leave(self) -> None:
         self.next_ticket = await self._exit.leave()
@@ -647,12 +480,18 @@ class Node(OrderedService):
     async def _kill_hooks(self) -> None:
         """Kill unfinished hooks, which would undo the work of the next run."""
         if not self.shutdown.left:
-            await self._runner.end_all()
+            await self._env.runner.end_all()
 
     def _maintain(self) -> None:
         self.journal.write_pending()  # retries failed writes
         if self.parts.reconciler.former_holders.review():
             self.parts.reconciler.reconsider()
-        self._alarms.publish()
-        self._incidents.review()
+        self.parts.alarms.publish()
+        self.parts.incidents.review()
         self.parts.health.report_overdue()
+
+
+def _acceptor_store(env: NodeEnvironment, stored: AcceptorState) -> AcceptorStore:
+    keep = env.history.keep if env.history else lambda number, document: None
+    save = partial(env.disk.save, name=AGREEMENT)
+    return AcceptorStore(stored, save, env.sync, env.reactor.seconds, keep, env.reactor)

@@ -22,7 +22,8 @@ from flip.cluster.consensus.revision import Revision
 from flip.cluster.wire.seal import stretch
 from flip.config import Config, Problem
 from flip.errors import ConfigError
-from flip.node.assembly import NodeEnvironment, ReconfigurableNode
+from flip.node.environment import NodeEnvironment
+from flip.node.node import Node
 from flip.process.programs.call import HookCall, HookResult
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.guard import simulated_guard
@@ -37,7 +38,7 @@ from flip.simulation.reactor import VirtualReactor
 from flip.simulation.services import SimulatedCrashSource
 
 
-class SimulatedNode(ReconfigurableNode):
+class SimulatedNode(Node):
     """The node in one run of a machine's daemon. It joins the consensus if the machine has a file.
 
     :param run: the run number, which distinguishes this run from others on the same machine.

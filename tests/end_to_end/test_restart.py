@@ -73,7 +73,9 @@ class RestartTests(DaemonTestCase):
         assert_that(nodes.status("flip1"), has_entries(boot=self.before["boot"], status="active"))
 
     def test_restart_needs_a_working_fallback(self):
-        nodes = self.begin("True", "import flip.node.node; flip.node.node.Reconciler.start = None")
+        nodes = self.begin(
+            "True", "import flip.node.assembly; flip.node.assembly.Reconciler.start = None"
+        )
         control = nodes.workspace.control("flip1")
         error = self.assertRaises(RequestRefused, request, control, "restart", timeout=60)
         assert_that(str(error), contains_string("TypeError"))

@@ -33,111 +33,58 @@ ORDER = (
 # The flip packages that each layer may import, besides itself. BASE lies below all layers.
 BASE = {"flip", "flip.base", "flip.errors"}
 CLUSTER = {
-    "flip.cluster.candidates",
-    "flip.config",
-    "flip.cluster.wire",
     "flip.allocation",
+    "flip.cluster.candidates",
     "flip.cluster.membership",
+    "flip.cluster.wire",
+    "flip.config",
 }
 HOST = {
+    "flip.cluster.journal",
     "flip.kernel",
     "flip.process",
     "flip.process.programs",
-    "flip.cluster.journal",
     "flip.units",
 }
-CONSENSUS = {"flip.cluster.consensus"}
-OWNERSHIP = {
-    "flip.guard",
-    "flip.cluster.leases",
-    "flip.reconciler",
-    "flip.reconciler.checks",
-    "flip.addresses",
-}
+LEASES = {"flip.cluster.leases", "flip.guard"}
+OWNERSHIP = LEASES | {"flip.addresses", "flip.reconciler", "flip.reconciler.checks"}
+CORE = CLUSTER | HOST | OWNERSHIP | {"flip.cluster.consensus"}
+REPORTING = {"flip.control", "flip.monitoring", "flip.monitoring.alerts"}
+NODE = {"flip.node", "flip.node.reconfiguration"}
 LAYERS: dict[str, set[str]] = {
     "flip": set(),
     "flip.base": set(),
-    "flip.cluster": set(),
-    "flip.migration": set(),
-    "flip.node": set(),
     "flip.errors": set(),
     "flip.config": set(),
-    "flip.cluster.wire": {"flip.config"},
     "flip.allocation": {"flip.config"},
-    "flip.cluster.candidates": {"flip.allocation", "flip.cluster.wire"},
-    "flip.cluster.membership": {"flip.config", "flip.process", "flip.cluster.wire"},
-    "flip.migration.importer": {"flip.config"},
     "flip.kernel": set(),
     "flip.hooks": {"flip.kernel"},
-    "flip.units": {"flip.config", "flip.hooks"},
     "flip.process": set(),
     "flip.process.programs": {"flip.config"},
-    "flip.cluster.journal": {"flip.cluster.wire"},
+    "flip.units": {"flip.config", "flip.hooks"},
     "flip.guard": {"flip.config", "flip.kernel", "flip.process", "flip.process.programs"},
+    "flip.cluster": set(),
+    "flip.cluster.wire": {"flip.config"},
+    "flip.cluster.candidates": {"flip.allocation", "flip.cluster.wire"},
+    "flip.cluster.membership": {"flip.config", "flip.process", "flip.cluster.wire"},
+    "flip.cluster.journal": {"flip.cluster.wire"},
     "flip.cluster.leases": CLUSTER | HOST | {"flip.guard"},
-    "flip.reconciler": CLUSTER | HOST | {"flip.cluster.leases", "flip.guard"},
+    "flip.cluster.consensus": CLUSTER | HOST | LEASES,
+    "flip.reconciler": CLUSTER | HOST | LEASES,
     "flip.reconciler.checks": CLUSTER | HOST | {"flip.reconciler"},
-    "flip.addresses": CLUSTER | HOST | {"flip.cluster.leases", "flip.guard", "flip.reconciler"},
-    "flip.cluster.consensus": CLUSTER | HOST | {"flip.cluster.leases", "flip.guard"},
-    "flip.monitoring": CLUSTER | HOST | OWNERSHIP | CONSENSUS,
+    "flip.addresses": CLUSTER | HOST | LEASES | {"flip.reconciler"},
+    "flip.monitoring": CORE,
     "flip.monitoring.alerts": CLUSTER | HOST | OWNERSHIP | {"flip.monitoring"},
-    "flip.control": CLUSTER | HOST | OWNERSHIP | CONSENSUS | {"flip.monitoring"},
-    "flip.control.web": CLUSTER
-    | HOST
-    | OWNERSHIP
-    | CONSENSUS
-    | {"flip.control", "flip.monitoring"},
-    "flip.node.node_exit": HOST | OWNERSHIP | {"flip.monitoring"},
-    "flip.node.node": CLUSTER
-    | HOST
-    | OWNERSHIP
-    | CONSENSUS
-    | {"flip.monitoring.alerts", "flip.monitoring", "flip.node.node_exit"},
-    "flip.node.reconfiguration": CLUSTER
-    | HOST
-    | OWNERSHIP
-    | CONSENSUS
-    | {"flip.control", "flip.monitoring"},
-    "flip.node.assembly": CLUSTER
-    | HOST
-    | OWNERSHIP
-    | CONSENSUS
-    | {"flip.monitoring.alerts", "flip.node.node", "flip.node.reconfiguration"},
-    "flip.node.daemon": CLUSTER
-    | HOST
-    | OWNERSHIP
-    | CONSENSUS
-    | {"flip.monitoring.alerts", "flip.node.assembly", "flip.control", "flip.monitoring"}
-    | {"flip.node.reconfiguration", "flip.control.web"},
-    "flip.tap": {"flip.node.daemon", "flip.node.reconfiguration"}
-    | CLUSTER
-    | HOST
-    | OWNERSHIP
-    | CONSENSUS,
-    "flip.startup_check": {
-        "flip.failed_start",
-        "flip.process",
-        "flip.node.reconfiguration",
-        "flip.tap",
-    },
-    "flip.node.service_check": CLUSTER
-    | HOST
-    | OWNERSHIP
-    | CONSENSUS
-    | {"flip.node.reconfiguration", "flip.control.web"},
-    "flip.failed_start": CLUSTER | HOST | OWNERSHIP | {"flip.node.node"},
-    "flip.simulation": CLUSTER
-    | HOST
-    | OWNERSHIP
-    | CONSENSUS
-    | {
-        "flip.node.assembly",
-        "flip.control",
-        "flip.monitoring",
-        "flip.node.node",
-        "flip.node.reconfiguration",
-    }
-    | {"flip.monitoring.alerts", "flip.hooks"},
+    "flip.control": CORE | {"flip.monitoring"},
+    "flip.control.web": CORE | {"flip.control", "flip.monitoring"},
+    "flip.node.reconfiguration": CORE | {"flip.control", "flip.monitoring"},
+    "flip.node": CORE | REPORTING | {"flip.control.web", "flip.node.reconfiguration"},
+    "flip.tap": CORE | NODE,
+    "flip.failed_start": CORE | {"flip.node"},
+    "flip.startup_check": NODE | {"flip.failed_start", "flip.process", "flip.tap"},
+    "flip.simulation": CORE | REPORTING | NODE | {"flip.hooks"},
+    "flip.migration": set(),
+    "flip.migration.importer": {"flip.config"},
 }
 ABOVE_ALL = {"flip.cli", "flip.migration.cutover", "flip.cli.demo"}  # may import anything
 

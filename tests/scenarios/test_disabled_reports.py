@@ -24,7 +24,7 @@ from flip.monitoring.movement import handovers
 from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import status
 from flip.monitoring.reports.systemd_reporter import StartupProgress, status_line
-from flip.node.assembly import ReconfigurableNode
+from flip.node.node import Node
 from flip.reconciler.checks import check
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
@@ -143,12 +143,12 @@ class QuietDisablingTests(DisabledReportCase):
         assert_that(self.moves("n2"), equal_to(CYCLE))
 
     def test_news_of_the_stop_and_start_overtakes_the_change(self):
-        switch = ReconfigurableNode._switch
+        switch = Node._switch
 
-        async def late(assembly, loaded):
+        async def late(node, loaded):
             if loaded.config.id == "n2" and self.step == "toggle":
                 await deferLater(self.node("n2").parts.clock, 1.5)
-            await switch(assembly, loaded)
+            await switch(node, loaded)
 
         def found():
             self.apply(self.file | {"ping_timeout": 1600})
@@ -157,7 +157,7 @@ class QuietDisablingTests(DisabledReportCase):
             for disabled in (True, False):
                 self.change(disabled=disabled, then=5)
 
-        self.patch(ReconfigurableNode, "_switch", late)
+        self.patch(Node, "_switch", late)
         for file in (REPLICAS, FILES["hooks"]):
             self.perform(file, self.start_together, found, toggle)
         assert_that(self.moves("n2"), equal_to(CYCLE))

@@ -16,7 +16,6 @@ from unittest.mock import patch
 
 import flip.cluster.membership.probe
 import flip.cluster.membership.roster
-import flip.node.node
 import flip.reconciler.candidacy.damping
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import Held

@@ -37,7 +37,6 @@ def _faults(node: NodeParts, name: str, cutoff: float) -> Iterator[str]:
         is_overdue = results.ignored_since is not None and results.ignored_since <= cutoff
         if is_overdue and check.pausable and not check.penalty:  # its settings may have changed
             yield f"its {check.title} fails"
-    if node.units is not None:
-        for unit, since in node.units.stopped_since(name).items():
-            if since <= cutoff:
-                yield f"{unit} is stopped"
+    for unit, since in node.units.stopped_since(name).items():
+        if since <= cutoff:
+            yield f"{unit} is stopped"

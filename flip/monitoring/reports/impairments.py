@@ -53,7 +53,7 @@ def impairments(node: NodeParts) -> Impairments:
         defects=defects,
         paused=bool(node.reconciler.pauses),
         indirect=indirect,
-        no_voters=node.voter_watch.lacking if node.voter_watch else frozenset(),
+        no_voters=node.voter_watch.lacking,
     )
 
 
@@ -99,7 +99,7 @@ def _defects(node: NodeParts) -> Defects:
         missing=frozenset(missing),
         failing=frozenset(failing),
         leftover=frozenset(leftover),
-        stray_units=frozenset(() if node.units is None else node.units.stray_points()),
+        stray_units=frozenset(node.units.stray_points()),
         blocked=frozenset(_blocked(node)),
         unconfirmed=frozenset(starts),
         overdue=frozenset(point for point, start in starts.items() if start.overdue),
@@ -144,8 +144,7 @@ class ImpairmentReporter:
         """Publish the impairments, and keep them up to date."""
         self._node.membership.roster.subscribe(self._changed)
         self._node.reconciler.pauses.on_change(self.soon)
-        if self._node.voter_watch is not None:
-            self._node.voter_watch.lacking_changed = self._run_if_started
+        self._node.voter_watch.lacking_changed = self._run_if_started
         self.run()
 
     def run(self) -> None:

@@ -103,8 +103,7 @@ def voting(node: NodeParts) -> Voting:
 
 def unreachable_voters(node: NodeParts, system: str) -> dict[str, float]:
     """Return the voters that have ignored requests or polls for a lease, each with the seconds."""
-    polled = node.voter_watch.unreachable(system) if node.voter_watch else {}
-    return polled | node.lease_client.unreachable(system)
+    return node.voter_watch.unreachable(system) | node.lease_client.unreachable(system)
 
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:

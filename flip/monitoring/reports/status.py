@@ -88,7 +88,7 @@ def status(node: NodeParts, cache: VerdictCache | None = None) -> NodeStatus:
         "drained": reconciler.failback.drains.node,
         "version": flip.__version__,
         "status": Status(record.status).name.lower(),
-        "awaited": node.shutdown.awaited if node.shutdown else [],
+        "awaited": node.shutdown.awaited,
         "in_touch": membership.has_quorum,
         "settled": membership.ready,
         "quorum": config.quorum,
@@ -449,7 +449,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
             if point.members != (point.id,)
         },
         "units": list(reconciler.system.units),
-        "stopped_units": [] if node.units is None else node.units.stopped(name),
+        "stopped_units": node.units.stopped(name),
         "wanted": [datum for datum in points if datum in wanted],
         "held": [datum for datum in points if datum in held],
         "failed": _relapses(reconciler) | reconciler.failures(),

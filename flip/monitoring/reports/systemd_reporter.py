@@ -73,9 +73,8 @@ class SystemdReporter:
 
     def _report_stop(self, restarting: bool) -> None:
         self._schedule(INTERVAL, self._report_stop, restarting)
-        shutdown = self._parts.shutdown
         status = "Restarting" if restarting else "Stopping"
-        awaited = shutdown.awaited if shutdown else []
+        awaited = self._parts.shutdown.awaited
         if awaited:
             status += f": waiting for {'; '.join(awaited)}"
         elif not restarting:

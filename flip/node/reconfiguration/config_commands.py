@@ -55,7 +55,7 @@ from flip.config.changes.rules import changes, obstacles, own_obstacles
 from flip.config.locations import ValidationIssue
 from flip.config.values import ManualFailback
 from flip.errors import BadRequest, CannotAgree, ConfigError, LeasesPending, StopInProgress
-from flip.monitoring.parts import NodeParts, RunningNode
+from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.lease_status import awaited_voters
 from flip.node.reconfiguration import effects
 from flip.node.reconfiguration.peer_files import vouches_for
@@ -114,18 +114,18 @@ class ConfigCommands:
 
     def __init__(
         self,
-        running: RunningNode,
+        parts: NodeParts,
         reloader: Reload,
         former_keys: Callable[[], Deferred[list[str]]] = lambda: succeed([]),
     ) -> None:
-        self._node = running
+        self._parts = parts
         self._reloader = reloader
         self._former_keys = former_keys
 
     @property
     def consensus(self) -> ConsensusService:
         """The node's part in the consensus."""
-        consensus = self._node.parts.consensus
+        consensus = self._parts.consensus
         if consensus is None:
             raise CannotAgree("This node does not take part in the consensus.")
         return consensus
@@ -239,7 +239,7 @@ class ConfigCommands:
         """Return why a file has to wait for the stop of a fenced resource (E15), if it has to."""
         if not current.fences or self.consensus.majority_lost:
             return None
-        membership = self._node.parts.membership
+        membership = self._parts.membership
         confirmed_down = {*membership.roster.confirmed}
         in_thread = self._reloader.in_thread
         wanted = await in_thread(with_file, current, encode(current), file)
@@ -251,7 +251,7 @@ class ConfigCommands:
     def predecessor(self) -> Revision:
         """Return the base of the next change; before the first revision, what that would be."""
         consensus = self.consensus
-        config = self._node.parts.config
+        config = self._parts.config
         if not consensus.number:
             return first(consensus.shared, dict.fromkeys(config.servers, ""))
         revision = decode(consensus.predecessor)
@@ -294,7 +294,7 @@ class ConfigCommands:
             return False
         if unservable or forecast is None:
             return False
-        record = self._node.parts.membership.own.record
+        record = self._parts.membership.own.record
         for name, outlook in forecast.outlooks.items():
             was_able = eligibility_state(record, name) < EligibilityState.FAILING
             fails_anew = was_able and outlook.state >= EligibilityState.FAILING
@@ -304,7 +304,7 @@ class ConfigCommands:
 
     async def _vouching(self, file: Values, answers: Container[str]) -> list[str]:
         """Before the first revision, return the silent peers that run or have approved a file."""
-        parts = self._node.parts
+        parts = self._parts
         reloader = self._reloader
         roster = parts.membership.roster
         silent = [id for id in roster.others if roster.present(id) and id not in answers]
@@ -332,7 +332,7 @@ class ConfigCommands:
         :raises CannotAgree: it has a revoked key, or would enable a system that has a stray unit.
         """
         consensus = self.consensus
-        parts = self._node.parts
+        parts = self._parts
         in_thread = self._reloader.in_thread
         now = with_revoked(now or self.predecessor(), await self._former_keys())
         wanted = await in_thread(_successor, now, encode(now), file, move, failback)
@@ -393,7 +393,7 @@ class ConfigCommands:
         from flip.node.reconfiguration.disabled_review import start_refusals, unasked_switches
 
         before = await self._reloader.view(now)  # this node may not have activated it
-        roster = self._node.parts.membership.roster
+        roster = self._parts.membership.roster
         unasked = () if sets_flag else unasked_switches(before, final, now, file)
         return [*unasked, *await start_refusals(self.consensus, roster, before, final)]
 
@@ -460,10 +460,10 @@ class ConfigCommands:
         try:
             return await self._plan(scenarios)
         except CannotAgree as error:  # its summary is about a change, and a plan makes none
-            return {"id": self._node.parts.config.id, "obstacle": error.details}
+            return {"id": self._parts.config.id, "obstacle": error.details}
 
     async def _plan(self, scenarios: list[list[str]]) -> Answer:
-        parts = self._node.parts
+        parts = self._parts
         in_thread = self._reloader.in_thread
         require_ready(parts)
         now = self.predecessor()
@@ -514,14 +514,14 @@ class ConfigCommands:
 
     async def _await_rotation(self) -> None:
         """Wait up to `KEY_WAIT` seconds for all present nodes to encrypt with the newest key."""
-        clock = self._node.parts.clock
+        clock = self._parts.clock
         deadline = clock.seconds() + KEY_WAIT
         while self._is_rotating() and clock.seconds() < deadline:
             await deferLater(clock, KEY_POLL)
 
     async def _require_delivery(self, revision: Revision) -> None:
         """Refuse a revision that a running node may miss."""
-        parts = self._node.parts
+        parts = self._parts
         answers = await _survey(parts, self.consensus, revision)
         running = responsive_peers(parts, revision.wanted)
         if reasons := [*effects.stragglers(running, answers, len(revision.members))]:
@@ -546,7 +546,7 @@ class ConfigCommands:
         Revision 0 means that each node runs its own file.
         """
         consensus = self.consensus
-        config = self._node.parts.config
+        config = self._parts.config
         revision = consensus.revision
         file = consensus.shared if revision is None else revision.file
         return {

@@ -16,7 +16,7 @@ from flip.cluster.consensus.revision import Values
 from flip.config.changes.disabled import flags_of, with_flags
 from flip.config.locations import not_a_system, shown, suggestion
 from flip.errors import BadRequest, CannotAgree, ConfigError
-from flip.monitoring.parts import RunningNode
+from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration.config_commands import Answer, ConfigCommands
 from flip.node.reconfiguration.disable_progress import judge_start, judge_stop
 from flip.node.reconfiguration.disabled_review import ask_activity
@@ -26,8 +26,8 @@ from flip.node.reconfiguration.move_command import FAILED, MOVING
 class DisableCommand:
     """Answers the requests of both commands, which name the `system` and its wanted `disabled`."""
 
-    def __init__(self, node: RunningNode, changes: ConfigCommands) -> None:
-        self._node = node
+    def __init__(self, parts: NodeParts, changes: ConfigCommands) -> None:
+        self._parts = parts
         self._changes = changes
 
     def commit(self, request: Mapping[str, Any]) -> Deferred[Answer]:
@@ -70,7 +70,7 @@ class DisableCommand:
         return Deferred.fromCoroutine(self._progress(name, disabled, revision, waited))
 
     async def _progress(self, name: str, disabled: bool, revision: int, waited: float) -> Answer:
-        parts = self._node.parts
+        parts = self._parts
         consensus = self._changes.consensus
         # This comes first, because the answers may bring a later revision.
         answers = await ask_activity(consensus, parts.membership.roster, [name]) if disabled else {}

@@ -60,7 +60,7 @@ from flip.errors import (
     ReplacedFile,
     StopInProgress,
 )
-from flip.monitoring.parts import RunningNode
+from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration.config_commands import ConfigCommands
 from flip.node.reconfiguration.edits import RESOLVE, Comparison, FileEdits, compare
 from flip.node.reconfiguration.peer_files import not_restarted
@@ -87,12 +87,12 @@ class FileWatch:
 
     def __init__(
         self,
-        running: RunningNode,
+        parts: NodeParts,
         reloader: Reload,
         config_commands: ConfigCommands,
         clock: IReactorTime,
     ) -> None:
-        self._node = running
+        self._parts = parts
         self._reloader = reloader
         self._config_commands = config_commands
         self._edits = FileEdits(reloader, config_commands)
@@ -117,7 +117,7 @@ class FileWatch:
 
     def start(self) -> None:
         """Compare the file that the node started with against the base, and start watching."""
-        if self._node.parts.consensus is None:
+        if self._parts.consensus is None:
             return
         self._reloader.start()
         loaded = self._reloader.loaded
@@ -168,7 +168,7 @@ class FileWatch:
         return self._lock.run(self._reload)
 
     async def _reload(self) -> list[str]:
-        if self._node.parts.consensus is None:
+        if self._parts.consensus is None:
             return await self._reloader.reload()
         before = self._reloader.fingerprint
         try:
@@ -181,7 +181,7 @@ class FileWatch:
         applied_locally = not self._consensus.number and self._reloader.fingerprint != before
         if applied_locally:
             self._replaced = before
-            self._unreloaded = [*self._node.parts.membership.roster.others]
+            self._unreloaded = [*self._parts.membership.roster.others]
         self._settle()
         self._schedule(0)
         if self._consensus.number:
@@ -273,7 +273,7 @@ class FileWatch:
         code = AlarmCode.KEY_OUTDATED
         if alarm:
             alarm = f"{LOCKED_OUT}: {alarm}"
-        self._node.parts.alarms.set(code, alarm)
+        self._parts.alarms.set(code, alarm)
         if note:
             note = f"{LOCKED_OUT}: {note}. {code.remedy}"
         if note and note != self._consensus.key_note:
@@ -285,7 +285,7 @@ class FileWatch:
         consensus = self._consensus
         loaded = self._reloader.loaded
         # `_compare_with_peers` may have raised it before the first revision.
-        self._node.parts.alarms.set(AlarmCode.CONFIG_MISMATCH, None, subject="file")
+        self._parts.alarms.set(AlarmCode.CONFIG_MISMATCH, None, subject="file")
         await self._accept_invitation(loaded)
         file = await self._reloader.read()
         self._check_key(file)
@@ -315,7 +315,7 @@ class FileWatch:
     def _report_replaced(self, changes: list[str]) -> None:
         message = f"{self._reloader.host.path} {UNDOES_SAVE} ({few(changes, LISTED)})"
         action = RESOLVE.removesuffix(".")
-        self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message, action=action)
+        self._parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message, action=action)
 
     async def _advance_base(self, file: Values, loaded_file: Values) -> None:
         """Make a file the base, because the cluster has committed all of its edits.
@@ -328,7 +328,7 @@ class FileWatch:
         await consensus.accept(shared(file), reloaded=consensus.state.reloaded or last_loaded)
 
     def _knows_latest_revision(self) -> bool:
-        return self._node.parts.membership.ready and self._consensus.acceptor_set.is_latest()
+        return self._parts.membership.ready and self._consensus.acceptor_set.is_latest()
 
     async def _accept_invitation(self, loaded: ActiveConfig) -> None:
         """Make the file of an invitation the base, because it has no edits."""
@@ -357,7 +357,7 @@ class FileWatch:
                 f"this node now uses {config.me.ip}, but cannot start without {written}, by which"
                 f" it finds its ID in {self._reloader.host.path}"
             )
-        self._node.parts.alarms.set(AlarmCode.SERVER_ADDRESS_OUTDATED, message)
+        self._parts.alarms.set(AlarmCode.SERVER_ADDRESS_OUTDATED, message)
         return message is not None
 
     async def _compare(self, file: Values) -> Comparison:
@@ -391,7 +391,7 @@ class FileWatch:
         stale = [id for id, answer in answers.items() if answer.running == self._replaced]
         self._unreloaded = [id for id in self._unreloaded if id in stale or id not in answers]
         message = f"{few(stale)} still runs the previous file" if stale else None
-        self._node.parts.alarms.set(AlarmCode.CONFIG_MISMATCH, message, subject="file")
+        self._parts.alarms.set(AlarmCode.CONFIG_MISMATCH, message, subject="file")
 
     async def _resolve_restart(self) -> None:
         """Apply the startup file, unless a peer that lacks it still runs the previous one.
@@ -400,7 +400,7 @@ class FileWatch:
         is applied to this node only.
         """
         reloader = self._reloader
-        roster = self._node.parts.membership.roster
+        roster = self._parts.membership.roster
         peers = roster.others
         present = [*filter(self._consensus.acceptor_set.present, peers)]
         # No poll is needed if gossip already shows a peer to wait for.
@@ -432,7 +432,7 @@ class FileWatch:
     def _not_restarted(self) -> list[str]:
         """Return the peers that, according to gossip, have yet to restart with the pending file."""
         reloader = self._reloader
-        return not_restarted(self._node.parts.membership, reloader.fingerprint, reloader.pending)
+        return not_restarted(self._parts.membership, reloader.fingerprint, reloader.pending)
 
     def _publish(self) -> None:
         """Gossip this node's files until it runs a revision."""
@@ -440,17 +440,17 @@ class FileWatch:
         files = b""
         if not reloader.loaded.config.revision:
             files = encode_files(FileReport(reloader.fingerprint, reloader.pending, self._approved))
-        self._node.parts.membership.own.amend(files=files)
+        self._parts.membership.own.amend(files=files)
 
     def _is_due(self) -> bool:
         """Return whether the startup file is pending, and may be tried now."""
-        now = self._node.parts.clock.seconds()
+        now = self._parts.clock.seconds()
         return bool(self._reloader.pending) and now >= self._retry_at
 
     async def _all_restarted(self, file: Values) -> bool:
         """Return whether all members that the file keeps were restarted with this file."""
         consensus = self._consensus
-        parts = self._node.parts
+        parts = self._parts
         revision = consensus.revision
         if revision is None or not parts.membership.ready:
             return False
@@ -477,7 +477,7 @@ class FileWatch:
             in_effect = committed or await self._apply_locally(file)
         except FlipError as error:
             self._note_failure(error)
-            self._retry_at = self._node.parts.clock.seconds() + RETRY
+            self._retry_at = self._parts.clock.seconds() + RETRY
             return
         if in_effect:
             self._settle()
@@ -499,7 +499,7 @@ class FileWatch:
 
     async def _apply_locally(self, file: Values) -> bool:
         """Activate the startup file on this node alone; return whether it is now the base."""
-        parts = self._node.parts
+        parts = self._parts
         may_serve = parts.membership.has_quorum or parts.reconciler.ownership.held
         if may_serve:  # otherwise the file can cause no outage here
             await self._edits.review_local(file)
@@ -516,7 +516,7 @@ class FileWatch:
         self._remedy = None
         self._reloader.pending = ""
         self._publish()
-        self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, None)
+        self._parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, None)
 
     def _note_failure(self, error: FlipError) -> None:
         """Remember an error for the alarm. Only the caller knows whether it will try again."""
@@ -532,7 +532,7 @@ class FileWatch:
     def _alarm(self, condition: str) -> None:
         reason = f". Last attempt: {self._last_failure}" if self._last_failure else ""
         message = f"{self._reloader.host.path} {condition}{reason}"
-        self._node.parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message, action=self._remedy)
+        self._parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message, action=self._remedy)
 
     def _note(self, behind: list[str]) -> None:
         """Set the status note that lists how the file is behind the cluster, or clear it."""

@@ -298,9 +298,9 @@ class _Exclusions:
             return system.guarded
         if cause is ExclusionCause.RESTARTING:
             return exclusion.system == system.name
-        if cause is ExclusionCause.NO_VOTERS and (watch := self._parts.voter_watch):
+        if cause is ExclusionCause.NO_VOTERS:
             inherited = exclusion.system in self._origins[system.name]
-            return inherited and watch.outlasts(exclusion.system, system)
+            return inherited and self._parts.voter_watch.outlasts(exclusion.system, system)
         if cause in (ExclusionCause.ALIVE_FAILED, ExclusionCause.VANISHING):
             # A quarantine is inherited, unless the change may have repaired its cause.
             quarantine = self._reconciler.systems[exclusion.system].quarantine

@@ -31,7 +31,7 @@ from flip.config.locations import shown, suggestion
 from flip.config.values import ManualFailback
 from flip.errors import BadRequest, CannotMove
 from flip.monitoring.assessment.failed_stops import stop_remedy
-from flip.monitoring.parts import NodeParts, RunningNode
+from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import step_allowance
 from flip.monitoring.progress.handover_progress import (
     HandoverProgress,
@@ -81,9 +81,9 @@ class MoveCommand:
     """
 
     def __init__(
-        self, node: RunningNode, changes: ConfigCommands, in_thread: Callable[..., Deferred[Any]]
+        self, parts: NodeParts, changes: ConfigCommands, in_thread: Callable[..., Deferred[Any]]
     ) -> None:
-        self._node = node
+        self._parts = parts
         self._changes = changes
         self._in_thread = in_thread
 
@@ -109,9 +109,9 @@ class MoveCommand:
             if target in current.wanted and target not in current.members:
                 raise CannotMove(f"{target} has not joined yet. Start flip there first.")
             eligible = self._candidates(selection, target)
-            failback = _failback(self._node.parts, selection.system, target)
+            failback = _failback(self._parts, selection.system, target)
             move = await self._in_thread(
-                edit, self._node.parts.config, current, selection, target, eligible
+                edit, self._parts.config, current, selection, target, eligible
             )
             answer = await self._changes.submit(
                 lambda _, file=move.file: file,  # type: ignore[misc]
@@ -123,7 +123,7 @@ class MoveCommand:
             )
             if answer["outcome"] != OVERTAKEN:
                 break
-        roles = self._node.parts.reconciler.roles
+        roles = self._parts.reconciler.roles
         # With a role check, the placement follows the primary, so the move must appoint it (R11).
         if selection.system in roles.states and answer["outcome"] in (*COMMITTED, NOT_ASKED):
             answer["doubts"] = [
@@ -138,7 +138,7 @@ class MoveCommand:
 
     def _candidates(self, selection: Selection, target: str) -> frozenset[str]:
         """Return the nodes among which the data points are placed, if `target` can serve."""
-        parts = self._node.parts
+        parts = self._parts
         if parts.config.revision != self._changes.consensus.number:
             raise CannotMove("This node does not run the latest revision; use a different node.")
         if not parts.membership.ready:
@@ -162,18 +162,18 @@ class MoveCommand:
         :param eligible: the candidates for which the edit was computed, as was `failback`.
         """
         eligible_now = self._candidates(selection, target)
-        failback_now = _failback(self._node.parts, selection.system, target)
+        failback_now = _failback(self._parts, selection.system, target)
         if eligible_now != eligible or failback_now != failback:
             raise CannotMove("The eligible nodes have just changed; run the command again.")
         if review["refusals"]:
             raise CannotMove("\n  ".join(("The change is unsafe:", *review["refusals"])))
-        if self._node.parts.config.systems[selection.system].role_check:
+        if self._parts.config.systems[selection.system].role_check:
             return  # the appointment moves it, which is not part of the reviewed change
         if selection.system in review["uncertain"]:
             return  # for example, the target has failed before, and may have been repaired
         moves = (move for move in review["moves"] if move["system"] == selection.system)
         arriving = {move["datum"] for move in moves if move["target"] == target}
-        claims = _claims(self._node.parts, selection, target)
+        claims = _claims(self._parts, selection, target)
         if missing := [id for id in selection.data if id not in arriving and id not in claims]:
             raise CannotMove(
                 f"{target} predicts that it cannot acquire {few(missing)}. Run 'flip check' and"
@@ -195,7 +195,7 @@ class MoveCommand:
         if not isinstance(waited := request.get("waited", 0), int | float):
             raise BadRequest(f"waited must be a number, not {waited!r}.")
         selection = Selection(_text(request, "system"), tuple(data))
-        node = self._node.parts
+        node = self._parts
         target = _text(request, "target")
         # Without `waited`, a response of any age counts.
         since = node.clock.seconds() - waited if "waited" in request else -math.inf
@@ -213,7 +213,7 @@ class MoveCommand:
 
     async def _unless_strays(self, served: Answer, selection: Selection, target: str) -> Answer:
         """Return the progress of a move whose target serves; a failure if it is not alone."""
-        strays = await find_strays(self._node.parts, self._changes.consensus, selection, target)
+        strays = await find_strays(self._parts, self._changes.consensus, selection, target)
         if strays.units:
             return served | {"state": FAILED, "text": strays.describe(), "strays": strays.units}
         return served | {"text": served["text"] + strays.caveat}

@@ -64,7 +64,7 @@ from flip.config.changes.rules import (
 from flip.config.locations import ValidationIssue
 from flip.config.parsing.document import Document
 from flip.errors import ConfigError, FlipError
-from flip.monitoring.parts import NodeParts, RunningNode
+from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration.forecast import foresee
 from flip.node.reconfiguration.inspection import (
     blocked_replacement,
@@ -91,6 +91,7 @@ class Reload:
     An unexpected error makes a configuration unusable: it is raised as a `ConfigError`.
 
     :ivar in_thread: runs a function in a thread.
+    :param parts: returns the node's parts, which include the consensus that calls this object.
     :param switch: activates a configuration, or raises and changes nothing.
     :param prober: makes the health checks of a configuration that is under review.
     :ivar pending: the fingerprint of the file with which the node has started, while its edits are
@@ -100,7 +101,7 @@ class Reload:
     def __init__(
         self,
         loaded: ActiveConfig,
-        running: RunningNode,
+        parts: Callable[[], NodeParts],
         in_thread: Callable[..., Deferred[Any]],
         switch: Callable[[ActiveConfig], Awaitable[None]],
         host: HostAccess | None = None,
@@ -110,7 +111,7 @@ class Reload:
         self.in_thread = in_thread
         self.host = host or LocalHost(str(loaded.config.path))
         self.pending = ""
-        self._node = running
+        self._find_parts = parts
         self._switch = switch
         self._prober = prober
         self._valid: Document | None = None  # the last one that `read` has validated
@@ -136,8 +137,8 @@ class Reload:
 
     def start(self) -> None:
         """Tell the reconciler under which configuration its outdated resources were acquired."""
-        reconciler = self._node.parts.reconciler
-        consensus = self._node.parts.consensus
+        reconciler = self._parts.reconciler
+        consensus = self._parts.consensus
         if consensus is not None and reconciler.holds_outdated:
             # This run has not seen the configuration under which those resources were acquired.
             # It is the last revision with a different file, or else the base of the next reload.
@@ -187,12 +188,12 @@ class Reload:
             if barrier.since <= active and barrier.system not in unreleased
         )
         answer = replace(answer, released=0 if unreleased else active, cleared=cleared)
-        answer = replace(answer, features=self._node.parts.membership.own.record.features)
+        answer = replace(answer, features=self._parts.membership.own.record.features)
         return replace(answer, running=self.fingerprint, pending=self.pending)
 
     def _unreleased_systems(self, barriers: Iterable[Barrier]) -> set[str]:
         """Return where this node may hold or grant something under an earlier configuration."""
-        parts = self._node.parts
+        parts = self._parts
         now = parts.clock.seconds()
         voter = parts.lease_server.voter
         # As a voter, it renews the outgoing claims until they are released.
@@ -231,7 +232,7 @@ class Reload:
                 reasons += map(Objection.of, await self._unsafe_fences(after))
                 reasons += map(Objection.of, self._longer_leases(after))
                 unrenewable = unrenewable_leases(
-                    self.loaded.config, after, revision.wanted, self._node.parts
+                    self.loaded.config, after, revision.wanted, self._parts
                 )
                 reasons += map(Objection.of, unrenewable)
         except ConfigError as error:
@@ -254,13 +255,13 @@ class Reload:
         loaded = await self.load(revision)
         with self._errors.converted():
             prober = None if self._prober is None else self._prober(loaded)
-            return await foresee(self._node.parts, self.host, self.in_thread, loaded, prober)
+            return await foresee(self._parts, self.host, self.in_thread, loaded, prober)
 
     async def activity(self, systems: tuple[str, ...]) -> dict[str, SystemActivity]:
         """Return what this host runs of each of some systems."""
         from flip.node.reconfiguration.activity import local_activity  # most runs never need it
 
-        return await local_activity(self._node.parts, self.host, self.in_thread, systems)
+        return await local_activity(self._parts, self.host, self.in_thread, systems)
 
     async def timely(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why the voters or resources of exclusive systems cannot change yet."""
@@ -273,7 +274,7 @@ class Reload:
 
     def retire(self, *, retired: bool) -> None:
         """Release all resources and acquire no more, or resume normal operation."""
-        reconciler = self._node.parts.reconciler
+        reconciler = self._parts.reconciler
         if retired:
             reconciler.release_all()
         else:
@@ -281,7 +282,7 @@ class Reload:
 
     def reannounce(self) -> None:
         """Re-announce all resources that the node holds."""
-        self._node.parts.reconciler.reannounce()
+        self._parts.reconciler.reannounce()
 
     def read(self) -> Deferred[Values]:
         """Read and validate the file; the programs that it names need not exist.
@@ -338,6 +339,10 @@ class Reload:
         return self._lock.run(self._attempt, self._take, file, restarting, precedence)
 
     @property
+    def _parts(self) -> NodeParts:
+        return self._find_parts()
+
+    @property
     def _id(self) -> str:
         return self.loaded.config.id
 
@@ -347,7 +352,7 @@ class Reload:
 
     @property
     def _revision(self) -> Revision | None:
-        consensus = self._node.parts.consensus
+        consensus = self._parts.consensus
         return None if consensus is None else consensus.revision
 
     def precedence_for(self, file: Values) -> int:
@@ -356,7 +361,7 @@ class Reload:
         Otherwise a node that keeps the previous file could win the tie. It is 0 if the file has
         raised its own.
         """
-        roster = self._node.parts.membership.roster
+        roster = self._parts.membership.roster
         before = self.loaded.config.config_version
         if file.get("config_version", 0) > before:
             return 0
@@ -385,7 +390,7 @@ class Reload:
 
     async def _take(self, file: Values, restarting: bool, precedence: int) -> list[str]:
         loaded = await self.in_thread(self._build_strictly, file, self._revision)
-        if (consensus := self._node.parts.consensus) is not None and not loaded.config.revision:
+        if (consensus := self._parts.consensus) is not None and not loaded.config.revision:
             loaded = with_precedence(loaded, max(precedence, consensus.state.precedence))
         return await self.admit(loaded, restarting=restarting)
 
@@ -396,7 +401,7 @@ class Reload:
         problems = self._transition_problems(loaded, restarting)
         witness = after.witness.addresses if after.witness else ()
         same_servers = after.servers.keys() == before.servers.keys()
-        if same_servers and (reason := witness_obstacle(self._node.parts, witness, after.quorum)):
+        if same_servers and (reason := witness_obstacle(self._parts, witness, after.quorum)):
             problems.append(ValidationIssue(("witness",), reason))
         if after.bind != before.bind and (
             reason := await self.in_thread(unreachable_bind, after, self.host.has_address)
@@ -422,7 +427,7 @@ class Reload:
             problems = [*obstacles(before, after)]  # these include `own_obstacles`
             problems += self._blockers(after)
             problems += moved_exclusive(before, after)
-        roster = self._node.parts.membership.roster
+        roster = self._parts.membership.roster
         problems += older_nodes.refusals(roster)
         return problems
 
@@ -457,14 +462,14 @@ class Reload:
         if not changed:
             text = f"revision {loaded.config.revision} is active; no settings changed"
         _log.info("{text}", text=text)
-        self._node.parts.journal.note_event("reloaded", text)
+        self._parts.journal.note_event("reloaded", text)
         for warning in set(loaded.config.warnings) - set(before.config.warnings):
             _log.warn("configuration warning: {doubt}", doubt=warning)
         return changed
 
     def _blockers(self, after: Config) -> Iterator[ValidationIssue]:
         """Yield the reasons why a local reload has to wait for other nodes."""
-        parts = self._node.parts
+        parts = self._parts
         before = self.loaded.config
         membership = parts.membership
         for id in before.servers.keys() - after.servers.keys():
@@ -488,7 +493,7 @@ class Reload:
 
     def _lease_blockers(self, after: Config) -> Iterator[ValidationIssue]:
         """Yield the reasons why the leases or voters of exclusive systems cannot change yet."""
-        parts = self._node.parts
+        parts = self._parts
         yield from self._longer_leases(after)
         yield from blockers(
             self.loaded.config,
@@ -499,13 +504,13 @@ class Reload:
         )
 
     def _longer_leases(self, after: Config) -> Iterator[ValidationIssue]:
-        parts = self._node.parts
+        parts = self._parts
         voter = parts.lease_server.voter
         return longer_leases(self.loaded.config, after, voter, parts.clock.seconds())
 
     def _runs_neither(self, id: str, after: Config) -> bool:
         """Return whether a present member runs neither the active configuration nor the new one."""
-        roster = self._node.parts.membership.roster
+        roster = self._parts.membership.roster
         record = roster[id].record
         if record is None or not roster.present(id):
             return False
@@ -515,8 +520,8 @@ class Reload:
 class MissingPrograms:
     """Keeps a node out of the systems whose programs its host lacks, until they appear."""
 
-    def __init__(self, running: RunningNode, reloader: Reload, clock: IReactorTime) -> None:
-        self._node = running
+    def __init__(self, parts: NodeParts, reloader: Reload, clock: IReactorTime) -> None:
+        self._parts = parts
         self._reloader = reloader
         self._timers = Timers(clock)
         self._missing: Mapping[str, tuple[Problem, ...]] = {}
@@ -534,8 +539,8 @@ class MissingPrograms:
     def _update(self) -> None:
         if self._timers.stopped:
             return
-        eligibility = self._node.parts.reconciler.eligibility
-        alarms = self._node.parts.alarms
+        eligibility = self._parts.reconciler.eligibility
+        alarms = self._parts.alarms
         before = self._missing
         missing = self._missing = self._reloader.loaded.missing
         for name in sorted(before.keys() - missing.keys()):

@@ -39,7 +39,7 @@ from flip.config.changes.rules import differences
 from flip.config.hosts import host
 from flip.config.sections.key_file import listed
 from flip.errors import BadRequest, CannotAgree, ConfigError, EditConflict, NotAccepted, NotWritten
-from flip.monitoring.parts import RunningNode
+from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration.config_commands import Answer, ConfigCommands
 from flip.node.reconfiguration.edits import edited
 from flip.node.reconfiguration.file_watch import FileWatch
@@ -55,12 +55,12 @@ class SaveCommand:
 
     def __init__(
         self,
-        running: RunningNode,
+        parts: NodeParts,
         reloader: Reload,
         config_commands: ConfigCommands,
         file_watch: FileWatch,
     ) -> None:
-        self._node = running
+        self._parts = parts
         self._reloader = reloader
         self._config_commands = config_commands
         self._file_watch = file_watch
@@ -99,7 +99,7 @@ class SaveCommand:
 
     async def _catch_up(self) -> None:
         """Wait until this node has joined, and runs the latest revision that it knows."""
-        clock = self._node.parts.clock
+        clock = self._parts.clock
         deadline = clock.seconds() + PATIENCE
         while lag := self._lag():
             if clock.seconds() >= deadline:
@@ -107,7 +107,7 @@ class SaveCommand:
             await deferLater(clock, POLL)
 
     def _lag(self) -> str | None:
-        config = self._node.parts.config
+        config = self._parts.config
         revision = self._config_commands.consensus.revision
         if revision is not None and config.id not in revision.wanted:
             raise NotWritten("This node was removed from the cluster, and could not use the file.")
@@ -115,7 +115,7 @@ class SaveCommand:
             return "has not joined the cluster yet"
         if revision is not None and config.revision != revision.number:
             return f"has not activated revision {revision.number}"
-        if not self._node.parts.membership.ready:
+        if not self._parts.membership.ready:
             return "has no quorum, and may have missed a change"
         return None
 
@@ -132,7 +132,7 @@ class SaveCommand:
 
     def _require_committed_address(self, revision: Revision) -> None:
         """Refuse if the node can run only with the address in its file; see `renumbered`."""
-        me = self._node.parts.config.me
+        me = self._parts.config.me
         committed_ip = revision.wanted[me.id]["ip"]
         if host(committed_ip) != host(me.ip):
             raise NotWritten(

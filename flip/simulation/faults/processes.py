@@ -119,11 +119,9 @@ class PowerOff(Leave):
 
 def _handle_host_shutdown(machine: Machine) -> None:
     # Late, because flip --help imports the faults.
-    from flip.node.assembly import ReconfigurableNode
     from flip.reconciler.exits.shutdown import RetryPolicy
 
     node = machine.running_node
-    assert isinstance(node, ReconfigurableNode)
     node.shutdown.policy = RetryPolicy.HOST_STOPPING
     if node.guard is not None:
         node.guard.host_stopping()

@@ -35,8 +35,8 @@ def with_vip(file):
 
 class BrokenInstallationTests(ReconfigurationCase):
     def break_part(self, name):
-        node = self.node("n1")
-        node._env = replace(node._env, **{name: broken})
+        equipment = self.node("n1")._equipment
+        equipment._env = replace(equipment._env, **{name: broken})
 
     def assert_refused(self, file):
         for id in ("n0", "n1"):

@@ -1,0 +1,112 @@
+"""Makes the parts of a `NodeEnvironment` that use the real host. Each is imported on demand."""
+
+from __future__ import annotations
+
+import os
+import random
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any
+
+from flip.base import log, volatile
+from flip.cluster.membership.witness import Echo
+from flip.config import Config
+from flip.guard.fence import RECORD
+from flip.kernel.interface import Kernel
+from flip.process.programs.runner import HookRunner
+from flip.reconciler.per_system.active_units import UnitQuery
+from flip.units.findings import CrashObserver, CrashSource
+
+if TYPE_CHECKING:
+    from flip.guard.remote import RemoteGuard
+    from flip.monitoring.alerts.report import Destination
+
+GUARD_LOCK = "guard"  # in the state directory
+
+_log = log.Logger()
+
+
+def make_guard(reactor: Any, runner: HookRunner, config: Config, longest: float) -> RemoteGuard:
+    """Return the lease watchdog, imported lazily because only exclusive systems need it.
+
+    :param longest: the longest hook timeout of those systems, in seconds.
+    """
+    from flip.guard.device import LinuxWatchdog, device_path
+    from flip.guard.fencing import DeviceAccess
+    from flip.guard.link import ProcessLink
+    from flip.guard.lock import GuardLock
+    from flip.guard.remote import RemoteGuard
+
+    lock = str(config.state_dir / GUARD_LOCK)
+    arguments = [config.id, lock]  # of the watchdog's process
+    if config.realtime:
+        arguments.append(str(config.realtime))
+    # `daemon` is the PID of the daemon for which a watchdog holds the lock; this is the daemon.
+    guard_lock = GuardLock(
+        lock, lambda text: _log.warn("lease watchdog: {text}", text=text), daemon=None
+    )
+    device = DeviceAccess(
+        LinuxWatchdog(str(config.state_dir)), partial(device_path, environ=os.environ)
+    )
+    return RemoteGuard(
+        reactor,
+        # Starts the process. After startup it writes no bytecode, in case the disk is frozen.
+        lambda received, lost: ProcessLink(
+            reactor, arguments, os.environ, received, lost, writes_bytecode=not reactor.running
+        ),
+        runner,
+        guard_lock,
+        longest,
+        device,
+    )
+
+
+def left_armed(config: Config) -> bool:
+    """Return whether an earlier run has left the watchdog device armed."""
+    paths = volatile.VolatileFile(config.state_dir / RECORD).for_reading()
+    if not any(map(os.path.exists, paths)):
+        return False
+    from flip.guard.device import LinuxWatchdog
+
+    return LinuxWatchdog(str(config.state_dir)).recorded() is not None
+
+
+def make_kernel(reactor: Any) -> Kernel:
+    """Return the kernel interface, imported lazily because only the address provider needs it."""
+    from flip.kernel.linux import LinuxKernel
+
+    return LinuxKernel(reactor)
+
+
+def make_destinations(reactor: Any, runner: HookRunner, config: Config) -> list[Destination]:
+    """Return the destinations of the setting `alert`, imported lazily."""
+    from flip.monitoring.alerts.destinations.configured import destinations_of
+
+    return destinations_of(config, reactor, runner, os.environ)
+
+
+def make_echo(reactor: Any) -> Echo:
+    """Return a pinger for the witnesses, imported lazily."""
+    from flip.cluster.membership.ping import Pinger
+
+    return Pinger(reactor, random.SystemRandom())
+
+
+def make_crash_source(reactor: Any, crashed: CrashObserver) -> CrashSource:
+    """Return a listener on the system bus, imported lazily."""
+    from flip.units.bus import system_socket
+    from flip.units.crashes import CrashListener
+
+    return CrashListener(reactor, system_socket(os.environ), crashed)
+
+
+def make_unit_query(reactor: Any) -> UnitQuery:
+    """Return a query over the system bus, which is imported on first use."""
+
+    @cache
+    def load() -> UnitQuery:
+        from flip.units.bus import system_socket
+        from flip.units.query import BusUnitQuery
+
+        return BusUnitQuery(reactor, system_socket(os.environ)).active
+
+    return lambda names: load()(names)
