@@ -176,6 +176,10 @@ class ControlUnavailable(FlipError):
     """Cannot contact the node."""
 
 
+class OldNode(FlipError):
+    """The node is too old for this version of flip."""
+
+
 class UnknownAnswer(FlipError):
     """The node's response has an unsupported format."""
 

@@ -15,7 +15,6 @@ from flip.errors import NoExitStatus
 
 NEXT = "0.5.0"  # the release that this code is, or leads to
 RELEASED = False  # False in a development build
-OLDEST_SUPPORTED = "0.4.0"  # the oldest release that this one can run beside, or replace
 GIT_TIMEOUT = 5  # timeout for git, in seconds
 _ROOT = Path(__file__).parents[2]
 
@@ -28,22 +27,6 @@ def version() -> str:
     recorded = _recorded(_ROOT)
     # The metadata may be left over from a different version.
     return recorded if recorded.startswith(f"{NEXT}.dev") else f"{NEXT}.dev0"
-
-
-def is_supported(other: str) -> bool:
-    """Return whether a version is `OLDEST_SUPPORTED` or later.
-
-    A development build precedes its release. A version without a release number is not supported.
-    """
-    return _rank(other) >= _rank(OLDEST_SUPPORTED)
-
-
-def _rank(version: str) -> tuple[int, ...]:
-    match = re.match(r"(\d+)\.(\d+)\.(\d+)(\.dev)?", version)
-    if match is None:
-        return ()
-    *numbers, development = match.groups()
-    return (*map(int, numbers), 0 if development else 1)
 
 
 def find(root: Path) -> str:

@@ -14,7 +14,7 @@ from hamcrest import assert_that, equal_to, matches_regexp
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip
-from flip.base.version import NEXT, find, is_supported
+from flip.base.version import NEXT, find
 from tests.required import require
 from tests.versions import state_version
 
@@ -140,15 +140,3 @@ class BuildTests(SynchronousTestCase):
         subprocess.run(command, cwd=sources, check=True, capture_output=True)
         assert_that((target / "flip" / "tap.py").exists(), equal_to(True))
         assert_that((target / "flip" / "old.py").exists(), equal_to(False))
-
-
-class SupportTests(SynchronousTestCase):
-    """The comparison with the oldest supported release."""
-
-    def test_oldest_supported_release_and_later_builds_are_supported(self):
-        for version in ("0.4.0", "0.4.1.dev0", "0.10.0", "1.0.0", flip.__version__):
-            assert_that(is_supported(version), equal_to(True), version)
-
-    def test_earlier_builds_and_unknown_versions_are_not_supported(self):
-        for version in ("0.1.0", "0.3.0", "0.4.0.dev20270102+g1a2b3c4d", "8b399aa", ""):
-            assert_that(is_supported(version), equal_to(False), version)
