@@ -13,7 +13,7 @@ from statistics import fmean
 from benchmarks.bench_idle import WARM_UP, cpu
 from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from flip.cluster.wire.messages import Ack, Ping, decode_datagram, encode
-from flip.cluster.wire.seal import PROTOCOL_VERSION, Seal, Transport
+from flip.cluster.wire.seal import Seal, Transport
 from flip.process.reactor import daemon_reactor
 from tests.end_to_end.cluster import LOOPBACK, Cluster
 from tests.ports import free_ports
@@ -30,7 +30,6 @@ def minimal_node(me: str, ports: dict[str, int]) -> None:
     seal, successor = Seal([bytes(32)], me, 1, ports), IDS[(IDS.index(me) + 1) % len(IDS)]
 
     def send(peer: str, message: Ping | Ack) -> None:
-        seal.set_version(peer, PROTOCOL_VERSION)
         packet = seal.seal(encode(message), Transport.UDP, peer)
         port.socket.sendto(packet, (LOOPBACK, ports[peer]))
 

@@ -85,7 +85,11 @@ class AlarmCode(enum.StrEnum):
     PROGRAM_MISSING = "program-missing", WARNING, "Install the program, or change the setting"
     UNIT_UNUSABLE = "unit-unusable", WARNING, "Install the unit, and run 'flip allow' as root"
     MOUNT_UNGUARDED = "mount-unguarded", WARNING, "Run 'flip allow' as root on this host"
-    NODE_OUTDATED = "node-outdated", WARNING, "Upgrade flip on that node, or remove the setting"
+    NODE_OUTDATED = (
+        "node-outdated",
+        WARNING,
+        "Upgrade that node to 0.4.0 first, or stop the cluster and upgrade all nodes",
+    )
     NODE_REMOVED = "node-removed", WARNING, "Stop this node; it no longer serves anything"
     NODE_REJECTED = "node-rejected", WARNING, "Run 'flip invite' on a peer, then 'flip join' here"
     KEY_REVOKED = "key-revoked", CRITICAL, "Run 'flip invite' on a peer, then 'flip join' here"

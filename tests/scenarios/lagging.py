@@ -4,9 +4,9 @@ from copy import deepcopy
 
 from twisted.internet.task import deferLater
 
-from flip.cluster.membership import service
 from flip.cluster.membership.sync import TIME_LIMIT, Sync
 from flip.errors import SyncFailed
+from flip.reconciler.cluster.summary_exchange import SummarySender
 from flip.simulation.faults import read, schedule_faults
 from tests.scenarios.case import holdings, larger
 from tests.scenarios.command_line_case import CommandLineCase
@@ -16,8 +16,8 @@ CHECK = {"name": "a", "run": "a", "interval": 200, "fall": 1, "rise": 1}
 
 class LaggingCase(CommandLineCase):
     def without_summaries(self):
-        """Let the nodes that start from now on act as a release without summaries does."""
-        return self.patch(service, "CONFIG_SUMMARIES", 0)
+        """Lose every request for a summary; return the patch."""
+        return self.patch(SummarySender, "_requested", lambda *_: None)
 
     def black_hole(self, id="n2", *, total=False):
         """Lose a node's TCP messages that carry a revision, or all of them; return the patch."""

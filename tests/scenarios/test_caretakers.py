@@ -16,6 +16,7 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cluster.membership import service
 from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.claims import Phase
 from flip.monitoring.movement import handovers
@@ -221,30 +222,18 @@ class NewerArbiterTests(FilesCase):
             assert_that(holdings(self.world), has_entries(n0=set(), n1=DATA))
             self.expect_rest()
 
-    def break_holder_of_an_earlier_release(self, *, n1_version):
-        """Let n0 fail its check while it holds data points, and the arbiter is ahead."""
+    def test_no_node_is_a_caretaker_beside_an_older_build(self):
+        """That may keep what it holds, and the caretaker would not yield to it either."""
         file = two_servers(check=[CHECK])
-        self.prepare(n0=file, n1=file | {"config_version": n1_version}, n2=later(file, 2))
-        earlier = self.without_summaries()
+        self.prepare(n0=later(file), n1=file, n2=later(file))
+        older = self.patch(service, "ALERTS", 0)
         self.start_nodes("n0")
-        earlier.restore()
-        self.world["n0"].node.parts.membership.protocol.answers.pop(summary_exchange.SummaryPart)
-        self.start_nodes("n1")
+        older.restore()
+        self.start_nodes("n1", "n2")
         self.world.run(SETTLING)
-        self.start_nodes("n2")
-        self.world.run(SETTLING)
-        assert_that(holdings(self.world), equal_to(SHARES))
         self.fault("fail-check n0", seconds=3)  # `Served` would then demand a handover
-
-    def test_holder_of_an_earlier_release_is_not_asked_to_give_way_to_its_own_rank(self):
-        """It would keep its data points, and run `alive` again when the claim is withdrawn."""
-        self.break_holder_of_an_earlier_release(n1_version=0)
-        assert_that(set(self.claims("n1")), equal_to(SHARES["n1"]))
-        assert_that(holdings(self.world), equal_to(SHARES))
-
-    def test_holder_of_an_earlier_release_gives_way_to_a_higher_rank(self):
-        self.break_holder_of_an_earlier_release(n1_version=1)
-        assert_that(holdings(self.world), has_entries(n0=set(), n1=DATA))
+        assert_that(self.claims("n1"), empty())
+        assert_that(self.alarm("n1"), contains_string("flip on n0 is too old"))
 
     def test_holder_that_may_not_acquire_gives_way_when_it_breaks(self):
         file = two_servers(check=[CHECK])

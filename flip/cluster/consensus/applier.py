@@ -50,7 +50,7 @@ class Configurable(Protocol):
     async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
         """Answer a peer that reviews a revision before proposing it.
 
-        :returns: the systems that this host could not serve under it, for older reviewers, and the
+        :returns: the systems that this host could not serve under it, and the
             detailed forecast of its effect on this host.
 
         :raises ConfigError: it cannot be used here.

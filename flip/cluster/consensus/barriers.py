@@ -144,7 +144,7 @@ def _has_cleared(answer: ConsensusResponse | None, barrier: Barrier) -> bool:
     """Return whether a node says that it neither holds nor grants a lease that a barrier awaits."""
     if answer is None:
         return False
-    # An older node reports only `released`, which covers all systems at once.
+    # `released` covers all systems at once.
     return answer.released >= barrier.since or (barrier.system, barrier.since) in answer.cleared
 
 

@@ -15,8 +15,8 @@ In any other case there is no first revision. The error tells the caller whether
 file on this node alone: `NoFirstRevision` permits that. `NoMajority` does not, because the other
 founders could commit a revision that would override the reload.
 
-Until a change needs that revision, the record of the founders is all that a node stores: older
-releases ignore it, and nothing that runs changes.
+Until a change needs that revision, the record of the founders is all that a node stores, and
+nothing that runs changes.
 
 A node's *disk* is the identity of its state directory. In its response, `running` is the
 fingerprint of its active file, `pending` that of an edited file that it has restarted with,

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import enum
 from collections.abc import Iterable
+from itertools import chain, repeat
 from typing import Self
 
 from msgspec.structs import replace
@@ -56,8 +57,7 @@ def with_objections(answer: ConsensusResponse, reasons: Iterable[str]) -> Consen
 
 
 def objections_in(answer: ConsensusResponse, prefix: str = "") -> list[str]:
-    """Return the objections in a response. Those of an older node are plain strings."""
+    """Return the objections in a response."""
     texts = [prefix + text for text in answer.complaints]
-    if len(answer.complaint_codes) != len(texts):
-        return texts
-    return [*map(Objection, texts, answer.complaint_codes)]
+    codes = chain(answer.complaint_codes, repeat(ObjectionCode.OTHER))  # none may hide an objection
+    return [*map(Objection, texts, codes)]

@@ -1,27 +1,34 @@
-"""Recognizes members that run 0.3.0 or earlier, beside which flip is not supported.
+"""The report about peers that run a build before 0.4.0, beside which flip is not supported.
 
 Their packets are still accepted. Dropping them would partition the cluster, and both sides of a
-partition can serve. A configuration change is refused, and an alarm says what to do.
+partition can serve. Instead, an alarm names the remedy, and configuration changes are refused. A
+peer that is down or has left does not count, so that the operator can remove it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+from flip.base.alarms import Alarm, AlarmCode
 from flip.cluster.membership.roster import Roster
-from flip.cluster.wire.messages import ALERTS
 from flip.config.locations import ValidationIssue
 
 
-def outdated(roster: Roster) -> Iterator[tuple[str, str]]:
-    """Yield each running peer whose version is too old, with a message."""
-    for id in roster.others:
-        record = roster[id].record
-        if record is not None and roster.present(id) and not record.features & ALERTS:
-            yield id, f"{id} runs flip 0.3.0 or earlier; upgrade it to 0.4.0, or stop it"
+def alarms(roster: Roster) -> Iterator[Alarm]:
+    """Yield an alarm for each older peer."""
+    for id in roster.older():
+        yield Alarm(AlarmCode.NODE_OUTDATED, _condition(id), id)
 
 
 def refusals(roster: Roster) -> Iterator[ValidationIssue]:
-    """Yield the reasons why the versions of the members rule out any change."""
-    for id, message in outdated(roster):
+    """Yield an objection to any change for each older peer."""
+    for id in roster.older():
+        message = f"{_condition(id)}. {AlarmCode.NODE_OUTDATED.remedy}"
         yield ValidationIssue(("servers", id), message)
+
+
+def _condition(id: str) -> str:
+    return (
+        f"{id} runs a flip version before 0.4.0, so resources may be unavailable, and the"
+        " configuration cannot change"
+    )

@@ -14,7 +14,8 @@ from dataclasses import dataclass, field
 import msgspec
 
 from flip.cluster.wire.claims import Phase
-from flip.cluster.wire.messages import Record, Update, encode
+from flip.cluster.wire.messages import ALERTS, Record, Update, encode
+from flip.cluster.wire.seal import OLDEST_VERSION
 from flip.config.quorum import OPERATOR as OPERATOR
 from flip.config.quorum import WITNESS as WITNESS
 from flip.config.quorum import votes_needed
@@ -54,6 +55,7 @@ class Member:
     :ivar accused: the incarnation against which `voters` have voted.
     :ivar fingerprint: this member's contribution to the roster's digest.
     :ivar update: the record, the body and the votes, as they are gossiped.
+    :ivar older_boot: the boot ID of its last run that was found to be a build before 0.4.0.
     """
 
     id: str
@@ -66,6 +68,23 @@ class Member:
     voters: frozenset[str] = frozenset()
     fingerprint: int = 0
     update: Update = field(default_factory=lambda: Update(""))
+    older_boot: int | None = None
+
+    @property
+    def is_older(self) -> bool:
+        """True if the member's latest known run is a build before 0.4.0."""
+        return self.record is not None and self.record.boot == self.older_boot
+
+    def note_build(self, record: Record, *, first_hand: bool) -> None:
+        """Remember if a record of the latest known run proves a build before 0.4.0.
+
+        The earliest builds relay a record without its feature bits. One that has none therefore
+        counts only if the member itself has sent it, or if it offers only the oldest protocol.
+        """
+        if record.features & ALERTS or self.record is None or record.boot != self.record.boot:
+            return
+        if first_hand or record.features or record.protocol == OLDEST_VERSION:
+            self.older_boot = record.boot
 
     @property
     def reported_incarnation(self) -> int:

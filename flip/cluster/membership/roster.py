@@ -200,6 +200,10 @@ class Roster:
         """Return whether a member is neither down nor left, so that its claims count."""
         return id not in self.absent
 
+    def older(self) -> list[str]:
+        """Return the present peers that run a build before 0.4.0."""
+        return [id for id in self.others if self._members[id].is_older and self.present(id)]
+
     def witness(self, sender: str, incarnation: int) -> None:
         """Record the incarnation carried by an authenticated packet from `sender`.
 
@@ -225,8 +229,12 @@ class Roster:
         voted_down_incarnation = self.voted_down_incarnation
         for update in updates:
             member = members.get(update.member)
-            if member is not None and update != member.update:  # most gossip is repetition
+            if member is None:
+                continue
+            if update != member.update:  # most gossip is repetition
                 self._merge_one(member, update, source)
+            if update.record is not None:
+                member.note_build(update.record, first_hand=source == member.id)
         if self.voted_down_incarnation != voted_down_incarnation:
             call_each(self._voted_down_observers)
         self._deliver()
@@ -267,8 +275,9 @@ class Roster:
         previous = member.update
         before = self._snapshot(member)
         voters_before = member.voters
-        if update.record is not None:
-            _merge_record(member, update.record)
+        record = update.record
+        if record is not None and record.member == member.id and supersedes(record, member.record):
+            member.record = record
         self._merge_claims(member, update.claims)
         self._merge_votes(member, update)
         sorted_voters = previous.voters
@@ -393,12 +402,6 @@ class Roster:
                 call_each(self._observers, change)
         finally:
             self._delivering = False
-
-
-def _merge_record(member: Member, record: Record) -> None:
-    """Keep the newer record."""
-    if record.member == member.id and supersedes(record, member.record):
-        member.record = record
 
 
 def _sort_voters(

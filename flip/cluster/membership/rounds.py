@@ -10,7 +10,7 @@ a ring by ID, and each times its rounds from the pings of its *predecessor*.
 With `PassiveMonitor`, one exchange per interval serves both nodes of a pair. A node puts a
 *challenge* into each ack to its predecessor, and the predecessor's next ping returns it. That
 proves liveness as an ack does, so the node omits its own routine probe for as long as those pings
-arrive on time. A peer of an older version returns no challenge, and is always probed.
+arrive on time. A peer that returns no challenge is always probed.
 """
 
 from __future__ import annotations

@@ -217,6 +217,8 @@ class Sync(Factory):
         self, sender: str, message: SyncRequest, protocol: SyncProtocol
     ) -> None:
         await self._merge_state(sender, message)
+        if (record := self._roster[sender].record) and protocol.peer == (sender, record.boot):
+            self._seal.set_version(sender, record.protocol)  # no datagram may have shown it yet
         lists = self._roster.lists
         wanted = {digest: lists[digest] for digest in message.wanted if digest in lists}
         answer = SyncResponse(self._incarnation, message.nonce, self._full_state(), wanted)

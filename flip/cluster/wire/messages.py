@@ -349,7 +349,7 @@ class GrantQuery(msgspec.Struct, array_like=True, tag=11, gc=False):
 class GrantPoll(msgspec.Struct, array_like=True, tag=19, gc=False):
     """An owner's question whether a voter could grant a new lease. Only a yes is answered.
 
-    :ivar skip_sync: whether the voter need not test its disk. An older one does nevertheless.
+    :ivar skip_sync: whether the voter need not test its disk.
     """
 
     incarnation: Incarnation
@@ -475,8 +475,6 @@ class Unservable(NamedTuple):
 class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     """A node's response to the `ConsensusRequest` with this `nonce`.
 
-    Older nodes omit the fields from `running` on.
-
     :ivar disk: the storage ID under which the node is an acceptor.
     :ivar in_force: the number of its committed revision.
     :ivar promised: the highest ballot that it has promised.
@@ -488,7 +486,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     :ivar pending: that of a file with which it started and whose edits are not committed.
     :ivar released: the number of its revision, once it has released everything that the revision no
         longer configures.
-    :ivar unservable: the answer to `RequestType.EXAMINE` that older reviewers read.
+    :ivar unservable: the answer to `RequestType.EXAMINE` that 0.4.0 reads beside `forecast`.
     :ivar yields: whether the node leaves the witness to the sender; see
         `flip.cluster.membership.refusals`.
     :ivar forecast: the detailed answer to `RequestType.EXAMINE`.

@@ -12,8 +12,8 @@ The version byte determines the format of the rest. A node accepts versions `OLD
 
 Version 1 uses AES-256-GCM with the counter as nonce. A virtual machine that is reverted to a memory
 snapshot reuses counters, and nonce reuse reveals GCM's authentication key, whereas SIV reveals only
-whether two packets are equal. Version 1 is therefore used only for peers that support nothing
-newer, and for the first packets to a run whose record is not known yet.
+whether two packets are equal. Every contact therefore begins with version 2. Version 1 is used only
+for a peer that has sent it and offers nothing newer, and for a payload that is constant in a run.
 """
 
 from __future__ import annotations
@@ -73,12 +73,14 @@ class Opened(NamedTuple):
     """An authenticated, decrypted packet.
 
     :ivar key: the cluster key that decrypted it.
+    :ivar version: its protocol version.
     """
 
     sender: str
     boot: int
     payload: bytes
     key: bytes = b""
+    version: int = PROTOCOL_VERSION
 
 
 @lru_cache(maxsize=8)
@@ -227,18 +229,28 @@ class Seal:
         return id in by_tcp.values() and id not in by_udp.values()
 
     def seal(self, payload: bytes, channel: Transport, peer: str = "", key: bytes = b"") -> bytes:
-        """Build a packet in the version that `set_version` set for `peer`, by default the oldest.
+        """Build a packet in the version that `set_version` set for `peer`, by default the newest.
 
         :param payload: at least one byte, as every message is.
         :param key: for a reply, the key that decrypted the request; the peer may have no other.
         """
-        self._counter += 1
-        start = self._headers[self.version_for(peer), channel]
-        header = start + _BOOT_AND_COUNTER.pack(self._boot, self._counter)
+        header = self._next_header(self.version_for(peer), channel)
         cipher = self._own_ciphers.get(key, self._cipher)
         if key and key in self.revoked:  # a reply to a `RevokedKeyPacket`
             cipher = self._ciphers(key, self._sender, self._boot)
         return header + cipher.encrypt(header, payload)
+
+    def seal_constant(self, payload: bytes) -> bytes:
+        """Build a datagram in the oldest version, which every peer can read.
+
+        :param payload: the same in every call, so that a reused counter only repeats a packet.
+        """
+        header = self._next_header(OLDEST_VERSION, Transport.UDP)
+        return header + self._cipher.encrypt(header, payload)
+
+    def _next_header(self, version: int, channel: Transport) -> bytes:
+        self._counter += 1
+        return self._headers[version, channel] + _BOOT_AND_COUNTER.pack(self._boot, self._counter)
 
     def renumber(self) -> None:
         """Advance the counter to the wall clock in microseconds, beyond any value already used.
@@ -281,7 +293,7 @@ class Seal:
             run = self._add_run(sender, boot, ciphers)
         if not run.window(channel).admit(counter):
             raise ReplayedPacket(f"(packet {counter} from {sender})")
-        return Opened(sender, boot, payload, self._keys[key_index])
+        return Opened(sender, boot, payload, self._keys[key_index], header[0])
 
     def _revoked_key_error(
         self, header: bytes, sealed: bytes, sender: str, boot: int
@@ -307,7 +319,7 @@ class Seal:
 
     def version_for(self, peer: str) -> int:
         """Return the protocol version used for packets to `peer`."""
-        return self._versions.get(peer, OLDEST_VERSION)
+        return self._versions.get(peer, PROTOCOL_VERSION)
 
     def keep(self, sender: str, boot: int) -> None:
         """Mark `boot` as the sender's current run, so that its replay window is never evicted.

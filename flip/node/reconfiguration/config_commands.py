@@ -343,7 +343,7 @@ class ConfigCommands:
         self._require_allowed(before, after)
         answers = await _survey(parts, consensus, wanted)
         roster = parts.membership.roster
-        _reject(older_nodes.refusals(roster))
+        _reject(older_nodes.refusals(roster))  # after the survey, during which one may appear
         vouching = await self._vouching(file, answers)
         present, departed = await self._participants(wanted)
         held = claims_of(roster, present)
@@ -478,12 +478,12 @@ class ConfigCommands:
         :returns: the fields of `apply`, and `away`, the nodes that this may lock out.
         :raises CannotAgree: without `force`, if `away` is not empty or a running node may miss it.
         """
-        # Clients of earlier versions send no `force`; they check `away` themselves.
         dry = request.get("dry") is True
-        force = request.get("force") is not False
+        force = request.get("force") is True
         return Deferred.fromCoroutine(self._drop_key(dry=dry, force=force))
 
     async def _drop_key(self, *, dry: bool, force: bool) -> Answer:
+        _reject(older_nodes.refusals(self._parts.membership.roster))
         consensus = self.consensus
         decision = await consensus.confirm()
         if decision.outcome is not Outcome.DECIDED:

@@ -82,7 +82,7 @@ def is_held_without_quorum(change: Proposal, system: System) -> bool:
 
 
 def untested(change: Proposal, name: str) -> list[str]:
-    """Return the older or objecting nodes of a system, which do not try its new checks."""
+    """Return the objecting nodes of a system, which do not try its new checks."""
     if name not in change.settled.systems:
         return []
     former = change.before.systems.get(name)
@@ -93,8 +93,8 @@ def untested(change: Proposal, name: str) -> list[str]:
     for id in change.staying(change.settled, name):
         # To a node that is new to the system, every check is new.
         has_new_checks = changed if id in former_servers else bool(checks)
-        is_older_or_objects = id in change.answers and change.answers[id].forecast is None
-        if has_new_checks and is_older_or_objects:
+        objects = id in change.answers and change.answers[id].forecast is None
+        if has_new_checks and objects:
             nodes.append(id)
     return nodes
 

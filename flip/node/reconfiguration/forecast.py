@@ -112,7 +112,7 @@ async def foresee(
 
     :param in_thread: runs a function in a thread.
     :param prober: makes the health checks of the new configuration; without it, none is run.
-    :returns: the `Unservable` reports, which are all that older reviewers read, and the forecast.
+    :returns: the `Unservable` reports, and the forecast.
     """
     before = parts.config
     after = loaded.config

@@ -1,7 +1,7 @@
 """The last step of ``flip move``: finds the other hosts that run a unit of what has moved.
 
 Each host gets a new query, because gossip shows such a *stray* only after two periodic surveys.
-Gossip is the fallback for a host that does not answer, as none does before 0.3.0.
+Gossip is the fallback for a host that does not answer.
 """
 
 from __future__ import annotations

@@ -84,7 +84,7 @@ _log = Logger()
 class QuarantineMemory(Memory, frozen=True):
     """The attributes of `Quarantine` that have these names.
 
-    :ivar vanished: None in the ticket of a release that did not have this field.
+    :ivar vanished: the data points that were given up for their losses.
     """
 
     lasting = True
@@ -93,18 +93,8 @@ class QuarantineMemory(Memory, frozen=True):
     given_up: dict[str, str] = field(default_factory=dict)
     losses: dict[str, tuple[int, float]] = field(default_factory=dict)
     tolerated: float = 0.0
-    vanished: tuple[str, ...] | None = None
+    vanished: tuple[str, ...] = ()
     recovery: AwaitedRecovery | None = None
-
-
-def _read_vanished(memory: QuarantineMemory) -> set[str]:
-    """Return the data points that were given up for their losses.
-
-    An earlier release says so only in its errors, whose wording can no longer change.
-    """
-    if memory.vanished is not None:
-        return set(memory.vanished)
-    return {datum for datum, error in memory.given_up.items() if not error.startswith("alive: ")}
 
 
 class QuarantineHistory(NamedTuple):
@@ -230,7 +220,7 @@ class Quarantine:
         self._resumed = True
         self.given_up = dict(memory.given_up)
         self._losses = dict(memory.losses)
-        self._given_up_for_loss = _read_vanished(memory)
+        self._given_up_for_loss = set(memory.vanished)
         if isinstance(self.state.stage, Quarantined):
             self._eligibility.add(self.state.stage.cause, (self._name,))
         self.switch()

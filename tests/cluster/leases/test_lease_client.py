@@ -100,11 +100,20 @@ class LeaseClientTestCase(SynchronousTestCase):
         return [(to, message) for to, message in self.wire.take_sent() if isinstance(message, kind)]
 
     def grant(self, *voters: str) -> None:
-        """Have these voters grant all pending requests."""
-        for to, request in self.sent(GrantRequest):
-            if to in voters:
-                answer = GrantAnswer(0, 0, request.nonce, "ip", request.points)
-                self.wire.deliver(to, answer)
+        """Have these voters grant all pending requests and renewals."""
+        for to, request in self.sent(GrantRequest | GrantRenewal):
+            if to not in voters:
+                continue
+            if isinstance(request, GrantRenewal):
+                self.wire.deliver(to, AllGranted(0, 0, request.nonce, "ip", True))
+            else:
+                self.wire.deliver(to, GrantAnswer(0, 0, request.nonce, "ip", request.points))
+
+    def requests_by_name(self) -> list[tuple[str, GrantRequest]]:
+        """Report a mismatch for each pending renewal, and return the resulting requests."""
+        for to, renewal in self.sent(GrantRenewal):
+            self.wire.deliver(to, AllGranted(0, 0, renewal.nonce, "ip", False))
+        return self.sent(GrantRequest)
 
     def hold(self, *data: str) -> None:
         """Obtain a quorum of grants for the data points and begin their `alive` hooks."""
@@ -161,20 +170,21 @@ class RequestTests(LeaseClientTestCase):
     def test_held_claim_is_renewed_with_all_voters_after_a_quarter_permit(self) -> None:
         self.hold("a")
         self.clock.pump([0.01] * round(self.terms.permit / 4 / 0.01 + 26))
-        assert_that({to for to, _ in self.sent(GrantRequest)}, equal_to(set(self.voters)))
+        assert_that({to for to, _ in self.sent(GrantRenewal)}, equal_to(set(self.voters)))
 
     def test_stream_of_new_claims_does_not_starve_renewals(self) -> None:
-        self.hold("a")
+        self.permit.pursue("a")
+        self.grant(*self.voters)
         for _ in range(round(self.terms.permit / 2 / 0.05)):
             self.permit.relinquish("b")
             self.permit.pursue("b")
             self.clock.pump([0, 0.05])
-        asked = {to for to, request in self.sent(GrantRequest) if ("a", FIRST) in request.points}
+        held = claims_hash({"a": FIRST})
+        asked = {to for to, renewal in self.sent(GrantRenewal) if renewal.points == held}
         assert_that(asked, equal_to(set(self.voters)))
 
     def renewals(self) -> list[tuple[str, GrantRenewal]]:
-        """Hold two claims, and return the next batch renewals to voters that support them."""
-        self.wire.version = 2
+        """Hold two claims, and return the next batch renewals."""
         self.hold("a", "b")
         self.clock.advance(self.terms.permit / 4)
         return self.sent(GrantRenewal)
@@ -237,15 +247,15 @@ class RequestTests(LeaseClientTestCase):
         self.hold("a", "b")
         before = dict(self.guard.deadlines)
         self.clock.advance(self.terms.renewal)
-        for to, request in self.sent(GrantRequest):
+        for to, request in self.requests_by_name():
             self.wire.deliver(to, GrantAnswer(0, 0, request.nonce, "ip", (("a", FIRST),)))
         later = [point for point, at in self.guard.deadlines.items() if at > before[point]]
         assert_that(later, equal_to([("ip", "a")]))
 
     def test_partial_grant_renews_only_the_listed_claims_of_a_batch(self) -> None:
-        for to, renewal in self.renewals():
-            self.wire.deliver(to, AllGranted(0, 0, renewal.nonce, "ip", False))
-        for to, request in self.sent(GrantRequest):
+        self.hold("a", "b")
+        self.clock.advance(self.terms.permit / 4)
+        for to, request in self.requests_by_name():
             self.wire.deliver(to, GrantAnswer(0, 0, request.nonce, "ip", (("a", FIRST),)))
         self.clock.advance(0.8 * self.terms.permit)
         assert_that([self.permit.permitted(one) for one in "ab"], equal_to([True, False]))
@@ -425,7 +435,7 @@ class WatchdogTests(LeaseClientTestCase):
     def test_clock_jump_voids_permits_and_outstanding_requests(self) -> None:
         self.hold("a")
         self.clock.advance(1)
-        late = self.sent(GrantRequest)
+        late = self.requests_by_name()
         self.wall_offset += 0.6
         assert_that(self.permit.lapsed("a"), equal_to(True))
         self.clock.advance(0)

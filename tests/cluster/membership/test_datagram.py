@@ -28,7 +28,7 @@ from hypothesis import strategies as st
 from twisted.logger import LogLevel, capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.membership.datagram import LOG_PAUSE, piggyback_room
+from flip.cluster.membership.datagram import FALLBACK_PERIOD, LOG_PAUSE, piggyback_room
 from flip.cluster.membership.dissemination import SMALL
 from flip.cluster.wire.claims import Phase, claims_hash, data_digest, encode_claims
 from flip.cluster.wire.messages import (
@@ -141,20 +141,42 @@ class PingTests(NodeTestCase):
         self.deliver(present)
         assert_that(self.traffic["dropped_ReplayedPacket"], equal_to(1))
 
-    def test_peer_is_answered_in_the_protocol_version_of_its_current_run(self) -> None:
-        """A downgraded peer announces its version in its record. Until that arrives the node uses
-        version 1, because the peer may be unable to decrypt anything newer.
-        """
-        versions = []
-        for boot, announced in ((2, 1), (3, 2), (4, 1)):
+    def test_peer_is_answered_in_the_newest_version_that_its_run_offers(self) -> None:
+        """Like 0.1.0 and 0.4.0, each run begins with version 1."""
+        for boot, offered in ((2, 1), (3, 2), (4, 1)):
             member = Member(self.node, boot=boot)
-            run_record = record(PEER, BIRTH + boot, boot=boot, protocol=announced)
-            self.node.transport.written.clear()
-            member.send_message(Ping(BIRTH + boot, 0, 1))
-            member.send_message(Gossip(BIRTH + boot, 0, (Update(PEER, run_record, b""),)))
-            member.send_message(Ping(BIRTH + boot, 0, 2))
-            versions += [self.node.sent[0][0][0], self.node.sent[-1][0][0]]
-        assert_that(versions, equal_to([1, 1, 1, 2, 1, 1]))
+            member.seal.set_version(ME, 1)
+            run_record = record(PEER, BIRTH + boot, boot=boot, protocol=offered)
+            for updates in ((Update(PEER, run_record, b""),), ()):
+                self.node.sent.clear()
+                member.send_message(Ping(BIRTH + boot, 0, 1, updates))
+                assert_that({packet[0] for packet, _ in self.node.sent}, equal_to({offered}))
+
+    def versions_of_pings(self, count: int) -> list[int]:
+        self.node.sent.clear()
+        for nonce in range(count):
+            self.node.protocol.ping(PEER, nonce + 1)
+        return [packet[0] for packet, _ in self.node.sent]
+
+    def test_contact_begins_with_version_2(self) -> None:
+        node = Node(config(id="a", servers="abc"))
+        self.addCleanup(node.stop)
+        node.reactor.advance(0)
+        assert_that({packet[0] for packet, _ in node.sent}, equal_to({2}))
+
+    def test_peer_that_was_never_heard_gets_a_constant_ping_in_version_1(self) -> None:
+        self.versions_of_pings(1)
+        assert_that(self.versions_of_pings(2), equal_to([2, 1, 2, 1]))
+        assert_that(self.member.receive()[1::2], equal_to([Ping(BIRTH, 0, 0)] * 2))
+
+    def test_peer_that_has_fallen_silent_rarely_gets_version_1(self) -> None:
+        self.member.send_message(Gossip(BIRTH, 0))
+        assert_that(self.versions_of_pings(2 * FALLBACK_PERIOD).count(1), equal_to(1))
+
+    def test_fallback_ping_is_not_answered_and_lowers_no_version(self) -> None:
+        self.deliver(self.member.seal.seal_constant(encode(Ping(BIRTH, 0, 0))))
+        assert_that(self.node.sent, empty())
+        assert_that(self.node.seal.version_for(PEER), equal_to(2))
 
     def test_peer_agrees_while_its_last_digest_matches(self) -> None:
         protocol = self.node.protocol

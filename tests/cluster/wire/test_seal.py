@@ -84,7 +84,7 @@ class SealTests(SynchronousTestCase):
         packet = sender.seal(payload, channel, "b")
         assert_that(packet[0], equal_to(version))
         opened = seal("b", 2).unseal(packet, channel)
-        assert_that(opened, equal_to(Opened("ü", boot, payload, OLD)))
+        assert_that(opened, equal_to(Opened("ü", boot, payload, OLD, version)))
 
     def test_overhead_is_the_size_added_to_a_payload(self) -> None:
         sealed = seal("ü", 3)
@@ -220,7 +220,6 @@ class SealTests(SynchronousTestCase):
         payloads, sealed = (b"before the revert", b"after that, again"), []
         for payload in payloads:
             reverted = seal("a", 1)
-            reverted.set_version("b", PROTOCOL_VERSION)
             sealed.append(reverted.seal(payload, Transport.UDP, "b"))
         assert_that(sealed[0][:20], equal_to(sealed[1][:20]))
         assert_that(xor(*payloads) in xor(*sealed), equal_to(False))
@@ -275,7 +274,7 @@ class StretchTests(SynchronousTestCase):
             stretch("secret").hex(),
             equal_to("4f8eae86a6efba4491b2235108ebfff71552809a3229933b1bce63822a4ea140"),
         )
-        packet = Seal((stretch("secret"),), "a", 7, MEMBERS).seal(b"payload", Transport.UDP, "b")
+        packet = Seal((stretch("secret"),), "a", 7, MEMBERS).seal_constant(b"payload")
         assert_that(
             packet.hex(),
             equal_to(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from pathlib import Path
 
-import msgspec
 from hamcrest import assert_that, contains_string, empty, equal_to, has_key
 from twisted.internet.defer import Deferred, fail, succeed
 
@@ -12,7 +11,7 @@ from flip.cluster.journal.journal import Held, QuarantineRecord
 from flip.cluster.wire.claims import Phase
 from flip.errors import HookFailed
 from flip.process.programs.hooks import Hook
-from flip.reconciler.candidacy.quarantine import CALM, LOSSES, QuarantineMemory
+from flip.reconciler.candidacy.quarantine import CALM, LOSSES
 from flip.reconciler.candidacy.quarantine_states import PROVEN
 from tests.reconciler.case import DELAY, ReconcilerTestCase
 from tests.reconciler.exclusions import admit, exclude
@@ -73,13 +72,6 @@ class QuarantineTests(ReconcilerTestCase):
         system = self.reconciler.systems["ip"]
         system.quarantine.given_up["a"] = "reworded"
         system.quarantine.resume(system.quarantine.memory())
-        assert_that(system.failing_starts(), equal_to(["a"]))
-
-    def test_ticket_of_an_earlier_release_tells_failed_starts_from_losses(self) -> None:
-        self.act()
-        system = self.reconciler.systems["ip"]
-        ticket = b'{"given_up": {"a": "alive: exit status 1", "b": "disappeared 3 times"}}'
-        system.quarantine.resume(msgspec.json.decode(ticket, type=QuarantineMemory))
         assert_that(system.failing_starts(), equal_to(["a"]))
 
     def test_quarantine_ends_if_no_peer_serves_the_resource(self) -> None:
