@@ -1,0 +1,1 @@
+"""What each release stored, as its own nodes wrote it, and the tests that open it."""
