@@ -1,15 +1,12 @@
-"""Turns the problems of ``flip health`` into findings, and decides how soon each is news.
-
-A code that this module does not name is a failure of this node, and is reported promptly. So a new
-alarm can cause a duplicate, but never silence.
-"""
+"""Turns the problems of ``flip health`` into findings, and decides how soon each is news."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
 from flip.base.abbreviation import few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarm_traits import Category, News
+from flip.base.alarms import Alarm, AlarmCode, traits_of
 from flip.base.durations import PLANNED_WORK
 from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause
 from flip.cluster.wire.impairments import reported
@@ -26,49 +23,17 @@ from flip.monitoring.alerts.findings import (
     service_failure,
 )
 from flip.monitoring.alerts.peers import AlertPeers
-from flip.monitoring.assessment.problems import ABSENCES, NAMED, failing_data
+from flip.monitoring.assessment.problems import NAMED, failing_data
 from flip.monitoring.assessment.status_types import NodeStatus, TroubleFields
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import is_removed_node
 
 REDISCOVERY = 30.0  # seconds for a new run to find the problems of the previous one again
 
-OUTAGES = (AlarmCode.UNSERVED, AlarmCode.SERVICE_DOWN)
-SERVICE_FAILURES = (AlarmCode.NOT_ELIGIBLE, AlarmCode.HOOK_FAILED, AlarmCode.QUARANTINED)
-RISKS = (AlarmCode.NO_STANDBY, AlarmCode.QUORUM_AT_RISK, AlarmCode.VOTERS_AT_RISK)
-# These follow from a failed node or service, if there is one, and then add nothing to its report.
-CONSEQUENCES = (*RISKS, AlarmCode.VOTERS_UNREACHABLE, AlarmCode.NO_HEALTHY_NODE)
-CAUSES = (AlarmCode.NODE_DOWN, AlarmCode.NO_QUORUM, AlarmCode.NOT_ELIGIBLE, AlarmCode.UNSERVED)
-# These concern the cluster, so the report of any one node is enough.
-CLUSTER_WIDE = (
-    *CONSEQUENCES,
-    AlarmCode.NO_QUORUM,
-    AlarmCode.SPLIT_BRAIN,
-    AlarmCode.REPLICA_MISSING,
-    AlarmCode.SEVERAL_PRIMARIES,
-    AlarmCode.PRIMARY_BARRED,
-    AlarmCode.PRIMARY_SILENT,
-    AlarmCode.DISABLED_ACTIVE,
-    AlarmCode.DISABLED_UNCONFIRMED,
-    AlarmCode.START_UNCONFIRMED,
-    AlarmCode.CONFIG_MISMATCH,
-    AlarmCode.NODE_OUTDATED,
-    AlarmCode.SYNC_FAILED,
-    AlarmCode.FORMER_HOLDER_DOWN,
-    AlarmCode.VOTERS_AWAITED,
-)
-PATIENCE: dict[str, float] = {
-    AlarmCode.STARTING: PLANNED_WORK,
-    AlarmCode.STOPPING: PLANNED_WORK,
-    AlarmCode.START_UNCONFIRMED: DOUBTFUL,
-    AlarmCode.NOT_READY: DOUBTFUL,
-    AlarmCode.NODE_SLOW: DOUBTFUL,
-    AlarmCode.SYNC_FAILED: DOUBTFUL,
-    AlarmCode.CONFIG_UNCOMMITTED: PLANNED_WORK,
-    AlarmCode.CONFIG_MISMATCH: DOUBTFUL,
-    AlarmCode.KEY_OUTDATED: PLANNED_WORK,
-    AlarmCode.ALERT_FAILED: DOUBTFUL,
-    AlarmCode.FLAPPING: DOUBTFUL,
+PATIENCE = {
+    News.PROMPTLY: PROMPT,
+    News.IF_IT_LASTS: DOUBTFUL,
+    News.AFTER_PLANNED_WORK: PLANNED_WORK,
 }
 # The causes for which a peer's record shows that its service, link or hook has failed.
 FAILED_CAUSES = (
@@ -107,6 +72,9 @@ class ProblemSurvey:
         self._alarms = {
             (alarm["code"], alarm["subject"]): alarm for alarm in status["active_alarms"]
         }
+        self._overdue = {
+            id for code, id in self._alarms if traits_of(code).category is Category.ABSENCE
+        }
         self._risks = {(risk["code"], risk["subject"], risk["message"]) for risk in status["risks"]}
 
     def findings(self) -> list[Finding]:
@@ -123,7 +91,7 @@ class ProblemSurvey:
         for finding in self._hearsay(own):
             found.setdefault(finding.key, finding)
         findings = list(found.values())
-        if any(key.code in CAUSES for key in found) or self._has_impaired_member():
+        if any(traits_of(key.code).is_cause for key in found) or self._has_impaired_member():
             findings = list(map(_unless_consequence, findings))
         if not self._status["in_touch"]:
             findings = list(map(self._without_quorum, findings))
@@ -133,7 +101,8 @@ class ProblemSurvey:
         """Return whether this node cannot tell if a problem that it does not find has ended."""
         key = finding.key
         is_ready = self._status["in_touch"] and self._status["settled"]
-        if self._status["uptime"] < REDISCOVERY and not (is_ready and key.code in CAUSES):
+        is_cause = traits_of(key.code).is_cause
+        if self._status["uptime"] < REDISCOVERY and not (is_ready and is_cause):
             return True
         if key.code == AlarmCode.NO_QUORUM and not key.subject:
             return not self._status["in_touch"]  # the health of a stopping node omits it
@@ -146,18 +115,19 @@ class ProblemSurvey:
         code = problem["code"]
         subject = problem["subject"]
         is_critical = problem["severity"] == "critical"
-        key = Key(code, subject, is_critical, is_local=code not in CLUSTER_WIDE)
+        traits = traits_of(code)
+        key = Key(code, subject, is_critical, is_local=not traits.is_cluster_wide)
         finding = Finding(key, code, problem["text"], problem["cure"], self._patience(key))
-        if code in OUTAGES:
+        if traits.category is Category.OUTAGE:
             if subject in self._status["data"]:  # otherwise it only counts further alarms
                 yield self._outage(finding)
-        elif code in (*ABSENCES, AlarmCode.NODE_CONFIRMED_DOWN):
+        elif traits.category is Category.ABSENCE or code == AlarmCode.NODE_CONFIRMED_DOWN:
             yield from (self._absence(finding, id) for id in subject.split(","))
         elif key.is_local and (code, subject, problem["text"]) in self._risks:
             yield self._of_peer(finding)
         elif code == AlarmCode.CHECK_FAILED:
             yield self._failed_check(finding)
-        elif code in SERVICE_FAILURES and subject in self._status["systems"]:
+        elif traits.category is Category.SERVICE_FAILURE and subject in self._status["systems"]:
             yield self._failed_service(finding)
         elif code == AlarmCode.ALERT_FAILED:
             yield finding._replace(key=Key(code, self._me), node=self._me)
@@ -167,15 +137,16 @@ class ProblemSurvey:
     def _patience(self, key: Key) -> float | None:
         if key.is_critical:
             return PROMPT
-        if key.code == AlarmCode.PAUSED:
+        traits = traits_of(key.code)
+        if traits.news is News.NEVER:
             return None
         if key.code == AlarmCode.FLAPPING and not key.subject:
             return None  # it follows from this node's absences, which its peers have reported
         if self._is_expected(key):
             return PLANNED_WORK
-        if key.code in RISKS:
+        if traits.category is Category.RISK:
             return self._risk_patience(key.subject)
-        return PATIENCE.get(key.code, PROMPT)
+        return PATIENCE[traits.news]
 
     def _is_expected(self, key: Key) -> bool:
         fields = self._alarms.get((key.code, key.subject))
@@ -211,7 +182,7 @@ class ProblemSurvey:
 
     def _absence(self, finding: Finding, id: str) -> Finding:
         member = self._status["members"].get(id)
-        is_overdue = any((code, id) in self._alarms for code in ABSENCES)
+        is_overdue = id in self._overdue
         is_planned = member is None or member["status"] in (None, "left")
         is_unseen = member is not None and member["status"] is None
         patience: float | None = PROMPT
@@ -319,7 +290,11 @@ class ProblemSurvey:
 
     def _hearsay(self, own: frozenset[Key]) -> Iterator[Finding]:
         """Yield the problems that peers cannot report, unless this node sees them too."""
-        shared_codes = {key.code for key in own if key.code in (*CLUSTER_WIDE, *CAUSES)}
+        shared_codes = {
+            key.code
+            for key in own
+            if traits_of(key.code).is_cluster_wide or traits_of(key.code).is_cause
+        }
         for id, notice in self._peers.notices.items():
             if not notice.undelivered:
                 continue
@@ -345,8 +320,7 @@ class ProblemSurvey:
         membership = self._node.membership
         if self._awaits_quorum_until is not None:
             is_waiting = self._node.clock.seconds() < self._awaits_quorum_until
-            is_implied = key.code in (AlarmCode.NO_QUORUM, AlarmCode.UNSERVED)
-            if is_implied:
+            if traits_of(key.code).awaits_quorum:
                 return PLANNED_WORK if is_waiting else PROMPT
             return TRANSITION
         failed = {*membership.quorum_tracker.unreachable()} - membership.roster.left
@@ -367,7 +341,7 @@ def _add(found: dict[Key, Finding], finding: Finding) -> None:
 
 
 def _unless_consequence(finding: Finding) -> Finding:
-    return finding._replace(patience=None) if finding.code in CONSEQUENCES else finding
+    return finding._replace(patience=None) if traits_of(finding.code).is_consequence else finding
 
 
 def _details_on(id: str) -> str:

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from flip.base.abbreviation import LISTED, few
-from flip.base.alarms import AlarmCode, Severity, with_remedy
+from flip.base.alarms import AlarmCode, Severity, traits_of, with_remedy
 from flip.base.escaping import escape_line
 from flip.cluster.journal.journal import Event
 from flip.monitoring.alerts.findings import Finding
@@ -41,15 +41,6 @@ SEVERITY_NAMES: Mapping[Severity, ReportSeverity] = {
     Severity.WARNING: "warning",
     Severity.CRITICAL: "critical",
 }
-# What a subject names first. A node that has yielded its VIPs knows that its peer is not down.
-ROOT_CAUSES = (AlarmCode.NO_QUORUM, AlarmCode.ADDRESS_YIELDED, AlarmCode.NODE_DOWN)
-# With these, a data point has an owner, but flip has reason to doubt that it works.
-DOUBTS = (
-    AlarmCode.UNSERVED,
-    AlarmCode.ADDRESS_UNANSWERED,
-    AlarmCode.ADDRESS_UNREACHABLE,
-    AlarmCode.PRIMARY_SILENT,
-)
 
 
 @dataclass(frozen=True)
@@ -146,7 +137,7 @@ def _next_owners(draft: ReportDraft) -> list[str]:
 def _urgency(finding: Finding, draft: ReportDraft) -> tuple[int, ...]:
     """Return a sort key that puts critical problems first, then news, and then causes."""
     key = finding.key
-    rank = ROOT_CAUSES.index(key.code) if key.code in ROOT_CAUSES else len(ROOT_CAUSES)
+    rank = traits_of(key.code).alert_rank
     return not key.is_critical, key not in draft.news, rank, finding.patience is None
 
 
@@ -195,7 +186,7 @@ def _served(problems: Sequence[Finding], status: NodeStatus) -> Served:
     outages = (finding.key for finding in problems if finding.key.code == AlarmCode.UNSERVED)
     if any(key.subject in status["data"] for key in outages):
         return "no" if status["in_touch"] or hears_all else "unknown"
-    has_doubts = any(finding.code in DOUBTS for finding in problems)
+    has_doubts = any(traits_of(finding.code).doubts_service for finding in problems)
     has_gaps = any(system["unserved"] for system in status["data"].values())
     is_cut_off = not (status["in_touch"] or hears_all)
     return "unknown" if has_doubts or has_gaps or is_cut_off or not status["data"] else "yes"

@@ -18,26 +18,10 @@ from flip.monitoring.assessment.outlook import NAMED, ServerView, data_in
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import server_view
 
-# Each of these has a system as its subject.
-SUSPENDED = frozenset(
-    {
-        AlarmCode.HOST_SETTING,
-        AlarmCode.INTERFACE_UNDETECTED,
-        AlarmCode.LEASE_NOT_SHARED,
-        AlarmCode.NO_HEALTHY_NODE,
-        AlarmCode.QUARANTINED,
-        AlarmCode.SERVICE_DOWN,
-        AlarmCode.SUBNET_MISMATCH,
-        AlarmCode.UNIT_RESTARTING,
-        AlarmCode.UNIT_UNUSABLE,
-        AlarmCode.VOTERS_UNREACHABLE,
-    }
-)
-
 
 def is_suspended(config: Config, alarm: Alarm) -> bool:
     """Return whether an alarm does not apply, because its system is disabled."""
-    return alarm.code in SUSPENDED and config.is_disabled(alarm.subject)
+    return alarm.code.traits.is_suspendable and config.is_disabled(alarm.subject)
 
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:

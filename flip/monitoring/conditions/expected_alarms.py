@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from functools import partial
 
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarm_traits import Expected
+from flip.base.alarms import Alarm
 from flip.base.durations import PLANNED_WORK
 from flip.cluster.wire.messages import Status
 from flip.monitoring.conditions.disabled_systems import is_suspended
@@ -17,7 +18,6 @@ from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.lease_status import unreachable_voters
 
 JOINING = 30.0  # seconds for a starting node to fetch the cluster's configuration
-AFTER_REMOVAL = (AlarmCode.CONFIG_MISMATCH, AlarmCode.VOTERS_UNREACHABLE)
 
 
 def explain_alarms(node: NodeParts) -> None:
@@ -28,24 +28,32 @@ def explain_alarms(node: NodeParts) -> None:
 
 def is_expected(node: NodeParts, alarm: Alarm) -> bool:
     """Return whether planned work explains an active alarm."""
-    if alarm.code in AFTER_REMOVAL and node.consensus is not None and node.consensus.is_removed:
-        return True  # `node-removed` takes over
+    return any(_applies(node, alarm, circumstance) for circumstance in alarm.code.traits.expected)
+
+
+def _applies(node: NodeParts, alarm: Alarm, circumstance: Expected) -> bool:
+    system = alarm.system
     is_recent = node.alarms.expected_for(alarm) < PLANNED_WORK
-    match alarm.code:
-        case AlarmCode.VOTER_HOLD_DOWN | AlarmCode.PAUSED:  # these end at a set time
+    match circumstance:
+        case Expected.ALWAYS:
             return True
-        case AlarmCode.NODE_REMOVED | AlarmCode.JOIN_POSTPONED | AlarmCode.SERVER_ADDRESS_OUTDATED:
+        case Expected.AT_FIRST:
             return is_recent
-        case AlarmCode.NO_WATCHDOG | AlarmCode.UNIT_UNUSABLE | AlarmCode.MOUNT_UNGUARDED:
-            # On an invited host, `flip allow` can follow only once the node has joined.
-            return node.invited and _uptime(node) < PLANNED_WORK
-        case AlarmCode.JOIN_INCOMPLETE | AlarmCode.CONFIG_MISMATCH | AlarmCode.NODE_REJECTED:
+        case Expected.AFTER_START:
             return _uptime(node) < JOINING
-        case AlarmCode.VOTERS_UNREACHABLE if alarm.system is not None:
-            return all(_is_excused(node, id) for id in unreachable_voters(node, alarm.system))
-        case AlarmCode.NO_HEALTHY_NODE if alarm.system is not None:
-            return is_recent and _awaits_primary(node, alarm.system)
-    return False
+        case Expected.AFTER_INVITATION:
+            return node.invited and _uptime(node) < PLANNED_WORK
+        case Expected.AFTER_REMOVAL:
+            return node.consensus is not None and node.consensus.is_removed
+        case Expected.VOTERS_STOPPED:
+            return system is not None and _awaits_voters(node, system)
+        case Expected.PRIMARY_STOPPED:
+            return system is not None and is_recent and _awaits_primary(node, system)
+
+
+def _awaits_voters(node: NodeParts, name: str) -> bool:
+    """Return whether all unreachable voters of a system are excused."""
+    return all(_is_excused(node, id) for id in unreachable_voters(node, name))
 
 
 def _awaits_primary(node: NodeParts, name: str) -> bool:

@@ -9,6 +9,7 @@ from typing import ClassVar
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.abbreviation import LISTED
+from flip.base.alarm_traits import Category
 from flip.base.alarms import Alarm, AlarmCode, Severity
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
@@ -21,19 +22,7 @@ DELAY = 1.0  # seconds from an event to the evaluation that it triggers
 REDISCOVERY = 10.0  # seconds for a new run to find the cause of an alarm of the previous one
 OTHERS = "*"  # the subject of the alarm that counts those that are not listed
 
-# These alarms also have an event kind of their own, which predates the codes.
-EVENT_KINDS: dict[AlarmCode, EventKind] = {
-    AlarmCode.DUPLICATE_ID: "double",
-    AlarmCode.REALTIME_DENIED: "realtime",
-    AlarmCode.HTTP_UNAVAILABLE: "http",
-    AlarmCode.CONFIG_UNCOMMITTED: "edited",
-    AlarmCode.GUARD_UNAVAILABLE: "guard",
-    AlarmCode.KERNEL_UNAVAILABLE: "addresses",
-    AlarmCode.ADDRESS_NOT_RENEWED: "addresses",
-    AlarmCode.ADDRESS_UNMANAGED: "addresses",
-    AlarmCode.ROUTE_FAILED: "addresses",
-}
-# The kinds among those that are also recorded when the alarm ends.
+# The values of `Traits.event_kind` that are also recorded when the alarm ends.
 ALSO_WHEN_CLEARED: frozenset[EventKind] = frozenset({"guard", "addresses"})
 
 _Key = tuple[AlarmCode, str]  # an alarm's code and subject
@@ -93,7 +82,7 @@ class AlarmRegistry:
     ) -> None:
         """Raise or update an alarm, or clear it if `message` is None."""
         before = self._reported.get((code, subject))
-        kind = EVENT_KINDS.get(code)
+        kind = code.traits.event_kind
         previous_message = None if before is None else before.message
         if message == previous_message:
             return
@@ -118,9 +107,9 @@ class AlarmRegistry:
                 self._note(kind, message, alarm)
         self._schedule()
 
-    def has(self, *codes: AlarmCode) -> bool:
-        """Return whether a component has reported an alarm with one of these codes."""
-        return any(code in codes for code, _ in self._reported)
+    def has(self, category: Category) -> bool:
+        """Return whether a component has reported an alarm of this category."""
+        return any(code.traits.category is category for code, _ in self._reported)
 
     def published(self, code: AlarmCode) -> list[str]:
         """Return the subjects of the alarms with this code whose end is not recorded yet."""

@@ -14,6 +14,7 @@ from itertools import starmap
 from typing import Literal, NamedTuple
 
 from flip.base.abbreviation import few
+from flip.base.alarm_traits import Category
 from flip.base.points import Point
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import ExclusionCause, is_drained
@@ -29,7 +30,6 @@ from flip.monitoring.progress.handover_progress import (
     judge_handover,
 )
 from flip.monitoring.reports.draining_status import awaited_connections, describe_resets
-from flip.monitoring.reports.impairments import PROGRAM_ALARMS
 from flip.monitoring.reports.lease_status import why_kept
 from flip.monitoring.reports.status import data_status, pause_caveat, server_view
 
@@ -317,7 +317,7 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
     yield from _drained_owners(node, names)
     # State hooks and notify scripts count: they often stop the service that belongs to a VIP.
     for alarm in node.alarms.active():
-        if alarm.code in PROGRAM_ALARMS and alarm.subject in names:
+        if alarm.code.traits.category is Category.PROGRAM_FAILURE and alarm.subject in names:
             yield f"a successful retry ({alarm.message})"
     for programs in (node.state_hooks, *node.notifiers):
         yield from programs.pending_in(names)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.base.alarms import AlarmCode
+from flip.base.alarm_traits import Category
 from flip.base.points import Point
 from flip.base.timers import Timers
 from flip.cluster.membership.detector import rotation
@@ -22,7 +22,6 @@ from flip.reconciler.per_system.starts import UnconfirmedStart
 # A *rotation* is the time in which a node probes every peer once. If a peer answers only through
 # others for this many, packet loss is an unlikely explanation, so the direct link counts as cut.
 ROTATIONS = 4
-PROGRAM_ALARMS = (AlarmCode.STATE_HOOK_FAILED, AlarmCode.NOTIFY_SCRIPT_FAILED)
 PERIOD = 3.0  # seconds between updates
 RECHECK = 0.25  # the same while impaired, or while a data point is being acquired or released
 
@@ -49,7 +48,7 @@ def impairments(node: NodeParts) -> Impairments:
     return Impairments(
         no_witness=_lacks_witness(node),
         no_grants=bool(voter.systems) and (withholding or voter.barred()),
-        failed_program=hook_failed or node.alarms.has(*PROGRAM_ALARMS),
+        failed_program=hook_failed or node.alarms.has(Category.PROGRAM_FAILURE),
         defects=defects,
         paused=bool(node.reconciler.pauses),
         indirect=indirect,

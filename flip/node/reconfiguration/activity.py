@@ -11,12 +11,12 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from flip.base.alarm_traits import Category
 from flip.cluster.consensus.host import HostAccess
 from flip.cluster.wire.activity import SystemActivity
 from flip.config import System
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.draining_status import draining_status
-from flip.monitoring.reports.impairments import PROGRAM_ALARMS
 from flip.node.reconfiguration.inspection import with_units
 from flip.units.findings import Survey
 
@@ -87,7 +87,7 @@ def _failures(parts: NodeParts, name: str) -> Iterator[str]:
         if system == name:
             yield f"{datum}: {error}"
     for alarm in parts.alarms.active():
-        if alarm.code in PROGRAM_ALARMS and alarm.subject == name:
+        if alarm.code.traits.category is Category.PROGRAM_FAILURE and alarm.subject == name:
             yield alarm.message
 
 

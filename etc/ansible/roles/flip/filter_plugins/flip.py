@@ -18,7 +18,7 @@ CIRCUMSTANCES = PEER_OFFLINE | NO_SPARE | {
 # These count only if they have appeared since the role began to change a running node.
 REGRESSIONS = {
     "address-conflict", "address-unmanaged", "check-failed", "host-setting", "no-healthy-node",
-    "not-eligible", "notify-failed", "service-down", "subnet-mismatch", "unclassified",
+    "not-eligible", "notify-failed", "service-down", "subnet-mismatch",
     "virtual-mac-conflict", "voter-hold-down",
 }  # fmt: skip
 # Hosts that come later in the play may end these: by starting a node, or by getting the file.
