@@ -27,7 +27,7 @@ from flip.control.socket_discovery import VARIABLE
 from tests.end_to_end.cluster import Cluster
 from tests.launcher import BIN
 
-MAX_RATIO = 6.0
+MAX_RATIO = 7.5
 LOCAL = IDS[0]  # the only node that the commands can discover
 SOURCES = Path(flip.__file__).resolve().parent
 

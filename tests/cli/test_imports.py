@@ -25,6 +25,7 @@ from tests.cli.statuses import STATUS
 from tests.config.case import GOOD
 from tests.heavy_imports import HEAVY
 
+READING = {"inspect", "msgspec"}  # what it takes to validate a status
 ROOT = Path(flip.__file__).parent.parent
 PROGRAM = """
 import argparse, sys
@@ -77,15 +78,16 @@ class ImportTests(SynchronousTestCase):
             assert_that(done.stdout, contains_string(prints))
             assert_that((unwanted | others) & {*done.stderr.split()}, empty(), str(selection))
 
-    def test_health_imports_nothing_heavy_and_does_not_determine_the_version(self) -> None:
-        self.check("health", prints="| servers=", unwanted=HEAVY | {"flip.base.version"})
+    def test_health_imports_only_msgspec_and_does_not_determine_the_version(self) -> None:
+        unwanted = (HEAVY - READING) | {"flip.base.version"}
+        self.check("health", prints="| servers=", unwanted=unwanted)
 
     def test_json_status_imports_nothing_heavy_and_does_not_determine_the_version(self) -> None:
         self.check("status", "--json", prints='"members"', unwanted=HEAVY | {"flip.base.version"})
 
-    def test_status_imports_nothing_heavy(self) -> None:
+    def test_status_imports_only_msgspec(self) -> None:
         """It needs the version, to report that the node runs a different one."""
-        self.check("status", prints="\x1b[1mNODE", unwanted=HEAVY)
+        self.check("status", prints="\x1b[1mNODE", unwanted=HEAVY - READING)
 
 
 class PackageTests(SynchronousTestCase):

@@ -15,7 +15,6 @@ from flip.cli.page import Page
 from flip.errors import UnknownAnswer
 from flip.monitoring.assessment import status_types
 from flip.monitoring.assessment.status_types import NodeStatus, WhereAnswer, read
-from flip.monitoring.assessment.typed_json import converted
 from flip.monitoring.reports.ownership import where
 from tests.matchers import all_of
 from tests.monitoring.statuses import ODD_VALUES, ask, full_status, places
@@ -121,11 +120,10 @@ class DeclarationTests(DrainingCase):
             status = ask(world, "flip")
             seen |= check_fields(status, NodeStatus) | check_fields(where(parts, TWO), WhereAnswer)
             assert_that(read(status), equal_to(status))
-            assert_that(converted(status, NodeStatus), equal_to(status))  # needs no msgspec
         self.draining()
         for id in ("n0", "n1"):
             status = ask(self.world, id)
             seen |= check_fields(status, NodeStatus)
-            assert_that(converted(status, NodeStatus), equal_to(status))
+            assert_that(read(status), equal_to(status))
         declared = {one for one in vars(status_types).values() if is_typeddict(one)}
         assert_that(declared - seen, equal_to(set()))
