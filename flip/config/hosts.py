@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 import socket
-from ipaddress import ip_interface
+from ipaddress import ip_address, ip_interface
 from typing import NamedTuple
 
 _MAPPED = bytes(10) + b"\xff\xff"  # prefix of IPv4-mapped IPv6 addresses
@@ -52,6 +52,15 @@ def _prefix(text: str, length: str, longest: int) -> int:
     if length.isascii() and length.isdigit() and int(length) <= longest:
         return int(length)
     return ip_interface(text).network.prefixlen  # netmask notation
+
+
+def is_address(text: str) -> bool:
+    """Return whether a text is an IP address without a prefix length; it may have an IPv6 zone."""
+    try:
+        ip_address(text)
+    except ValueError:
+        return False
+    return True
 
 
 def is_host_name(text: str) -> bool:

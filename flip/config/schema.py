@@ -1,7 +1,6 @@
 """JSON schema validation, with readable errors for missing, unknown and invalid settings.
 
-`conforms` decides quickly whether a file is valid. Only if it is not does jsonschema run, and its
-errors are reworded here. A *form* is one alternative of an "anyOf".
+jsonschema finds the errors, which are reworded here. A *form* is one alternative of an "anyOf".
 """
 
 from __future__ import annotations
@@ -16,10 +15,10 @@ from flip.config.sections.alert import ALERT
 from flip.config.sections.checks import CHECK
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
-from flip.config.validation.conformance import conforms, is_address
+from flip.config.validator import validator_for
 
 if TYPE_CHECKING:
-    from jsonschema.exceptions import ValidationError
+    from jsonschema import ValidationError
 
 _SECTIONS = (
     ("the top level", TOP),
@@ -37,49 +36,14 @@ _SECTIONS = (
 
 def faults(value: Any) -> Iterator[ValidationIssue]:
     """Yield every schema violation in a JSON value."""
-    if not conforms(value, _schema()):
-        for error in _validator().iter_errors(value):
-            yield from _faults(error)
-
-
-@cache
-def _schema() -> dict[str, Any]:
-    return schema()
+    for error in _validator().iter_errors(value):
+        yield from _faults(error)
 
 
 @cache
 def _validator() -> Any:
     """Return the jsonschema validator for configuration files."""
-    from jsonschema import Draft202012Validator, FormatChecker, validators
-
-    checker = FormatChecker(formats=())
-    checker.checks("ip")(is_address)
-    extend: Any = validators.extend  # untyped
-    keywords = {"items": _items, "uniqueItems": _unique}
-    return extend(Draft202012Validator, keywords)(_schema(), format_checker=checker)
-
-
-def _items(validator: Any, item_schema: Any, value: Any, _schema: Any) -> Iterator[ValidationError]:
-    """Implement the "items" keyword efficiently for lists of up to a million items.
-
-    The jsonschema implementation prepares the schema again for each item. This one assumes that an
-    item schema with "anyOf" has no other constraints.
-    """
-    if isinstance(value, list):
-        forms = [validator.evolve(schema=form) for form in item_schema.get("anyOf", [item_schema])]
-        for at, item in enumerate(value):
-            if not any(form.is_valid(item) for form in forms):
-                yield from validator.descend(item, item_schema, path=at)
-
-
-def _unique(_validator: Any, _unique: bool, value: Any, _schema: Any) -> Iterator[ValidationError]:
-    """Implement "uniqueItems" for strings; jsonschema takes quadratic time on mixed types."""
-    from jsonschema.exceptions import ValidationError
-
-    if isinstance(value, list):
-        texts = [item for item in value if isinstance(item, str)]
-        if len(set(texts)) < len(texts):
-            yield ValidationError("repeated items")
+    return validator_for(schema())
 
 
 def _faults(error: ValidationError) -> Iterator[ValidationIssue]:

@@ -17,7 +17,6 @@ def subschemas(one):
 
 
 SCHEMAS = [one for top in (schema(), *(each.schema for each in CONFIG)) for one in subschemas(top)]
-NAMES = sorted({name for one in SCHEMAS for name in one.get("properties", ())})
 EDGES = [
     *(None, True, False, 0, 1, 1.0, 1.5, -1, float("inf"), float("nan")),
     *("", " ", ".", "a", "a\n", "a\0", "auto", "::1", "10.0.0.1", "h:1", "http://h", "x" * 65),

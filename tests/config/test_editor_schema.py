@@ -12,7 +12,7 @@ from flip.cli.arguments import load_json
 from flip.config.declarations import ADDRESS
 from flip.config.editor_schema import _converted, editor_schema
 from flip.config.ordering import ordered
-from flip.config.validation.conformance import conforms
+from flip.config.validator import conforms
 from tests.cli.case import CommandCase
 from tests.config.case import ConfigurationCase
 from tests.config.schemas import EDGES, SCHEMAS, subschemas

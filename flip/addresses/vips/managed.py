@@ -30,7 +30,7 @@ from typing import NamedTuple
 from flip.base.points import Point
 from flip.config import Config, System
 from flip.config.sections.address_settings import DEFAULT_LABEL, VIRTUAL_MAC
-from flip.config.validation.conformance import conforms
+from flip.config.validator import conforms
 from flip.errors import HookFailed
 from flip.kernel.interface import (
     AddAddress,

@@ -15,9 +15,9 @@ from flip.addresses.vips.view import data_of
 from flip.base.escaping import escape_line
 from flip.config import Config, Problem, System
 from flip.config.changes.effective import endpoint_text
+from flip.config.hosts import is_address
 from flip.config.sections.addresses import normal
 from flip.config.sections.checks import host_of
-from flip.config.validation.conformance import is_address
 from flip.config.validation.data_warnings import tested_server
 from flip.config.values import Alert
 from flip.errors import SystemdUnavailable, UnusableOption

@@ -31,7 +31,7 @@ from flip.config.sections.keepalived_notify import ENTRY
 from flip.config.sections.route_syntax import unsupported
 from flip.config.settings import SERVER, TOP, WITNESS
 from flip.config.system_settings import POINT, SYSTEM
-from flip.config.validation.conformance import conforms
+from flip.config.validator import conforms
 
 HIDDEN = "(hidden)"
 LONGEST = 200  # the most characters of a value or a name

@@ -33,8 +33,8 @@ from flip.config.sections.address_settings import (
 )
 from flip.config.sections.points import id_of, members_at, written_points
 from flip.config.sections.units import has_service
-from flip.config.validation.conformance import conforms
 from flip.config.validation.partial import PartialDocument, Section, listed
+from flip.config.validator import conforms
 from flip.config.values import Addressing
 
 ZONE = 'has a zone index; remove the "%" suffix and set config.interface instead'

@@ -10,10 +10,10 @@ from collections.abc import Iterator
 from urllib.parse import urlsplit
 
 from flip.config.declarations import HOOK, Setting, program, value_of
+from flip.config.hosts import is_address
 from flip.config.locations import JsonPath, ValidationIssue
 from flip.config.sections.addresses import normal
 from flip.config.sections.checks import PORTS
-from flip.config.validation.conformance import is_address
 from flip.config.validation.partial import PartialDocument, Section
 from flip.config.values import Alert
 

@@ -16,8 +16,8 @@ from flip.config.sections.address_settings import CONFIG
 from flip.config.sections.checks import CHECK
 from flip.config.settings import SERVER, TOP
 from flip.config.system_settings import POINT, SYSTEM
-from flip.config.validation.conformance import conforms
 from flip.config.validation.partial import PartialDocument, Section
+from flip.config.validator import conforms
 from flip.config.values import Config, System
 
 ADDRESS_SETTINGS = {setting.name: setting for setting in CONFIG}

@@ -24,7 +24,7 @@ from flip.base.advice import sysctl_command
 from flip.base.plurals import quantity
 from flip.config.changes.disclosure import public_address, public_program
 from flip.config.declarations import ONE_OWNER, executable
-from flip.config.hosts import INVALID_HOST, is_host_name
+from flip.config.hosts import INVALID_HOST, is_address, is_host_name
 from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.packet_size import (
     RECORD_SIZE,  # noqa: F401 - releases have offered it here
@@ -44,7 +44,6 @@ from flip.config.validation import (
     effect_warnings,
     parameter_warnings,
 )
-from flip.config.validation.conformance import is_address
 from flip.config.validation.insecure_keys import why_insecure
 from flip.config.validation.partial import PartialDocument
 from flip.config.values import Check, Config, Problem, Program, System
