@@ -51,8 +51,10 @@ REFUSAL := $(shell $(PYTHON) tools/architecture.py)
 $(if $(REFUSAL),$(error $(REFUSAL)))
 endif
 
+##@ Everyday work
+
 help:            ## list the targets
-	@grep -E '^[a-z-]+: .*##' Makefile | sed -E 's/:.*## */\t/' | sort
+	@awk -F ':.*## *' '/^##@/ { print "\n" substr($$0, 5) } /^[a-z-]+: .*##/ { printf "  %-17s%s\n", $$1, $$2 }' Makefile
 
 demo: $(STAMP)   ## a failover demo with real processes, sockets and hooks
 	$(BIN)/flip demo
@@ -63,6 +65,26 @@ test: $(STAMP)   ## unit and cluster tests and a real failover, in WORKERS proce
 ifdef PROCESS_TESTS
 	FLIP_TEST_SAMPLES=small $(TEST_ENV) $(BIN)/trial --jobs=$(WORKERS) $(PROCESS_TESTS)
 endif
+
+lint: $(CHECKERS)  ## style
+	$(BIN)/ruff check .
+	$(BIN)/ruff format --check .
+
+types: $(CHECKERS)  ## type checks
+	$(BIN)/mypy
+
+format: $(CHECKERS)  ## rewrite the code in the project's format
+	$(BIN)/ruff check --fix .
+	$(BIN)/ruff format .
+
+docs: $(SPHINX)/.installed  ## the manual as a searchable site, in build/docs; fails on a dead link
+	rm -rf build/docs
+	$(SPHINX)/bin/python -m tools.website.build . build/docs
+
+clean:           ## remove all generated files
+	rm -rf $(VENV) build dist *.egg-info _trial_temp* .hypothesis .mypy_cache .ruff_cache
+
+##@ More tests
 
 test-slow: $(STAMP)  ## the tests that `make test` leaves out, and the full samples
 	@$(MAKE) --no-print-directory slow-suite; status=$$?; \
@@ -88,6 +110,23 @@ restart-suite: $(STAMP)
 test-all: $(STAMP)  ## all tests
 	@$(MAKE) --no-print-directory --jobs=1 --keep-going test test-slow
 
+test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions that setup.py allows
+	$(PYTHON) -m venv --clear $(LOWEST)
+	$(BIN)/python -m tests.lowest > $(LOWEST)/requirements.txt
+	$(LOWEST)/bin/pip install --quiet --disable-pip-version-check -r $(LOWEST)/requirements.txt -e .
+	$(LOWEST)/bin/flip demo
+	$(TEST_ENV) $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_TESTS)
+	$(TEST_ENV) $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_PROCESS_TESTS)
+
+test-docs: $(STAMP) docs  ## the site's links and search, and that a dead link fails its build
+	PYTHONPATH=. $(BIN)/trial --temp-directory=_trial_temp_docs tests.website
+
+test-deb: $(STAMP) deb  ## lintian, and a node started from the extracted package
+	@$(MAKE) --no-print-directory package-suite
+
+package-suite: $(STAMP)
+	PYTHONPATH=. $(BIN)/trial --jobs=2 tests.package
+
 slowest: $(STAMP)  ## the TOP modules, classes and tests of `make test`, by CPU time
 	FLIP_TEST_SAMPLES=small $(TEST_ENV) $(BIN)/python -m tests.suites.slowest --top $(TOP) $(QUICK_TESTS) $(PROCESS_TESTS)
 
@@ -104,20 +143,97 @@ coverage: $(MEASURED)/.installed  ## the lines and branches of COVERAGE_PACKAGES
 		$(MEASURED)/bin/coverage combine --quiet build/coverage/parts && \
 		$(MEASURED)/bin/coverage report $$(cat build/coverage/files) && exit $$status
 
-test-lowest: $(STAMP)  ## the demo and the HTTP tests with the lowest versions that setup.py allows
-	$(PYTHON) -m venv --clear $(LOWEST)
-	$(BIN)/python -m tests.lowest > $(LOWEST)/requirements.txt
-	$(LOWEST)/bin/pip install --quiet --disable-pip-version-check -r $(LOWEST)/requirements.txt -e .
-	$(LOWEST)/bin/flip demo
-	$(TEST_ENV) $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_TESTS)
-	$(TEST_ENV) $(LOWEST)/bin/trial --jobs=$(WORKERS) $(LOWEST_PROCESS_TESTS)
+##@ Simulations and searches
 
-docs: $(SPHINX)/.installed  ## the manual as a searchable site, in build/docs; fails on a dead link
-	rm -rf build/docs
-	$(SPHINX)/bin/python -m tools.website.build . build/docs
+# Each range of seeds adds a kind of fault (tests/README.md), and gets COUNT / DIVISOR schedules.
+schedules: $(SEED_RANGES)  ## COUNT random schedules of faults, and a share of that for each special kind
 
-test-docs: $(STAMP) docs  ## the site's links and search, and that a dead link fails its build
-	PYTHONPATH=. $(BIN)/trial --temp-directory=_trial_temp_docs tests.website
+# One target per range of seeds, so that `make --jobs` can use the CPUs that a short range leaves.
+$(SEED_RANGES): seeds-from-%: $(STAMP)
+	PYTHONPATH=. $(BIN)/python -m tests.campaign --count $$(($(COUNT) / $(DIVISOR))) --first $*
+
+seeds-from-0: DIVISOR = 1
+seeds-from-1000000 seeds-from-2000000 seeds-from-3000000 seeds-from-4000000 seeds-from-9000000 seeds-from-10000000 seeds-from-11000000 seeds-from-12000000: DIVISOR = 10
+seeds-from-5000000 seeds-from-6000000 seeds-from-7000000: DIVISOR = 2
+seeds-from-8000000: DIVISOR = 3
+
+quiet: $(STAMP)  ## no member is ever down under 20 % loss: a sample, or RUNS per size
+	PYTHONPATH=. $(BIN)/python -m tests.campaign.bounds quiet --runs $(RUNS)
+
+fuzz: $(STAMP)   ## damaged files through `flip import`, for FUZZ_SECONDS
+	PYTHONPATH=. $(BIN)/python -m tests.migration.importer.fuzz --seconds $(FUZZ_SECONDS)
+
+models: $(STAMP) ## the protocols in a model checker (apt install spin gcc)
+	PYTHONPATH=. $(BIN)/python -m models.check
+
+##@ Tests in a lab (as root)
+
+# JOBS rounds run at a time. SERVICES=1 plays only disable, shutdowns and vip_first. The default
+# number of rounds plays every story.
+chaos: $(STAMP)  ## the guarantees, in ROUNDS of faults on real nodes from SEED (about 8 minutes)
+	PYTHONPATH=. $(BIN)/python -m tests.chaos --rounds $(ROUNDS) --seed $(SEED) $(JOBS:%=--jobs %) $(PLANT:%=--plant %) $(if $(filter-out 0,$(DRAINING)),--draining) $(if $(filter-out 0,$(SERVICES)),--services)
+
+test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (apt install systemd-container debootstrap)
+	PYTHONPATH=. $(BIN)/trial $(HOSTS_TESTS)
+
+test-container: $(STAMP) deb  ## the image under Docker and Podman (as test-hosts; apt install podman docker-compose runc iptables dnsmasq-base)
+	set -e; for engine in $(TEST_ENGINES); do \
+		FLIP_TEST_ENGINE=$$engine PYTHONPATH=. $(BIN)/trial tests.container.guide tests.container.dns; \
+	done
+
+test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (about 10 minutes)
+	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios tests.interop.cutover_gateways
+
+test-draining: $(STAMP)  ## either owner dies in each phase of connection draining (about 10 minutes)
+	PYTHONPATH=. $(BIN)/trial tests.network.draining_deaths
+
+test-arm: $(STAMP) $(ARM_TREE)  ## failovers between this x86-64 host and an emulated arm64 node (Debian)
+	PYTHONPATH=. $(BIN)/trial tests.arm.failover
+
+test-managers: $(STAMP)  ## failures under real Patroni and Sentinel, with their outages (about 12 minutes)
+	PYTHONPATH=. $(BIN)/trial tests.interop.manager_scenarios
+
+test-import: $(STAMP)  ## `flip import` against the real keepalived, on generated files and timed faults (about 12 minutes)
+	PYTHONPATH=. $(BIN)/python -m tests.differential
+
+test-kernel: $(STAMP)  ## a bond, a VLAN, a VRF and connection draining, on this kernel or through KERNEL_WRAPPER
+	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # a virtual machine may be slow
+	$(KERNEL_WRAPPER) env PYTHONPATH=$(CURDIR) $(BIN)/trial tests.drivers.scenarios \
+		tests.drivers.draining tests.network.draining
+
+test-watchdog: $(STAMP)  ## real watchdog drivers, which reset the virtual machine of KERNEL_WRAPPER
+	@$(BIN)/python -m compileall -q flip tests > /dev/null || true
+	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.softdog $(KERNEL_WRAPPER)
+	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.drivers $(KERNEL_WRAPPER)
+
+##@ Benchmarks (as root, except bench)
+
+bench: $(STAMP)  ## check every performance target, and print tables
+	@for bench in benchmarks/bench_*.py; do PYTHONPATH=. $(BIN)/python $$bench || exit 1; done
+
+failover: $(STAMP)  ## flip compared with keepalived and serf (apt install keepalived serf ...)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.failover --parallel $(PARALLEL)
+
+partial-failures: $(STAMP)  ## flip and keepalived with failing disks, logs, checks and LANs (about 12 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.partial
+
+alerts: $(STAMP)  ## the messages that incidents and planned work cause (about 10 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.alerts
+
+many-systems: $(STAMP)  ## the cost of hundreds of systems, beside keepalived (about 11 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.systems
+
+crash-loop: $(STAMP)  ## moves and failed connections while a service keeps crashing, beside keepalived (about 11 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.crash_loop
+
+draining: $(STAMP)  ## failed requests in planned moves behind HAProxy and nginx, beside keepalived (about 8 minutes)
+	@$(BIN)/python -m compileall -q flip > /dev/null || true  # each move runs a command
+	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.draining
+
+pacemaker: $(STAMP) deb  ## flip beside Pacemaker, on hosts with systemd (about 15 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.pacemaker
+
+##@ Packages and releases
 
 deb:             ## the Debian package, in dist/ (apt build-dep ./)
 	$(PYTHON) tools/deb.py dist
@@ -139,107 +255,6 @@ lock: $(STAMP)   ## update the libraries that the Debian package bundles
 	$(BIN)/uv pip compile --quiet --upgrade --generate-hashes --no-annotate --python-version 3.11 \
 		--python-platform linux --custom-compile-command 'make lock' --extra https setup.py \
 		--output-file debian/requirements.txt
-
-test-deb: $(STAMP) deb  ## lintian, and a node started from the extracted package
-	@$(MAKE) --no-print-directory package-suite
-
-package-suite: $(STAMP)
-	PYTHONPATH=. $(BIN)/trial --jobs=2 tests.package
-
-test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (root; apt install systemd-container debootstrap)
-	PYTHONPATH=. $(BIN)/trial $(HOSTS_TESTS)
-
-test-container: $(STAMP) deb  ## the image under Docker and Podman (as test-hosts; apt install podman docker-compose runc iptables dnsmasq-base)
-	set -e; for engine in $(TEST_ENGINES); do \
-		FLIP_TEST_ENGINE=$$engine PYTHONPATH=. $(BIN)/trial tests.container.guide tests.container.dns; \
-	done
-
-test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (root; about 10 minutes)
-	PYTHONPATH=. $(BIN)/trial tests.interop.test_cutover tests.interop.cutover_scenarios tests.interop.cutover_gateways
-
-test-draining: $(STAMP)  ## either owner dies in each phase of connection draining (root; about 10 minutes)
-	PYTHONPATH=. $(BIN)/trial tests.network.draining_deaths
-
-test-arm: $(STAMP) $(ARM_TREE)  ## failovers between this x86-64 host and an emulated arm64 node (root; Debian)
-	PYTHONPATH=. $(BIN)/trial tests.arm.failover
-
-test-managers: $(STAMP)  ## failures under real Patroni and Sentinel, with their outages (root; about 12 minutes)
-	PYTHONPATH=. $(BIN)/trial tests.interop.manager_scenarios
-
-test-import: $(STAMP)  ## `flip import` against the real keepalived, on generated files and timed faults (root; about 12 minutes)
-	PYTHONPATH=. $(BIN)/python -m tests.differential
-
-test-kernel: $(STAMP)  ## a bond, a VLAN, a VRF and connection draining, on this kernel or through KERNEL_WRAPPER (root)
-	@$(BIN)/python -m compileall -q flip tests > /dev/null || true  # a virtual machine may be slow
-	$(KERNEL_WRAPPER) env PYTHONPATH=$(CURDIR) $(BIN)/trial tests.drivers.scenarios \
-		tests.drivers.draining tests.network.draining
-
-test-watchdog: $(STAMP)  ## real watchdog drivers, which reset the virtual machine of KERNEL_WRAPPER
-	@$(BIN)/python -m compileall -q flip tests > /dev/null || true
-	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.softdog $(KERNEL_WRAPPER)
-	PYTHONPATH=$(CURDIR) $(BIN)/python -m tests.watchdog.drivers $(KERNEL_WRAPPER)
-
-schedules: $(SEED_RANGES)  ## 10,000 random schedules of faults, or COUNT of them; a tenth each with rollouts, consensus, restarts, penalties, changes of fenced systems, changes during a partition, planned work and alerts; half as many each with services, silent primaries and hung disks; a third with outdated nodes
-
-# One target per range of seeds, so that `make --jobs` can use the CPUs that a short range leaves.
-$(SEED_RANGES): seeds-from-%: $(STAMP)
-	PYTHONPATH=. $(BIN)/python -m tests.campaign --count $$(($(COUNT) / $(DIVISOR))) --first $*
-
-seeds-from-0: DIVISOR = 1
-seeds-from-1000000 seeds-from-2000000 seeds-from-3000000 seeds-from-4000000 seeds-from-9000000 seeds-from-10000000 seeds-from-11000000 seeds-from-12000000: DIVISOR = 10
-seeds-from-5000000 seeds-from-6000000 seeds-from-7000000: DIVISOR = 2
-seeds-from-8000000: DIVISOR = 3
-
-chaos: $(STAMP)  ## the guarantees, in ROUNDS of faults on real nodes from SEED, JOBS at a time; SERVICES=1 for only disable, shutdowns and vip_first (root; 42 play every story, in about 8 minutes)
-	PYTHONPATH=. $(BIN)/python -m tests.chaos --rounds $(ROUNDS) --seed $(SEED) $(JOBS:%=--jobs %) $(PLANT:%=--plant %) $(if $(filter-out 0,$(DRAINING)),--draining) $(if $(filter-out 0,$(SERVICES)),--services)
-
-fuzz: $(STAMP)   ## damaged files through `flip import`, for FUZZ_SECONDS
-	PYTHONPATH=. $(BIN)/python -m tests.migration.importer.fuzz --seconds $(FUZZ_SECONDS)
-
-quiet: $(STAMP)  ## no member is ever down under 20 % loss: a sample, or RUNS per size
-	PYTHONPATH=. $(BIN)/python -m tests.campaign.bounds quiet --runs $(RUNS)
-
-models: $(STAMP) ## the protocols in a model checker (apt install spin gcc)
-	PYTHONPATH=. $(BIN)/python -m models.check
-
-lint: $(CHECKERS)  ## style
-	$(BIN)/ruff check .
-	$(BIN)/ruff format --check .
-
-types: $(CHECKERS)  ## type checks
-	$(BIN)/mypy
-
-format: $(CHECKERS)  ## rewrite the code in the project's format
-	$(BIN)/ruff check --fix .
-	$(BIN)/ruff format .
-
-bench: $(STAMP)  ## check every performance target, and print tables
-	@for bench in benchmarks/bench_*.py; do PYTHONPATH=. $(BIN)/python $$bench || exit 1; done
-
-failover: $(STAMP)  ## flip compared with keepalived and serf (root; apt install keepalived serf ...)
-	PYTHONPATH=. $(BIN)/python -m benchmarks.failover --parallel $(PARALLEL)
-
-partial-failures: $(STAMP)  ## flip and keepalived with failing disks, logs, checks and LANs (root; about 12 minutes)
-	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.partial
-
-alerts: $(STAMP)  ## the messages that incidents and planned work cause (root; about 10 minutes)
-	PYTHONPATH=. $(BIN)/python -m benchmarks.alerts
-
-many-systems: $(STAMP)  ## the cost of hundreds of systems, beside keepalived (root; about 11 minutes)
-	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.systems
-
-crash-loop: $(STAMP)  ## moves and failed connections while a service keeps crashing, beside keepalived (root; about 11 minutes)
-	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.crash_loop
-
-draining: $(STAMP)  ## failed requests in planned moves behind HAProxy and nginx, beside keepalived (root; about 8 minutes)
-	@$(BIN)/python -m compileall -q flip > /dev/null || true  # each move runs a command
-	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.draining
-
-pacemaker: $(STAMP) deb  ## flip beside Pacemaker, on hosts with systemd (root; about 15 minutes)
-	PYTHONPATH=. $(BIN)/python -m benchmarks.pacemaker
-
-clean:           ## remove all generated files
-	rm -rf $(VENV) build dist *.egg-info _trial_temp* .hypothesis .mypy_cache .ruff_cache
 
 $(STAMP): setup.py pyproject.toml
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || { \

@@ -1,4 +1,4 @@
-"""flip's tests; CONTRIBUTING.md describes the conventions."""
+"""flip's tests; docs/internals/conventions.md describes the conventions."""
 
 from hypothesis import HealthCheck, settings
 
