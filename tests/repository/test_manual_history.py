@@ -14,11 +14,11 @@ BUILD = re.compile(rf"dev\d{{8}}|{COMMIT}")
 
 
 class HistoryTests(SynchronousTestCase):
-    """Commits and dated builds. CONTRIBUTING.md is exempt, because it lists the formats."""
+    """Commits and dated builds. compatibility.md is exempt, because it lists the formats."""
 
     def test_only_the_page_of_earlier_builds_names_a_build(self):
         pages = {*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")}
-        pages -= {EARLIER_BUILDS, ROOT / "CONTRIBUTING.md"}
+        pages -= {EARLIER_BUILDS, ROOT / "docs" / "internals" / "compatibility.md"}
         named = [
             f"{page.relative_to(ROOT)}: {build}"
             for page in sorted(pages)

@@ -1,4 +1,4 @@
-"""Every cluster-wide setting belongs to a generation, so that the version gate covers it."""
+"""A cluster-wide setting that the last release does not accept needs a gate."""
 
 from pathlib import Path
 
