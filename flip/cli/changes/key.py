@@ -28,7 +28,6 @@ from flip.cli.help_text import add_command
 from flip.cli.installation.keygen import new_key
 from flip.cli.installation.private_files import Account, service_account, warn_if_output_is_public
 from flip.config import paths
-from flip.config.parsing.encoding import UndecodableFile
 from flip.config.sections import key_file
 from flip.control import client
 from flip.errors import NotWritten, RequestRefused
@@ -106,7 +105,7 @@ def _save_from_stdin(args: argparse.Namespace) -> int:
         # One byte more than the limit, so that `parse` can refuse what is too long.
         content = sys.stdin.buffer.read(key_file.MAX_SIZE + 1) if sys.stdin else b""
         keys = key_file.parse(content)
-    except (UndecodableFile, ValueError):
+    except ValueError:
         return invalid("key", "expected a key on standard input, as 'flip keygen' prints it")
     file = args.config or paths.SYSTEM_FILE
     return _write_key(args, file, keys, service_account(), loaded_key_file=None)

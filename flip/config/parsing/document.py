@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from flip.base.container import Remedy
 from flip.config.locations import JsonPath, ValidationIssue, is_text, place
-from flip.config.parsing.encoding import UndecodableFile, decode, plain
+from flip.config.parsing.encoding import decode, plain
 
 if TYPE_CHECKING:
     from flip.config.values import Problem
@@ -86,7 +86,7 @@ def parse(content: bytes) -> tuple[Any, tuple[ValidationIssue, ...]]:
     """
     try:
         text = decode(content)
-    except UndecodableFile as error:
+    except ValueError as error:
         _fail(str(error))
     if not text.strip():
         _fail("the file is empty; expected a JSON object")
@@ -94,13 +94,10 @@ def parse(content: bytes) -> tuple[Any, tuple[ValidationIssue, ...]]:
         # Most files are strict JSON, so try that before paying for comment removal.
         value, repeated = _parse(text)
     except json.JSONDecodeError:
-        strict_json = plain(text)
         try:
-            value, repeated = _parse(strict_json)
+            value, repeated = _parse(plain(text))
         except json.JSONDecodeError as error:
-            from flip.config.parsing.syntax import problem  # imported only when there is an error
-
-            raise UnparsableDocument(problem(text, strict_json, error)) from None
+            _fail_at(error, text)
     return value, tuple(_inner_faults(value, repeated))
 
 
@@ -123,6 +120,18 @@ def _parse(text: str) -> tuple[Any, dict[int, list[str]]]:
     except RecursionError:
         _fail(TOO_DEEP)
     return value, {id(built): names for built, names in repeated}
+
+
+def _fail_at(error: json.JSONDecodeError, text: str) -> NoReturn:
+    """Report a syntax error, which was found in the `plain` form of `text`."""
+    from flip.config.parsing.excerpt import excerpt  # imported only when there is an error
+
+    # For an error at the end of the file, show the last non-empty line.
+    position = min(error.pos, len(error.doc.rstrip()))
+    line = text.count("\n", 0, position) + 1
+    column = position - text.rfind("\n", 0, position)
+    message = error.msg[0].lower() + error.msg[1:].removesuffix(" at")
+    _fail(f"{message}\n{excerpt(text, error.doc, position)}", f"line {line}, column {column}")
 
 
 def _fail(message: str, where: str = "") -> NoReturn:

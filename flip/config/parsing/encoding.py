@@ -4,20 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-from typing import NoReturn
-
-# Magic numbers of file formats that are mistaken for a configuration, with the error message.
-_OTHER_FORMATS = (
-    (b"\x1f\x8b", "compressed with gzip; decompress it"),
-    (b"BZh", "compressed with bzip2; decompress it"),
-    (b"\xfd7zXZ\0", "compressed with xz; decompress it"),
-    (b"\x28\xb5\x2f\xfd", "compressed with zstd; decompress it"),
-    (b"PK\3\4", "a ZIP archive or an office document; save it as plain text"),
-    (b"%PDF", "a PDF; save it as plain text"),
-    (b"{\\rtf", "rich text (RTF); save it as plain text"),
-    (b"\x7fELF", "an executable, not a configuration file"),
-)
-_REMEDY = "save it as UTF-8"
 
 # Possessive quantifiers (`*+`, `++`) prevent catastrophic backtracking on any input. A group is
 # repeated as `(?>(...)*)` instead of `(...)*+`, which matches incorrectly before Python 3.11.5.
@@ -25,46 +11,19 @@ _REMEDY = "save it as UTF-8"
 TEXT = r'"(?>(?:[^"\\\n]++|\\.)*)"?+'
 
 
-class UndecodableFile(Exception):
-    """The file cannot be decoded as text; the message gives the reason and the remedy."""
-
-
 def decode(content: bytes, errors: str = "strict") -> str:
     r"""Decode UTF-8, UTF-16 or UTF-32, with or without a BOM, and normalize newlines to \n.
 
     :param errors: what to do with invalid bytes, as in `bytes.decode`.
-    :raises UndecodableFile: `content` is not text in one of these encodings.
+    :raises ValueError: `content` is not text in one of these encodings.
     """
-    for magic, message in _OTHER_FORMATS:
-        if content.startswith(magic):
-            raise UndecodableFile(message)
-    if content and not content.strip(b"\0"):
-        raise UndecodableFile(
-            "contains only NUL bytes, probably after a crash or a full disk; restore the file"
-        )
-    encoding = json.detect_encoding(content)
     try:
-        text = content.decode(encoding, errors)
+        text = content.decode(json.detect_encoding(content), errors)
     except UnicodeDecodeError as error:
-        _raise_decode_error(content, encoding, error)
-    return text.replace("\r\n", "\n").replace("\r", "\n") if "\r" in text else text
-
-
-def _raise_decode_error(content: bytes, encoding: str, error: UnicodeDecodeError) -> NoReturn:
-    if encoding.startswith("utf-8"):
-        line = content.count(b"\n", 0, error.start) + 1
-        column = error.start - content.rfind(b"\n", 0, error.start)
-        where = f"line {line}, byte {column}"
-        raise UndecodableFile(
-            f"invalid UTF-8: {where} is 0x{content[error.start]:02x}; {_REMEDY}"
-        ) from None
-    if encoding in ("utf-16", "utf-32"):  # detected from the byte order mark
-        reason = f"invalid {encoding.upper()} at byte {error.start + 1}"
-        raise UndecodableFile(f"{reason}; {_REMEDY}") from None
-    # Without a byte order mark, only NUL bytes make `json.detect_encoding` guess UTF-16 or UTF-32.
-    raise UndecodableFile(
-        f"not a text file: byte {content.index(0) + 1} is NUL; restore the file"
-    ) from None
+        line = error.object.count(b"\n", 0, error.start) + 1
+        reason = f"invalid {error.encoding.upper()} on line {line}"
+        raise ValueError(f"{reason}; save the file as text in UTF-8") from None
+    return text.replace("\r\n", "\n").replace("\r", "\n")
 
 
 # Both patterns first skip the text to keep, so that they never match inside a string.

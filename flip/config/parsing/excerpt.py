@@ -10,13 +10,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterator
-from typing import NamedTuple
 
 from flip.config.changes.disclosure import SETTING_NAMES, is_quotable, public_path
 from flip.config.locations import JsonPath
 from flip.config.parsing.encoding import TEXT
 
 MASK = "*"
+WIDTH = 100  # the most characters of a line that are shown
 MOST_SCANNED = 200_000  # characters; finding the paths further into a file would take too long
 
 _TOKEN = re.compile(rf'{TEXT}|[\[\]{{}}:,]|[^\s"\[\]{{}}:,]+')
@@ -25,38 +25,24 @@ _COLON = re.compile(r"\s*+:")
 _NAME = re.compile(r'(?<=")\w+(?="\s*:)')
 
 
-class Excerpt(NamedTuple):
-    """A masked part of a line, and the index of the error in it."""
-
-    line: str
-    column: int
-
-    @property
-    def hides_error(self) -> bool:
-        """True if the word at the error is masked."""
-        return MASK in self.line[max(0, self.column - 1) : self.column + 1]
-
-    def __str__(self) -> str:
-        return f"    {self.line}\n    {' ' * self.column}^"
-
-
-def excerpt(text: str, plain: str, position: int, width: int) -> Excerpt:
-    """Return at most `width` characters of the line that has an error at `position`.
+def excerpt(text: str, plain: str, position: int) -> str:
+    """Return the masked line that has an error at `position`, and a line that points to the error.
 
     :param plain: `text` with comments blanked out.
     """
     start = text.rfind("\n", 0, position) + 1
     newline = text.find("\n", position)
     end = len(text) if newline < 0 else newline
-    if end - start > width:
-        start = max(start, position - width // 2)
-        end = min(end, start + width)
+    if end - start > WIDTH:
+        start = max(start, position - WIDTH // 2)
+        end = min(end, start + WIDTH)
     line = [*_CONTENT.sub(MASK, text[start:end])]
     names = [name for name in _NAME.finditer(plain, start, end) if name[0] in SETTING_NAMES]
     for token in (*names, *_public_tokens(plain, start, position)):
         for index in range(max(start, token.start()), min(end, token.end())):
             line[index - start] = text[index]
-    return Excerpt("".join(char if char.isprintable() else " " for char in line), position - start)
+    shown = "".join(char if char.isprintable() else " " for char in line)
+    return f"    {shown}\n    {' ' * (position - start)}^"
 
 
 def _public_tokens(plain: str, start: int, position: int) -> Iterator[re.Match[str]]:

@@ -12,7 +12,7 @@ from flip.base.container import Remedy
 from flip.config.changes.disclosure import HIDDEN, public_key_path
 from flip.config.locations import ValidationIssue, is_text
 from flip.config.parsing.document import Document
-from flip.config.parsing.encoding import UndecodableFile, decode
+from flip.config.parsing.encoding import decode
 
 SETTING = "key_file"
 MAX_SIZE = 64 * 1024  # bytes
@@ -50,7 +50,7 @@ def with_key(document: Document, directory: Path) -> Document:
         if isinstance(error, FileNotFoundError):
             message += f"; {MISSING_REMEDY}"
         return _failed(document, message)
-    except (UndecodableFile, ValueError) as error:
+    except ValueError as error:
         return _failed(document, f"{name}: {error}")
     value = {**document.value, "key": keys[0] if len(keys) == 1 else keys}
     return Document(value, document.faults, mode, settings_mode=document.mode)
@@ -79,11 +79,12 @@ def _read(path: Path) -> tuple[list[str], int]:
 def parse(content: bytes) -> list[str]:
     """Return the keys in the content of a key file.
 
-    :raises UndecodableFile: it is not text.
-    :raises ValueError: it is empty or too large.
+    :raises ValueError: it is not text, or is empty or too large.
     """
     if len(content) > MAX_SIZE:
         raise ValueError(f"larger than {MAX_SIZE // 1024} KiB; expected one key per line")
+    if content and not any(content):  # which would otherwise be a key that anyone can guess
+        raise ValueError("contains only NUL bytes, probably after a crash; restore the file")
     lines = (line.strip() for line in decode(content).split("\n"))
     keys = list(dict.fromkeys(line for line in lines if line))  # without duplicates
     if not keys:
@@ -95,7 +96,7 @@ def _can_hold(keys: Sequence[str]) -> bool:
     """Return whether a key file would give back exactly these keys."""
     try:
         return parse("".join(f"{key}\n" for key in keys).encode()) == [*keys]
-    except (UndecodableFile, ValueError):
+    except ValueError:
         return False
 
 

@@ -17,7 +17,7 @@ from enum import Enum
 
 from flip.base.escaping import escape_line
 from flip.config.hosts import host
-from flip.config.parsing.encoding import UndecodableFile, decode
+from flip.config.parsing.encoding import decode
 from flip.errors import FlipError
 
 MAX_SIZE = 1024 * 1024  # bytes, of one file together with all that it includes
@@ -94,10 +94,7 @@ def read_text(path: str) -> str:
         raise ImportRefused.at(
             whole, f"larger than the limit of {MAX_SIZE >> 20} MiB; is this the right file?"
         )
-    try:
-        text = decode(content, errors="replace")
-    except UndecodableFile as error:
-        raise ImportRefused.at(whole, str(error)) from None
+    text = decode(content, errors="replace")
     if "\0" in text:
         line = text.count("\n", 0, text.index("\0")) + 1
         raise ImportRefused.at(
@@ -131,10 +128,6 @@ class FileFormat(Enum):
 
     KEEPALIVED = "keepalived"
     VIPPY = "vippy"
-    UCARP = "ucarp"
-    EARLY_FLIP = "early flip"
-    FLIP = "flip"
-    OTHER = "other"
 
 
 def _key(*names: str) -> str:
@@ -154,52 +147,26 @@ _SIGNATURES = (
     ),
     # `vips: [`, `chat:` or `"arp-cache":`
     (FileFormat.VIPPY, _key("vips") + r"\s{0,80}\[|" + _key("chat", "arp-cache")),
-    (
-        FileFormat.EARLY_FLIP,
-        _key("gosip_port", "gosip_ip", "gossip_max", "max_pings")
-        # `"servers": [{"id"`, a list where today's format has an object.
-        + r'|"servers"\s{0,80}:\s{0,80}\[\s{0,80}\{\s{0,80}"(?:id|ip)"'
-        + r'|"(?:alive|down)"[^{}]{0,400}"new"\s{0,80}:',
-    ),
-    # `"servers": {`
-    (FileFormat.FLIP, r'"servers"\s{0,80}:\s{0,80}\{'),
-    (FileFormat.UCARP, r"(?i:\bucarp(?:\b|_))|^(?:VIP_ADDRESS|BIND_INTERFACE)="),
     # nginx also has includes, and ends them with a semicolon.
     (FileFormat.KEEPALIVED, r"^[ \t]*(?:@\S+[ \t]+)?include[rmwba]?[ \t][^;\n]*$"),
 )
-_INIT = "create a configuration with 'flip init'"
-_REFUSALS = {
-    FileFormat.UCARP: f"is a ucarp configuration, which flip does not import; {_INIT}, "
-    "from the hosts' own addresses and the VIP",
-    FileFormat.EARLY_FLIP: f"is for an early version of flip, whose format has changed; {_INIT}, "
-    "from the servers and the data in this file",
-    FileFormat.FLIP: "is already a flip configuration; validate it with 'flip check -c FILE', "
-    f"or {_INIT}",
-    FileFormat.OTHER: "is not a keepalived or vippy configuration: it has no vrrp_instance, "
-    f"include or vips; name keepalived.conf or vippy.conf, or {_INIT}",
-}
-
-
-def detect(text: str) -> FileFormat:
-    """Return the format of a file's text, even if it has errors."""
-    text = _COMMENT_LINE.sub("", text)
-    for file_format, signature in _SIGNATURES:
-        if re.search(signature, text, re.MULTILINE):
-            return file_format
-    return FileFormat.OTHER
 
 
 def importable_format(path: str) -> FileFormat:
-    """Return the format of a file, which is `KEEPALIVED` or `VIPPY`.
+    """Return the format of a file, even if it has errors.
 
     :raises ImportRefused: the file is unreadable, empty or in another format.
     """
-    text = read_text(path)
-    if not _COMMENT_LINE.sub("", text).strip():
+    text = _COMMENT_LINE.sub("", read_text(path))
+    if not text.strip():
         raise ImportRefused.at(
             Location(path), "is empty or has only comments; name the file that the daemon runs with"
         )
-    file_format = detect(text)
-    if file_format in _REFUSALS:
-        raise ImportRefused.at(Location(path), _REFUSALS[file_format])
-    return file_format
+    for file_format, signature in _SIGNATURES:
+        if re.search(signature, text, re.MULTILINE):
+            return file_format
+    raise ImportRefused.at(
+        Location(path),
+        "is not a keepalived or vippy configuration: it has no vrrp_instance, include or vips; "
+        "name keepalived.conf or vippy.conf, or create a configuration with 'flip init'",
+    )

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import builtins
+import gzip
 import json
 import os
 from pathlib import Path
 from typing import Any
 
-from hamcrest import assert_that, contains_string, equal_to, has_length
+from hamcrest import assert_that, contains_string, equal_to, has_length, starts_with
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
@@ -90,10 +91,30 @@ class ParseTests(SynchronousTestCase):
     def test_empty_or_comment_only_file_is_rejected(self) -> None:
         for content in ("", "  \n\t\n"):
             assert_that(problem_in(content), equal_to("the file is empty; expected a JSON object"))
-        assert_that(problem_in("// all of it is a comment"), contains_string("the file ends here"))
+        assert_that(problem_in("// all of it is a comment"), contains_string("expecting value"))
 
-    def test_compressed_file_is_identified(self) -> None:
-        assert_that(problem_in(b"\x1f\x8b\x08"), equal_to("compressed with gzip; decompress it"))
+    def test_binary_file_is_one_error(self) -> None:
+        compressed = gzip.compress(b"{}", mtime=0)
+        expected = "invalid UTF-8 on line 1; save the file as text in UTF-8"
+        assert_that(problem_in(compressed), equal_to(expected))
+        assert_that(problem_in(bytes(4096)), starts_with("line 1, column 1: expecting value\n"))
+
+    @given(st.binary(max_size=12) | st.text("{}[]\":,'“ a1.-\\\n\t/*#$&\0\x85é", max_size=12))
+    def test_arbitrary_content_raises_only_parse_errors(self, content: bytes | str) -> None:
+        content = content.encode() if isinstance(content, str) else content
+        problem_in(b"{" + content)
+        problem_in(content)
+
+    def test_syntax_error_has_its_position_and_the_message_of_json(self) -> None:
+        for text, expected in (
+            ("# mine\nid: a", "line 2, column 1: expecting value"),
+            ('{"a": 1\n "b": 2}', "line 2, column 2: expecting ',' delimiter"),
+            ('{"a": "b\n}', "line 1, column 9: invalid control character"),
+            ('{"a": 1 /* b}', "line 1, column 9: expecting ',' delimiter"),
+            ('{"a": 1}}', "line 1, column 9: extra data"),
+            ('{\n"a": [1]\n\n', "line 2, column 9: expecting ',' delimiter"),
+        ):
+            assert_that(problem_in(text).splitlines()[0], equal_to(expected), text)
 
     def test_comments_and_trailing_commas_are_accepted(self) -> None:
         text = '{ // why\n "a": "# // /*", # this\n "b": [1, /* 2, */ 3,],\n}'
@@ -102,7 +123,7 @@ class ParseTests(SynchronousTestCase):
         assert_that(faults_in('{"a": 1, /* again */ "a": 2,}'), has_length(1))
 
     def test_error_position_and_excerpt_account_for_comments(self) -> None:
-        expected = 'line 4, column 4: expecting value (enclose strings in double quotes: "...")\n'
+        expected = "line 4, column 4: expecting value\n"
         text = "/* two\n lines */ [ # and\r\n 1, // more\r\n 2,x /* here */]"
         problem = problem_in(text)
         assert_that(problem, equal_to(f"{expected}     *,* ** **** **]\n       ^"))

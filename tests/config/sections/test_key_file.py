@@ -54,6 +54,7 @@ class KeyFileTests(SynchronousTestCase):
             (lambda: self.key.write_text("\n"), "the file is empty"),
             (lambda: self.key.write_text("k" * 70_000), "larger than 64 KiB"),
             (lambda: self.key.write_bytes(b"\xe4\xf6\xfc\xe4"), "invalid UTF-8"),
+            (lambda: self.key.write_bytes(bytes(44)), "contains only NUL bytes"),
             (lambda: os.mkfifo(self.key), "not a regular file"),
         ):
             self.key.unlink(missing_ok=True)

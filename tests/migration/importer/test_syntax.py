@@ -1,6 +1,7 @@
 """Tests for `syntax` and the modules below it: how keepalived.conf is read."""
 
 import codecs
+import gzip
 import os
 
 from hamcrest import (
@@ -93,7 +94,9 @@ class EncodingTests(SyntaxTestCase):
 
     def test_binary_files_are_refused(self):
         self.assert_refused(b"a 1\nb 2\n\0\0", "keepalived.conf:3: contains a NUL byte")
-        self.assert_refused(b"\x1f\x8b\x08", "keepalived.conf: compressed with gzip")
+        self.assert_refused(
+            gzip.compress(b"a 1", mtime=0), "keepalived.conf:1: contains a NUL byte"
+        )
 
     def test_anything_but_a_regular_file_is_refused(self):
         os.mkfifo(self.directory / "fifo")
