@@ -63,7 +63,7 @@ class CommandLineCase(ConsensusCase, CommandCase):
         self.world.run(seconds)
 
     def outdate(self, id):
-        """Make a node unable to activate further revisions, as an older version may be."""
+        """Make a node unable to activate further revisions."""
 
         async def follow(revision):
             raise BadRequest("unknown setting")

@@ -326,7 +326,7 @@ class CommonLossTests(LostVotersCase):
         self.expect_no_hooks("n0", began)
 
     def test_voters_that_return_without_their_state(self):
-        self.patch(VoterWatch, "_publish", lambda watch, lacking: None)  # as with an older peer
+        self.patch(VoterWatch, "_publish", lambda watch, lacking: None)  # it reports nothing
         self.start(failback="manual")
         began = self.world.now
         for id in FAR:

@@ -91,7 +91,7 @@ class CheckTests(PauseCase):
     def test_probe_that_is_stuck_counts_only_after_the_pause(self):
         self.begin(**JOB, check=CHECK | {"fall": 1})
         self.pause()
-        self.patch(self.owner.node.parts.health._prober, "probe", lambda system: Deferred())
+        self.patch(self.owner.node.parts.health._prober, "probe", lambda *_: Deferred())
         self.world.run(8)
         assert_that(self.started(), empty())
         self.resume()
@@ -100,7 +100,7 @@ class CheckTests(PauseCase):
     def test_run_that_adopts_nothing_keeps_the_pause_and_takes_a_first_result(self):
         self.begin(**JOB, check=CHECK)
         self.pause()
-        self.world["n2"].node.parts.membership.own.amend(restart=0)  # it does not wait for n0
+        self.world["n2"].node.parts.membership.own.amend(features=0)  # too old to wait for n0
         self.world.run(1)
         self.fault("upgrade n0", 8)
         shown = self.status()

@@ -106,7 +106,7 @@ class CauseTests(RefusalCase):
             raise UnknownProtocolVersion("(version 1)")
 
         self.serving()
-        self.node("n0")._seal.unseal = unseal
+        self.node("n0").parts.membership._seal.unseal = unseal
         self.stays_passive(Reaction.REJECTS, "protocol version")
 
     def test_different_node_at_the_peers_address_blocks_until_removed(self):
@@ -266,7 +266,7 @@ class LimitTests(RefusalCase):
         self.world["n1"].runs.clear()
         self.world.await_served("n0", ALL, LONG)
         self.world["n1"].file = PAIR | {"key": self.committed()["key"]}
-        self.node("n0")._seal.switch([bytes(32)], ["n0", "n1"])
+        self.node("n0").parts.membership._seal.switch([bytes(32)], ["n0", "n1"])
         self.stays_passive(Reaction.REJECTS)
 
     def test_peer_whose_removal_is_committed_is_outvoted(self):
@@ -375,8 +375,7 @@ class TieBreakTests(RefusalCase):
         world["n0"].kill()
         world.await_served("n1", ALL, LONG)
 
-    def test_older_peer_never_counts_as_yielding(self):
-        """Its response lacks the field."""
+    def test_peer_counts_as_yielding_only_if_it_says_so(self):
         world = self.blocked()
         world.start()
         self.node("n1").parts.membership.sync.yields = lambda peer: False

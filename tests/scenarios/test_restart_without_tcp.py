@@ -55,7 +55,7 @@ class WithoutTcpTests(ReconfigurationCase):
         raise AssertionError("no such digest")
 
     def silence(self, *ids):
-        """Make nodes gossip nothing about their files, as older versions do."""
+        """Make nodes gossip nothing about their files, as those that run a revision do."""
         publish = FileWatch._publish
         self.patch(
             FileWatch, "_publish", lambda watch: watch._node.config.id in ids or publish(watch)
@@ -131,7 +131,7 @@ class WithoutTcpTests(ReconfigurationCase):
         self.roll_out(edited, "n2")
         self.world.run_until(lambda: self.running_file(edited) == ["n0", "n2"], ACTIVATION)
 
-    def test_arbiter_follows_servers_of_an_older_version(self):
+    def test_arbiter_follows_servers_that_report_no_file(self):
         self.silence("n0", "n1")
         self.start(with_arbiter())
         edited, name = self.edit(self.file, outranks=False)
@@ -140,7 +140,7 @@ class WithoutTcpTests(ReconfigurationCase):
         self.roll_out(edited, "n2")
         self.expect_active(edited, "d0", "d1", name)
 
-    def test_unchanged_digest_does_not_show_that_older_servers_have_the_file(self):
+    def test_unchanged_digest_does_not_show_that_silent_servers_have_the_file(self):
         self.silence("n0", "n1")
         self.start(with_arbiter())
         edited = with_system(self.file, alive="other")
@@ -148,7 +148,7 @@ class WithoutTcpTests(ReconfigurationCase):
         self.world.run(ACTIVATION)
         assert_that(self.running_file(edited), equal_to([]))
 
-    def test_server_does_not_wait_for_the_arbiter_beside_an_older_server(self):
+    def test_server_does_not_wait_for_the_arbiter_beside_a_server_that_reports_no_file(self):
         self.silence("n0")
         self.start(with_arbiter())
         edited = with_system(self.file, alive="other")

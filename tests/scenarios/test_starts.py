@@ -149,7 +149,7 @@ class StartTests(CommandLineCase):
             self.start_dead()
             self.on("n1", "pause")
             self.assertEqual(self.on("n0", line), 0)
-        self.patch(impairments, "_unconfirmed_starts", lambda node: {})  # as an older version
+        self.patch(impairments, "_unconfirmed_starts", lambda node: {})  # it reports nothing
         for line in COMMANDS:
             self.start_dead()
             self.assertEqual(self.on("n0", line), 0)

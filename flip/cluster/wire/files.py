@@ -35,7 +35,7 @@ def encode_files(report: FileReport) -> bytes:
 
 
 def file_report(record: Record | None) -> FileReport | None:
-    """Return a member's report; None if it runs a revision or an older version, or is unknown."""
+    """Return a member's report; None if it runs a revision, or is unknown."""
     if record is None or len(record.files) < SIZE:
         return None
     running = record.files[:SIZE].hex()

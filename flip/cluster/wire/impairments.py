@@ -107,7 +107,7 @@ class Impairments(NamedTuple):
 def reported(
     record: Record | None, servers: Iterable[str] = (), points: Iterable[Point] = ()
 ) -> Impairments:
-    """Return the impairments in a record; older versions report none.
+    """Return the impairments in a record.
 
     :param servers: those of the member's configuration; empty if that is unknown.
     :param points: the configured data points; read only if the record names any.

@@ -104,7 +104,7 @@ def _undrained(
 ) -> dict[str, tuple[str, ...]]:
     """Return, for each system that is not drained, the drained ones that pass it resources.
 
-    An older node's drain is bound to the system's name, so it does not follow those resources.
+    Gossip shows only the names of the drained systems, so a drain may not follow those resources.
     """
     drained = [
         name for name in before if state_without_setting(record, name) is EligibilityState.DRAINED

@@ -10,8 +10,8 @@ from flip.cluster.wire.messages import Record
 def not_restarted(membership: Membership, running: str, pending: str) -> list[str]:
     """Return the peers that run the previous file, and have not restarted with the pending one.
 
-    There are none if a peer already runs the pending file, or may activate it without waiting for
-    them, as an older version does. Waiting would then only prolong a mismatch.
+    There are none if a peer already runs the pending file, or reports no file because it runs a
+    revision. Waiting would then only prolong a mismatch.
     """
     roster = membership.roster
     reachable = membership.quorum_tracker.reachable
@@ -30,8 +30,8 @@ def not_restarted(membership: Membership, running: str, pending: str) -> list[st
 def vouches_for(record: Record, fingerprint: str, new_digest: bytes | None) -> bool:
     """Return whether a peer's gossiped eligibility also holds under a file.
 
-    An older version gossips only the digest. That omits hooks, units, fences and interfaces, but
-    shows that the peer already serves the file's placement, whatever this node activates.
+    A peer that runs a revision gossips only the digest. That omits hooks, units, fences and
+    interfaces, but shows that it already serves the file's placement, whatever this node activates.
 
     :param new_digest: the file's configuration digest; None if it is also the active one.
     """

@@ -1,4 +1,4 @@
-"""The code of an objection decides what it means; words decide only for older nodes."""
+"""The code of an objection decides what it means, whatever its words are."""
 
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
@@ -12,7 +12,6 @@ from flip.config.locations import ValidationIssue
 
 ANSWER = ConsensusResponse(1, 2, "disk", 3, NO_BALLOT)
 OLD_WORDING = "the voters cannot change yet; try again in 3 s"
-FIELDS_OF_OLDER_NODES = 18  # with the tag
 
 
 def waits(payload):

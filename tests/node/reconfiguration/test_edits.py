@@ -319,8 +319,7 @@ class RestartTests(ReconfigurationCase):
         self.restart("n0", self.file | {"servers": {"n0": self.file["servers"]["n0"]}})
         assert_that(self.committed("n1"), equal_to(self.file))
 
-    def test_one_restart_commits_nothing_beside_older_nodes(self):
-        """Older nodes do not report the file that they were started with."""
+    def test_one_restart_commits_nothing_if_no_peer_reports_its_file(self):
         self.running(founded=False)
         for id in IDS[1:]:
             self.patch(self.node(id)._reload, "annotate", lambda answer: answer)

@@ -1,4 +1,4 @@
-"""Each objection that ends with a lease says so: by its code, and in words for older reviewers."""
+"""Each objection that ends with a lease says so, by its code and in words."""
 
 from hamcrest import assert_that, contains_string
 

@@ -75,7 +75,7 @@ class PredictionCase(ReconfigurationCase):
             self.patch(self.node(id)._reload.host, "obstacles", obstacles)
             self.world[id].stack.refuses = adds_ipv6
 
-    def as_older(self, *ids):
+    def without_forecast(self, *ids):
         """Make nodes answer a review without a forecast."""
         for id in ids:
             host = self.node(id).parts.consensus._host
@@ -93,7 +93,7 @@ class PlacementTests(PredictionCase):
             self.assert_refused(added, f"{phrases.UNSERVABLE} {ONE}, {TWO} (all_unfit")
             assert_that(self.releases(added), has_item((ONE, "n0", "unserved")))
             assert_that(self.preview(with_system(added, all_unfit="stay"))["refusals"], empty())
-            self.as_older("n0", "n1", "n2")
+            self.without_forecast("n0", "n1", "n2")
 
     def test_link_local_address_on_two_links_is_two_resources(self):
         """One can be exclusive, and each is removed separately."""
@@ -125,7 +125,7 @@ class PlacementTests(PredictionCase):
             assert_that(targets - {"n1", "n2", None}, empty())
 
     def test_moving_resources_out_of_a_drained_system_causes_a_warning(self):
-        """A rename keeps the drain, except on an older node."""
+        """A rename keeps the drain, except on a node without a forecast."""
         file = with_servers(larger(3, 2), n0={"systems": ["ip", "web"]})
         systems = file["cluster"]["system"]
         systems["web"] = systems["ip"] | {"data": ["w"]}
@@ -140,7 +140,7 @@ class PlacementTests(PredictionCase):
         warning = has_item(string_contains_in_order("n0", "drained", " ip"))
         assert_that(self.preview(rename)["doubts"], not_(warning))
         assert_that(self.preview(merged)["doubts"], warning)
-        self.as_older("n0")
+        self.without_forecast("n0")
         for changed in (merged, rename):
             assert_that(self.preview(changed)["doubts"], warning)
 
@@ -453,7 +453,7 @@ class ReleaseTests(PredictionCase):
             assert_that(
                 self.releases(with_data(self.file, ONE)), equal_to([(TWO, "n1", "removed")])
             )
-            self.as_older("n0", "n1")
+            self.without_forecast("n0", "n1")
 
     def test_deleted_down_hook_of_an_exclusive_system_causes_a_warning(self):
         """The provider cannot release in its place."""
