@@ -100,7 +100,7 @@ class CheckTests(PauseCase):
     def test_run_that_adopts_nothing_keeps_the_pause_and_takes_a_first_result(self):
         self.begin(**JOB, check=CHECK)
         self.pause()
-        self.world["n2"].node.parts.membership.own.amend(features=0)  # too old to wait for n0
+        self.patch(self.world["n0"].node.parts.membership.roster, "older", lambda: ["n2"])
         self.world.run(1)
         self.fault("upgrade n0", 8)
         shown = self.status()
