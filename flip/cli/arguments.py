@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from flip import config
-from flip.cli.local_nodes import files_here, find, refuse_other_node, socket_of
+from flip.cli.local_nodes import files_here, find, refuse_old_node, refuse_other_node, socket_of
 from flip.config.paths import SYSTEM_FILE, default_file
 from flip.errors import BAD_CONFIGURATION, ConfigError
 
@@ -59,9 +59,25 @@ def add_node(parser: argparse.ArgumentParser) -> None:
         metavar="PATH",
         help="control socket of the node, instead of -c (default: the node on this host)",
     )
+    parser.set_defaults(checked_socket=None)
 
 
 def control_socket(args: argparse.Namespace) -> Path:
+    """Return the `selected_socket`, after checking the version of its node.
+
+    Further calls return the same socket, so all requests of a command go to one node.
+
+    :raises OldNode: the node is too old for this version's commands.
+    """
+    if args.checked_socket is None:
+        selected = selected_socket(args)
+        refuse_old_node(selected)
+        args.checked_socket = selected
+    socket: Path = args.checked_socket
+    return socket
+
+
+def selected_socket(args: argparse.Namespace) -> Path:
     """Return the control socket of the node selected by the `add_node` options.
 
     ``--socket`` takes precedence over ``-c``. Without either, the node is discovered on this host.

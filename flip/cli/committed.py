@@ -145,7 +145,7 @@ def find_node(path: str, cluster: PlacedCluster) -> NodeSearch:
     """Ask the nodes on this host for their configuration, and compare it with `cluster`."""
     differs = False
     for control in _sockets(path):
-        with suppress(FlipError, LookupError, TypeError):  # it hangs, or is too old
+        with suppress(FlipError, LookupError, TypeError):  # it hangs, or is not a node
             answer = client.request(control, "config", timeout=STATUS_TIMEOUT)
             if _is_same(cluster, answer["revision"], answer["file"]):
                 return NodeSearch(control)
@@ -280,7 +280,7 @@ def _running_nodes(path: str) -> dict[str, _RunningNode]:
         with suppress(FlipError, LookupError, TypeError):  # it hangs, or is not a node
             status = client.request(control, "status", timeout=STATUS_TIMEOUT)
             # The state database is in `state_dir`, unless the node keeps it in memory.
-            database = Path(status.get("journal", {}).get("path") or "")
+            database = Path(status["journal"]["path"])
             state_dir = database.parent if database.is_absolute() else None
             nodes[status["id"]] = _RunningNode(status["config"]["path"], state_dir)
     return nodes

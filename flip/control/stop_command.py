@@ -127,7 +127,7 @@ def main(unit: str) -> None:
     began = time.monotonic()
     try:
         outcome = hand_over(unit)
-    except FlipError as error:  # the node hangs, has exited, or runs an older version
+    except FlipError as error:  # the node hangs, has exited, or lacks the command
         outcome = f"failed: {error}"
     if outcome is not None:
         print(f"handover before the stop: {outcome} (after {time.monotonic() - began:.1f} s)")

@@ -12,9 +12,14 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli import main
+from flip.cli import arguments, main
 from flip.config import paths
 from tests.config.case import GOOD
+
+
+def skip_version_check(case: SynchronousTestCase) -> None:
+    """Let a fake node answer only the requests of the command under test."""
+    case.patch(arguments, "refuse_old_node", lambda control: None)
 
 
 class CommandCase(SynchronousTestCase):
@@ -26,6 +31,7 @@ class CommandCase(SynchronousTestCase):
         self.patch(os, "environ", {**os.environ, **environ})
         os.environ.pop("FLIP_ID", None)
         self.patch(paths, "SYSTEM_FILE", Path(self.mktemp(), "flip.json").absolute())
+        skip_version_check(self)
         self.out, self.err = io.StringIO(), io.StringIO()
         self.patch(sys, "stdout", self.out)
         self.patch(sys, "stderr", self.err)

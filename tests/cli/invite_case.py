@@ -33,6 +33,7 @@ class InviteCase(CommandCase):
                 "revision": self.revision,
                 "file": self.file,
                 "former": None,
+                "seen": "that file",
                 "key_file": self.description.get("key_file"),
             }
         if command == "first-revision":
@@ -44,7 +45,15 @@ class InviteCase(CommandCase):
         outcome = "in force" if request["file"] == self.file else "not asked"
         if not request.get("dry"):
             self.file, outcome = request["file"], "decided"
-        return {"changes": [], "moves": [], "revision": self.revision, "outcome": outcome}
+        return {
+            "changes": [],
+            "moves": [],
+            "releases": [],
+            "uncertain": [],
+            "revision": self.revision,
+            "outcome": outcome,
+            "seen": "that file",
+        }
 
     def invite(self, *words: str) -> int:
         self.out.truncate(0)

@@ -17,8 +17,11 @@ POINT: dict[str, Any] = {
     "datum": "10.0.0.1",
     "servers": {"web1": "held"},
     "unreached": [],
+    "broken": [],
+    "disabled": False,
     "since": None,
     "next": "web2",
+    "next_obstacle": None,
     "why": None,
 }
 
@@ -28,7 +31,12 @@ class OwnershipTests(CommandCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.answer: dict[str, Any] = {"in_touch": True, "points": [dict(POINT)], "more": 0}
+        self.answer: dict[str, Any] = {
+            "in_touch": True,
+            "points": [dict(POINT)],
+            "more": 0,
+            "known": False,
+        }
         self.point: dict[str, Any] = self.answer["points"][0]
         self.patch(flip.control.client, "request", lambda path, command, what: self.answer)
 

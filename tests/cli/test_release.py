@@ -16,12 +16,14 @@ from hamcrest import assert_that, contains_string, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli import main
+from tests.cli.case import skip_version_check
 
 
 class ReleaseTests(SynchronousTestCase):
     """The request to the node, and the output."""
 
     def setUp(self) -> None:
+        skip_version_check(self)
         directory = Path(mkdtemp())  # socket paths are limited in length
         self.addCleanup(rmtree, directory)
         self.path = directory / "control"

@@ -27,7 +27,14 @@ class EscapingTests(CommandCase):
     def test_diff_escapes_each_change_onto_one_line(self):
         name = f"{RAW}\n"
         move = {"system": "ip", "source": "a", "target": "b", "datum": name}
-        answer = {"outcome": "not asked", "changes": [name], "doubts": [name], "moves": [move]}
+        answer = {
+            "outcome": "not asked",
+            "changes": [name],
+            "doubts": [name],
+            "moves": [move],
+            "releases": [],
+            "uncertain": [],
+        }
         self.ask(answer, "diff", self.write())
         self.assert_escaped(self.out)
         assert_that(self.out.getvalue().count("\n"), equal_to(3))
@@ -38,7 +45,7 @@ class EscapingTests(CommandCase):
 
     def test_escaped_config_output_decodes_to_the_exact_configuration(self):
         file = {"data": [RAW, "\u2028\n\U000e0001"]}
-        self.ask({"file": file, "revision": 1}, "config")
+        self.ask({"file": file, "revision": 1, "key_file": None}, "config")
         assert_that(json.loads(self.out.getvalue()), equal_to(file))
         assert_that(self.out.getvalue().replace("\n", "").isprintable())
 

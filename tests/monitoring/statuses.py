@@ -8,9 +8,16 @@ from typing import Any
 
 from flip.monitoring.reports.status import status
 from flip.simulation.world import World
-from tests.cli.statuses import STATUS
+from tests.cli.statuses import STATUS, failing_check, served
 
-ADDRESS = {"interface": "eth0", "left": 2.5, "missing": ["10.0.0.1"], "conflict": "02:00::1"}
+ADDRESS = {
+    "interface": "eth0",
+    "left": 2.5,
+    "missing": ["10.0.0.1"],
+    "conflict": "02:00::1",
+    "verified": {"10.0.0.2": 1.0},
+    "unanswered": ["10.0.0.3"],
+}
 POINT = {"number": [1, 2], "granted": {"a": 1.0}, "permitted": True, "left": 2.0, "lets_go": 1.0}
 GRANT = {"to": "flip", "number": [1, 2], "answered": 1.0, "kept": 2.0}
 
@@ -48,8 +55,16 @@ def full_status() -> dict[str, Any]:
     """Return a status in which no field is empty."""
     status = copy.deepcopy(STATUS)
     status["witness"] = {"reached": True, "answered": {"10.0.0.254": 0.1}, "trouble": None}
-    status["guard"] = {"pid": 7, "ready": True, "armed": 1, "restarts": 0, "trouble": None}
+    status["guard"] = {
+        "pid": 7,
+        "ready": True,
+        "armed": 1,
+        "restarts": 0,
+        "trouble": None,
+        "device": None,
+    }
     status["voting"]["granted"] = {"ip": {"192.168.0.2": GRANT}}
+    status["data"] = {"ip": served(3)}
     status["alarms"] = ["look here"]
     status["journal"]["error"] = "full"
     status["events"] = [{"time": 1.0, "kind": "tick", "text": "tick"}]
@@ -58,6 +73,7 @@ def full_status() -> dict[str, Any]:
         "waiting": {"192.168.0.3": "its turn comes"},
         "ineligible": "it gave up",
         "check": {"fit": False, "for": 3.0, "successes": 0, "failures": 2, "reason": "refused"},
+        "checks": [failing_check()],
         "grants": {"voters": ["a"], "quorum": 1, "lease": 3.0, "points": {"192.168.0.2": POINT}},
         "addresses": {"192.168.0.2": ADDRESS},
     }

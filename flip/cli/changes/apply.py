@@ -57,7 +57,6 @@ OUTCOMES = {
 ADVICE = {  # after a refusal, by `risks_two_owners`
     False: "Fix the above, or override with --force.",
     True: "Fix the above first: an exclusive resource could get two owners, or none.",
-    None: "Fix the above.",  # an older node does not say
 }
 IGNORED = "warning: {} is node-local and is not applied; set it in each node's file and reload"
 AGAIN = "Run the same command again, on this node or another."
@@ -230,9 +229,7 @@ def _commit(
     """Send the real request, which the node may postpone, and return the response."""
     on_progress = partial(print_wait, args.command)
     try:  # with the token of the preview, so that only what was shown can be committed
-        return client.request(
-            path, name, seen=preview.get("seen"), on_progress=on_progress, **request
-        )
+        return client.request(path, name, seen=preview["seen"], on_progress=on_progress, **request)
     except ControlUnavailable as error:
         print(f"flip {args.command}: {error}", file=sys.stderr)
         return preview | {"outcome": "unheard"}
@@ -262,7 +259,7 @@ def _print_refusal(args: argparse.Namespace, answer: dict[str, Any]) -> None:
     print(f"flip {args.command}: the change is refused:", file=sys.stderr)
     for reason in answer["refusals"]:
         print(f"  {escape_line(reason)}", file=sys.stderr)
-    print(f"Nothing was changed. {ADVICE[answer.get('risks_two_owners')]}", file=sys.stderr)
+    print(f"Nothing was changed. {ADVICE[answer['risks_two_owners']]}", file=sys.stderr)
 
 
 def report_outcome(args: argparse.Namespace, answer: dict[str, Any]) -> int:
@@ -305,13 +302,13 @@ def _explain_missing_votes(answer: dict[str, Any]) -> None:
 
 def show(args: argparse.Namespace) -> int:
     """Run ``flip config``."""
-    if getattr(args, "save", False):
+    if args.save:
         from flip.cli.changes.save import save_config
 
         return save_config(args)
-    if getattr(args, "force", False) or getattr(args, "dry_run", False):
+    if args.force or args.dry_run:
         return invalid("config", "--force and --dry-run can be used only with --save")
-    if getattr(args, "schema", False):
+    if args.schema:
         from flip.config.editor_schema import schema_text
 
         print(schema_text())
@@ -326,7 +323,7 @@ def show(args: argparse.Namespace) -> int:
         answer = client.request(control_socket(args), "config")
         file = answer["file"]
         number = answer["revision"]
-        if answer.get("key_file"):  # omit the key, so that the output can go into version control
+        if answer["key_file"]:  # omit the key, so that the output can go into version control
             without_key = {name: value for name, value in file.items() if name != "key"}
             file = {"key_file": answer["key_file"]} | without_key
         no_revision = "no revision yet: each node uses its own file"
@@ -375,10 +372,10 @@ def _describe(answer: dict[str, Any]) -> None:
         print(escape_line(note))
     for warning in answer.get("doubts", ()):
         print(f"warning: {escape_line(warning)}")
-    releases = release_lines(answer.get("releases", ()))
+    releases = release_lines(answer["releases"])
     for line in (*move_lines(answer["moves"]), *releases):
         print(escape_line(line))
-    for name in answer.get("uncertain", ()):
+    for name in answer["uncertain"]:
         causes = "timing, a silent node or a hook that has failed"
         print(f"{escape_line(name)}: the owners may differ; they depend on {causes}")
     if not answer["moves"] and not releases:

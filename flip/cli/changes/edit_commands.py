@@ -156,7 +156,7 @@ def _run_once(args: argparse.Namespace, amend: Amend | None, *, last: bool) -> i
     problem = _revert(args, file, answer) if amend is None else amend(args, file)
     if problem:
         return invalid(args.command, problem)
-    status = propose(args, file, answer.get("seen"), last=last)
+    status = propose(args, file, answer["seen"], last=last)
     is_server_add = amend is with_server
     if is_server_add and status == 0 and not (args.dry_run or args.json):
         print(f"'flip invite {args.server}' prints what it needs to start.")

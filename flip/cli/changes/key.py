@@ -118,7 +118,7 @@ def _save_from_node(args: argparse.Namespace) -> int:
     file = args.config or client.request(socket, "status")["config"]["path"]
     socket_stat = socket.stat()  # the socket belongs to the node's account
     reader = Account(socket_stat.st_uid, socket_stat.st_gid)
-    return _write_key(args, file, keys, reader, loaded_key_file=answer.get("key_file"))
+    return _write_key(args, file, keys, reader, loaded_key_file=answer["key_file"])
 
 
 def _write_key(
@@ -143,7 +143,7 @@ def _confirmed_config(socket: Path) -> dict[str, Any]:
     for _ in range(ATTEMPTS):
         answer: dict[str, Any] = client.request(socket, "config")
         # A dry run of the unchanged configuration makes the node consult its peers.
-        unchanged = {"file": answer["file"], "seen": answer.get("seen"), "dry": True}
+        unchanged = {"file": answer["file"], "seen": answer["seen"], "dry": True}
         preview = client.request(socket, "apply", timeout=REQUEST_TIMEOUT, **unchanged)
         if preview["outcome"] == "in force":
             return answer
@@ -162,7 +162,7 @@ def _rotate(args: argparse.Namespace) -> int:
     for attempt in range(1, attempts + 1):
         is_last = attempt == attempts
         file = answer["file"] | {"key": new_key()}
-        status = propose(args, file, answer.get("seen"), last=is_last)
+        status = propose(args, file, answer["seen"], last=is_last)
         if status != OVERTAKEN or is_last:
             break
         latest = client.request(control_socket(args), "config")

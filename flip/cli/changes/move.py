@@ -85,7 +85,7 @@ def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
     moved = {(answer["system"], datum) for datum in answer["data"]}
     moves = [move for move in answer["moves"] if (move["system"], move["datum"]) in moved]
     lines = [*answer["changes"], *move_lines(moves)]
-    failback = answer.get("failback", False)  # an older node does not send it
+    failback = answer["failback"]
     if failback:
         lines.append(f"{answer['system']}: the move ends the wait for failback on {args.target}")
     lines += (f"warning: {warning}" for warning in answer["doubts"])

@@ -140,7 +140,7 @@ def _refuse_edits(path: Path, plan: Plan) -> None:
         advice = "Correct it, or add --force to drop these and any other cluster-wide edits."
     elif not plan["edits"]:
         return
-    elif plan.get("is_replaced"):  # 0.3.0 does not say
+    elif plan["is_replaced"]:
         heading = f"{path} is again the file that an earlier save has replaced:"
         advice = "Add --force to replace it again, or run 'flip apply FILE' to commit it."
     elif plan["has_base"]:

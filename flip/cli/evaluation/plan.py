@@ -18,6 +18,7 @@ from flip.base.container import Remedy
 from flip.base.plurals import portion, quantity
 from flip.cli.arguments import add_config, add_placement, load_placed, or_exit
 from flip.cli.help_text import add_command
+from flip.cli.local_nodes import refuse_old_node
 from flip.cli.page import Cell, Page, Row, listing
 from flip.config.locations import shown, suggestion
 from flip.config.quorum import nodes_needed
@@ -172,6 +173,7 @@ def _scenarios(
     if control is None:
         return _assumed(config, failures, _why_no_node(args.config))
     scenarios = [sorted(down) for down in failures]
+    refuse_old_node(control)
     try:
         answer = client.request(control, "plan", timeout=ANSWER_TIMEOUT, scenarios=scenarios)
     except (ControlUnavailable, RequestRefused) as error:
@@ -249,7 +251,7 @@ def _predicted(
 
 def _gossip_warnings(answer: Mapping[str, Any]) -> list[str]:
     """Return where a prediction is wrong because a pair has lost only its gossip (R12)."""
-    if not answer.get("gossip_lost"):
+    if not answer["gossip_lost"]:
         return []
     peer = few(answer["absent"])
     warnings = [
@@ -270,7 +272,7 @@ def _outcome_notes(outcome: Mapping[str, Any]) -> list[str]:
             by_reason.setdefault(reason, []).append(datum)
         for reason, data in by_reason.items():
             notes.append(f"{name}: no node would serve {few(data, 5)} ({reason}).")
-    for name, id, data, reason in outcome.get("last_resorts", ()):
+    for name, id, data, reason in outcome["last_resorts"]:
         notes.append(f"{name}: {id} would hold {few(data, 5)} only as a last resort: {reason}.")
     if uncertain := outcome["uncertain"]:
         notes.append(

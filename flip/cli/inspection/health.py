@@ -8,7 +8,7 @@ from contextlib import redirect_stderr
 from typing import Any
 
 from flip.cli import UNKNOWN
-from flip.cli.arguments import add_node, control_socket
+from flip.cli.arguments import add_node, selected_socket
 from flip.cli.help_text import add_command
 from flip.cli.local_nodes import belongs_to_other_user, explained, service_outage
 from flip.control import client
@@ -58,7 +58,7 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
     errors = io.StringIO()
     try:
         with redirect_stderr(errors):
-            path = control_socket(args)
+            path = selected_socket(args)  # `read` checks the version
         status = read(client.request(path, "status"))
     except SystemExit:  # no node could be selected, and `errors` has the reason
         return _without_node(errors.getvalue())
@@ -88,9 +88,9 @@ def _performance_data(status: Any) -> str:
     """Return the plugin's measurements, each as ``name=value;warning;critical;min;max``."""
     from flip.monitoring.assessment.problems import failing_data, online_count
 
-    data = status.get("data", {}).values()
+    data = status["data"].values()
     points = sum(system["points"] for system in data)
     unserved = sum(len(system["unserved"]) + len(failing_data(system)) for system in data)
-    configured = len(status["members"]) + len(status.get("absent", ()))
+    configured = len(status["members"]) + len(status["absent"])
     servers = f"servers={online_count(status)};;;0;{configured}"
     return f"{servers} unserved={unserved};;;0;{points}" if points else servers

@@ -1,8 +1,7 @@
 """``flip status``: show the health, peers and resources of a running node.
 
 The node answers with a JSON document, whose fields `flip/monitoring/assessment/status_types.py`
-defines. Fields that older nodes lack are read with `get`. Some fields have other names than in the
-manual:
+defines. Some fields have other names than in the manual:
 
 - `in_touch` means that the node has quorum, and `settled` that it is ready.
 - A member's `state` is the failure detector's verdict, and its `status` is what it reports itself.
@@ -31,13 +30,13 @@ from typing import TYPE_CHECKING, Any, TypeAlias
 import flip
 from flip.base.abbreviation import few
 from flip.base.plurals import quantity
-from flip.cli.arguments import add_node, control_socket
+from flip.cli.arguments import add_node, control_socket, selected_socket
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
 from flip.config.quorum import nodes_needed
 from flip.control import client
 from flip.errors import ControlUnavailable
-from flip.monitoring.assessment.check_status import checks_of, demotion, title
+from flip.monitoring.assessment.check_status import demotion, title
 from flip.monitoring.history.wording import countdown
 
 if TYPE_CHECKING:
@@ -94,7 +93,8 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    path = control_socket(args)
+    # `read` checks the version in a status, and --json shows the status of any version.
+    path = selected_socket(args) if args.what is None else control_socket(args)
     page = Page()
     if not args.watch:
         return _print_response(_ask(path, args.what), args, page)
@@ -197,7 +197,7 @@ def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
         page.line(f"witness reachable: {', '.join(answering)}")
     config = status["config"]
     version = f" (config_version {config['version']})" if config["version"] else ""
-    if config.get("revision"):  # older nodes do not report one
+    if config["revision"]:
         version = f" (revision {config['revision']})"
     page.paragraph(
         Cell(f"up for {lasted(status['uptime'])},"),
@@ -208,7 +208,7 @@ def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
             Cell(f"incarnation {status['incarnation']},"),
             f"boot ID {status['boot']}, digest {config['digest']}",
         )
-    notes = [*config.get("notes", ())]
+    notes = [*config["notes"]]
     if status["version"] != flip.__version__:
         notes.append(f"flip {flip.__version__} is installed; run 'flip restart' to switch to it")
     for note in notes:
@@ -320,12 +320,12 @@ def _member_problems(member: Mapping[str, Any]) -> list[str]:
     ]
     if ineligible:
         problems.append(f"not eligible for {', '.join(ineligible)}")
-    if member.get("paused"):
+    if member["paused"]:
         problems.append("paused")
     problems += [
         f"penalty {system['penalty']} for {name}"
         for name, system in member["systems"].items()
-        if system.get("penalty")
+        if system["penalty"]
     ]
     return problems
 
@@ -338,21 +338,21 @@ def _show_systems(status: Status, page: Page) -> None:
         page.table(rows)
     else:
         page.line("This node is an arbiter: it votes but has no systems.")
-    if status.get("drained"):
+    if status["drained"]:
         page.line("This node is drained until 'flip undrain', also for systems that are added.")
-    for name, data in status.get("data", {}).items():
-        if data.get("disabled"):
-            nodes = few(list(data.get("stopping", ())))
+    for name, data in status["data"].items():
+        if data["disabled"]:
+            nodes = few(list(data["stopping"]))
             text = f"not stopped yet on {nodes}" if nodes else f"until 'flip enable {name}'"
             page.paragraph(Cell(f"{name}: DISABLED:", "yellow"), text)
     for name, system in status["systems"].items():
-        if (remaining := system.get("paused")) is not None:
+        if (remaining := system["paused"]) is not None:
             text = (
                 f"health results are frozen for another {lasted(remaining)}, or until 'flip resume'"
             )
             page.paragraph(Cell(f"{name}: PAUSED:", "yellow"), text)
         _show_eligibility(status, name, page)
-        for check in checks_of(system):
+        for check in system["checks"]:
             _show_check(name, check, page)
         _show_reasons(name, system["failed"], page, state="failed", style="red")
         _show_reasons(name, system["waiting"], page, state="waiting", style="yellow")
@@ -392,14 +392,14 @@ def _show_check(name: str, check: Any, page: Page) -> None:
     """Print why a check of the system `name` has failed, and the effect; nothing if it has not."""
     if not check["reason"]:
         return
-    if check.get("role"):  # a role check fails on every standby, which is no fault
+    if check["role"]:  # a role check fails on every standby, which is no fault
         page.paragraph(Cell(f"{name} {title(check)}:", "dim"), check["reason"])
         return
     penalty = demotion(check)  # None if the failure makes the node ineligible
     effect = "unhealthy" if penalty is None else f"penalty {penalty}"
     # "fit" lags behind the results; "for" is the time since it last changed.
     health = "still healthy" if check["fit"] else f"{effect} for {lasted(check['for'])}"
-    if (remaining := check.get("changes_in")) is not None:
+    if (remaining := check["changes_in"]) is not None:
         change = "fails" if check["fit"] else "passes"
         health += f", {change} in {lasted(remaining)}"
     page.paragraph(Cell(f"{name} {title(check)} ({health}):", "red"), check["reason"])
@@ -421,7 +421,7 @@ def _roles(status: Status, system: str) -> str:
     for id, member in status["members"].items():
         if system not in member["systems"]:
             continue
-        if role := member["systems"][system].get("role"):
+        if role := member["systems"][system]["role"]:
             verb = "was" if member["state"] in ("down", "left") else "is"
             descriptions.append(f"{id} {verb} {role}")
     return ", ".join(descriptions)
@@ -433,7 +433,7 @@ def show_addresses(status: Mapping[str, Any], page: Page, *, brief: bool = False
     :param brief: omit the addresses that have no problem.
     """
     for name, system in status["systems"].items():
-        if system.get("units"):
+        if system["units"]:
             page.paragraph(Cell(f"{name}:"), _describe_units(system))
         managed = system["addresses"]  # by data point; None unless flip itself sets the VIPs
         if not managed:
@@ -442,7 +442,7 @@ def show_addresses(status: Mapping[str, Any], page: Page, *, brief: bool = False
             _show_assigned(name, managed, page)
             _show_verified(name, managed, page)
         _show_address_problems(name, managed, page)
-    if muted := status.get("muted"):
+    if muted := status["muted"]:
         text = f"{few(muted, MOST_LINES)}; another host answers, and this node has no quorum"
         page.paragraph(Cell("muted:", "red"), text)
 
@@ -465,12 +465,12 @@ def _describe_units(system: Mapping[str, Any]) -> str:
     """Describe a system's units, and say that they run only if nothing casts doubt on that."""
     units = ", ".join(system["units"])
     if not system["held"]:
-        if system.get("disabled"):
+        if system["disabled"]:
             return f"does not start {units} while disabled"
         return f"runs {units} when it takes over"
-    if system.get("paused") is not None:
+    if system["paused"] is not None:
         text = f"does not restart {units} during the pause"
-        stopped = system.get("stopped_units")
+        stopped = system["stopped_units"]
         return f"{text}; last seen stopped: {few(stopped)}" if stopped else text
     if system["failed"] or system["waiting"]:
         return f"manages {units} on this node"
@@ -493,10 +493,8 @@ def _show_assigned(name: str, managed: Mapping[str, Any], page: Page) -> None:
 
 def _show_verified(name: str, managed: Mapping[str, Any], page: Page) -> None:
     """Print the VIPs that have answered a peer's probe, and the age of the oldest answer."""
-    ages = {ip: age for entry in managed.values() for ip, age in entry.get("verified", {}).items()}
+    ages = {ip: age for entry in managed.values() for ip, age in entry["verified"].items()}
     if ages:
-        from flip.base.abbreviation import few
-
         text = f"a peer has verified {few(list(ages), MOST_LINES)} in the last"
         page.paragraph(Cell(f"{name}:"), f"{text} {math.ceil(max(ages.values()))} s")
 
@@ -515,7 +513,7 @@ def _show_address_problems(name: str, managed: Mapping[str, Any], page: Page) ->
     problems += [
         (datum, f"peers get no answer for {', '.join(entry['unanswered'])}")
         for datum, entry in managed.items()
-        if entry.get("unanswered")
+        if entry["unanswered"]
     ]
     for datum, problem in problems[:MOST_LINES]:
         page.paragraph(Cell(f"{name} {datum}:", "red"), problem)
@@ -533,7 +531,7 @@ def show_exclusive(status: Mapping[str, Any], page: Page, *, brief: bool = False
         state = f"process {guard['pid']}" if guard["ready"] else "NOT READY"
         points = quantity(guard["armed"], "data point")
         page.line(f"The lease watchdog ({state}) protects {points}.")
-        if device := guard.get("device"):
+        if device := guard["device"]:
             timeout = f" (timeout {device['timeout']} s)" if device["timeout"] else ""
             path = f" {device['path']}" if device["path"] else ""
             page.line(f"The watchdog device{path}{timeout} is {_device_state(device)}.")
@@ -610,7 +608,7 @@ def _show_omitted_count(count: int, page: Page) -> None:
 
 def lookup_status(answer: Mapping[str, Any], what: str) -> int:
     """Return the exit status for a ``where`` answer, and print an error if `what` is unknown."""
-    if answer["points"] or answer.get("known"):  # a known system or node may have no data points
+    if answer["points"] or answer["known"]:  # a known system or node may have no data points
         return 0
     text = f"no data point matches {what}; expected a data point, a system, or a node"
     print(f"flip status: {text}", file=sys.stderr)
@@ -624,7 +622,7 @@ def show_owners(answer: Mapping[str, Any], page: Page) -> None:
         _show_point(points[0], page, in_touch=answer["in_touch"])
     elif points:
         _show_points(points, answer["more"], page)
-    elif answer.get("known"):
+    elif answer["known"]:
         page.line("no data points")
 
 
@@ -637,13 +635,13 @@ def _show_point(point: Ownership, page: Page, *, in_touch: bool) -> None:
         since = f", since {when(arrival['time'])} ({lasted(age)})"
     if point["servers"]:
         page.line(name, " is on ", _servers(point), since)
-    elif not point.get("disabled"):
+    elif not point["disabled"]:
         page.line(name, " has ", Cell("NO OWNER", "bold red"))
     if arrival is not None:
         page.paragraph(Cell("reason:"), arrival["text"])
     if point["why"]:  # this node has not yet applied the placement
         page.paragraph(Cell("on this node:"), point["why"])
-    if point.get("disabled"):
+    if point["disabled"]:
         page.line(
             name, " is ", Cell("DISABLED", "yellow"), f" until 'flip enable {point['system']}'"
         )
@@ -655,7 +653,7 @@ def _show_next_owner(point: Ownership, page: Page, *, in_touch: bool) -> None:
     next_owner = point["next"]
     if not in_touch:
         page.paragraph(Cell("next owner:"), "none, because there is no quorum; see 'flip status'")
-    elif obstacle := point.get("next_obstacle"):
+    elif obstacle := point["next_obstacle"]:
         page.paragraph(Cell("next owner:"), f"none; {obstacle}")
     elif next_owner is not None:
         page.line("next owner: ", next_owner)
@@ -670,16 +668,16 @@ def _servers(point: Ownership) -> Cell:
         notes = [] if phase == "held" else [phase]
         if id in point["unreached"]:
             notes.append("UNREACHABLE")
-        if id in point.get("broken", ()):
+        if id in point["broken"]:
             notes.append("NOT WORKING")
         owners.append(f"{id} ({', '.join(notes)})" if notes else id)
-    return Cell(", ".join(owners), "red" if point["unreached"] or point.get("broken") else "green")
+    return Cell(", ".join(owners), "red" if point["unreached"] or point["broken"] else "green")
 
 
 def _show_points(points: list[Ownership], more: int, page: Page) -> None:
     rows: list[Row] = [["DATA POINT", "SYSTEM", "OWNER"]]
     for point in points:
-        vacant = Cell("DISABLED", "yellow") if point.get("disabled") else Cell("NONE", "bold red")
+        vacant = Cell("DISABLED", "yellow") if point["disabled"] else Cell("NONE", "bold red")
         servers = _servers(point) if point["servers"] else vacant
         rows.append([point["datum"], point["system"], servers])
     page.table(rows)

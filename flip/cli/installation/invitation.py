@@ -3,9 +3,8 @@
 It must survive email, chat and terminals. It is therefore case-insensitive base32, any other
 characters in it are ignored, and it carries its own length and checksum.
 After `MARK` come the header (four bytes each of payload length and CRC-32) and the payload
-(compressed JSON), which are encoded separately. The payload may continue with the *extension*, a
-second compressed object with more members, which 0.2.0 and earlier ignore. A third one, which 0.3.0
-ignores too, has the member `GUARD_MOUNTS`.
+(compressed JSON), which are encoded separately. In an invitation of 0.4.0, the payload may continue
+with further compressed objects, whose members are added to the first.
 """
 
 from __future__ import annotations
@@ -30,15 +29,9 @@ LETTERS = b"abcdefghijklmnopqrstuvwxyz234567"  # the base32 alphabet
 _IGNORED_BYTES = bytes(set(range(256)) - {*LETTERS})
 
 
-def write(
-    content: Any, extension: dict[str, Any] | None = None, *, guard_mounts: bool | None = None
-) -> str:
+def write(content: Any) -> str:
     """Encode a JSON value as an invitation."""
-    packed = _compressed(content)
-    if guard_mounts is not None:
-        packed += _compressed(extension or {}) + _compressed({GUARD_MOUNTS: guard_mounts})
-    elif extension:
-        packed += _compressed(extension)
+    packed = zlib.compress(json.dumps(content, separators=(",", ":")).encode(), 9)
     head = len(packed).to_bytes(4) + zlib.crc32(packed).to_bytes(4)
     return (MARK + _to_base32(head) + _to_base32(packed)).decode()
 
@@ -110,10 +103,6 @@ def _decode_invitation(text: bytes) -> Any:
         stream = zlib.decompressobj()
         value |= json.loads(stream.decompress(rest))
     return value
-
-
-def _compressed(value: Any) -> bytes:
-    return zlib.compress(json.dumps(value, separators=(",", ":")).encode(), 9)
 
 
 def _base32_length(size: int) -> int:

@@ -7,7 +7,6 @@ import copy
 import sys
 import textwrap
 from contextlib import redirect_stdout, suppress
-from functools import partial
 from typing import Any
 
 from flip.cli.arguments import add_node, control_socket, invalid, or_exit
@@ -70,7 +69,7 @@ def run(args: argparse.Namespace) -> int:
     # Inviting an existing server changes nothing, and must work while the quorum depends on it.
     if file != answer["file"]:
         with redirect_stdout(sys.stderr):  # stdout may be piped to `flip join`
-            status = propose(args, file, answer.get("seen"))
+            status = propose(args, file, answer["seen"])
         if status:
             return status
     answer = client.request(path, "config")  # the key may have changed in the meantime
@@ -85,21 +84,26 @@ def run(args: argparse.Namespace) -> int:
             " their owner, group and mode",
         )
     file["key"] = answer["file"]["key"]
-    write = partial(invitation.write, guard_mounts=guard_files.choice())
     if own is None:
         settings = _minimal_settings(args.server, file, node["witness"])
-        _print(args.server, write(settings), _omissions(node))
+        notes = _omissions(node)
     else:
         inherited = InheritedSettings(*own, args.server, file["servers"][args.server]["ip"])
         # A server that is invited by its ID alone may be half of a pair whose third has not joined.
         if args.ip is not None and len(file["servers"]) % 2:
             inherited.omit("witness", "an odd number of servers has no tie to break")
-        settings = _minimal_settings(args.server, file, witness=None)
-        # An older `flip join` would write both `key` and `key_file`, which is invalid.
-        extension = {"key_file": True} if answer.get("key_file") else None
-        line = write(settings | inherited.settings, extension)
-        _print(args.server, line, inherited.notes)
+        settings = _minimal_settings(args.server, file, witness=None) | inherited.settings
+        if answer["key_file"]:
+            settings["key_file"] = True  # `flip join` moves the key into a file of its own
+        notes = inherited.notes
+    _print(args.server, invitation.write(settings | _guard_choice()), notes)
     return 0
+
+
+def _guard_choice() -> dict[str, bool]:
+    """Return the member with this host's choice for the mount guard, if it has made one."""
+    choice = guard_files.choice()
+    return {} if choice is None else {invitation.GUARD_MOUNTS: choice}
 
 
 def _print(id: str, line: str, notes: list[str]) -> None:

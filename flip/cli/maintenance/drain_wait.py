@@ -18,7 +18,7 @@ def warn_of_obstacle(path: Path, system: str | None) -> None:
     """Print a warning if a node that was just drained cannot hand over, or cannot tell."""
     try:
         progress = client.request(path, "drain-progress", system=system)
-    except (ControlUnavailable, RequestRefused):  # an older version reports no progress
+    except (ControlUnavailable, RequestRefused):  # the drain itself has succeeded
         return
     if progress["state"] in ("blocked", "unknown"):
         print(escape_line(f"Warning: {progress['text']}."))
@@ -28,7 +28,7 @@ def advise_waiting(path: Path, system: str | None) -> None:
     """Print how to wait, if connections may depend on a node that was just drained."""
     try:
         seconds = client.request(path, "drain-time", system=system)
-    except (ControlUnavailable, RequestRefused):  # an older version drains no connections
+    except (ControlUnavailable, RequestRefused):  # the drain itself has succeeded
         return
     if seconds:
         command = f"flip drain {shlex.quote(system)} --wait" if system else "flip drain --wait"
@@ -42,7 +42,7 @@ def wait_for_drain(path: Path, system: str | None) -> int:
     """Print the progress of a drain until it has ended, and return the exit status."""
     try:
         end = follow("drain", _Drain(path, system).ask)
-    except RequestRefused as error:  # by an older version, or because the system is gone
+    except RequestRefused as error:  # the system is gone
         end = {"state": "unknown", "text": str(error)}
     if end["state"] == "failed":
         print(escape_line(f"flip drain: not handed over: {end['text']}."), file=sys.stderr)

@@ -124,9 +124,6 @@ def document() -> dict[str, Any]:
 def _schemas() -> dict[str, Any]:
     _, schemas = msgspec.json.schema_components(ANSWERS, ref_template=REFERENCE)
     schemas["StatusAnswer"] = schemas.pop("NodeStatus") | {"title": "StatusAnswer"}
-    # These fields are optional only for readers of older nodes; this node always sends them.
-    for name, fields in (("StatusAnswer", ["troubles"]), ("TroubleFields", ["code", "subject"])):
-        schemas[name]["required"] = sorted(schemas[name]["required"] + fields)
     return schemas
 
 

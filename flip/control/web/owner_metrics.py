@@ -44,7 +44,7 @@ def _owners(status: NodeStatus) -> Iterator[tuple[tuple[str, str, str], bool]]:
             claimed = member["systems"].get(name)
             if claimed is None:
                 continue
-            broken = {*data.get("failing", {}).get(id, ()), *data["incomplete"].get(id, ())}
+            broken = {*data["failing"].get(id, ()), *data["incomplete"].get(id, ())}
             answers = claimed["role"] != "unknown"
             for datum in claimed["held"]:
                 works = answers and datum not in gaps and datum not in broken

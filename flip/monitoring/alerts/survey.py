@@ -173,7 +173,7 @@ class ProblemSurvey:
         name = finding.key.subject
         finding = finding._replace(key=outage(name))
         system = self._status["data"][name]
-        starting = system.get("starting", {})
+        starting = system["starting"]
         claimed = {datum for data in starting.values() for datum in data}
         is_acquired = finding.code == AlarmCode.UNSERVED and claimed >= {*system["unserved"]}
         if is_acquired and self._status["in_touch"]:

@@ -624,7 +624,7 @@ def _unexcused(service: DataStatus | None, loss: OwnerLoss, data: Sequence[str])
     if loss.since == STILL_HELD:
         unserved = set(service["unserved"] if service else ())
         return [datum for datum in data if datum in unserved]
-    moving = set(service.get("moving", ()) if service else ())
+    moving = set(service["moving"] if service else ())
     return [datum for datum in data if datum not in moving]
 
 

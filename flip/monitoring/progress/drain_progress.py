@@ -125,7 +125,7 @@ def _describe_result(node: NodeParts, names: Sequence[str]) -> str:
     names = _enabled(node, names)
     systems = few(names, NAMED)
     data = data_status(node)
-    if failing := [name for name in names if data[name].get("failing")]:
+    if failing := [name for name in names if data[name]["failing"]]:
         return f"other nodes hold {systems}, but the health check of {few(failing, NAMED)} fails"
     roster = node.membership.roster
     owners = (
@@ -325,7 +325,7 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
     for name in _enabled(node, names):
         if name not in verdict:
             yield "this node to be a member of the cluster"
-        elif unserved := verdict[name]["unserved"] + verdict[name].get("moving", []):
+        elif unserved := verdict[name]["unserved"] + verdict[name]["moving"]:
             yield f"other nodes to serve {few(unserved, NAMED)}"
         elif held_twice := verdict[name]["twice"]:
             yield f"the split brain of {few(held_twice, NAMED)} to end"

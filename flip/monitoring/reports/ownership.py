@@ -51,6 +51,7 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
                 "unreached": [
                     id for id in claims if node.membership.quorum_tracker.reachable.get(id) is False
                 ],
+                "broken": [],
             }
         )
     _mark_broken(node, points)
@@ -72,7 +73,6 @@ def _mark_broken(node: NodeParts, points: list[OwnershipFields]) -> None:
         for name, system in data_status(node).items()
     }
     for point in points:
-        point["broken"] = []
         if point["datum"] in outages.get(point["system"], ()):
             holders = (id for id, phase in point["servers"].items() if phase == "held")
             point["broken"] = [id for id in holders if id not in point["unreached"]]

@@ -119,6 +119,7 @@ def status(node: NodeParts, cache: VerdictCache | None = None) -> NodeStatus:
             {"time": event.time, "kind": event.kind, "text": event.text}
             for event in node.journal.events(EVENTS)
         ],
+        "troubles": [],  # derived from the other fields below
     }
     if draining := draining_status(node):
         document["connection_draining"] = draining

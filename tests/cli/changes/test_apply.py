@@ -36,7 +36,13 @@ class PipeTests(CommandCase):
 
     def test_piped_file_is_sent_to_the_node_that_it_names(self) -> None:
         file = self.description | {"id": "flip1", "control": "/nowhere/{id}"}
-        answer = {"outcome": "in force", "changes": [], "moves": []}
+        answer = {
+            "outcome": "in force",
+            "changes": [],
+            "moves": [],
+            "releases": [],
+            "uncertain": [],
+        }
         for line in ("diff -", "apply - --yes", "diff -c -", "diff /dev/fd/{}"):
             reader, writer = os.pipe()
             self.addCleanup(os.close, reader)
@@ -53,7 +59,15 @@ class WaitTests(CommandCase):
     """A wait for a fenced stop that ends without a commit."""
 
     def apply(self, end: BaseException, *options: str) -> int:
-        preview = {"outcome": "not asked", "changes": ["a change"], "moves": [], "refusals": []}
+        preview = {
+            "outcome": "not asked",
+            "changes": ["a change"],
+            "moves": [],
+            "releases": [],
+            "uncertain": [],
+            "refusals": [],
+            "seen": "that file",
+        }
         with patch.object(client, "request", side_effect=[preview, end]):
             return self.flip("apply", self.write(), "--socket", "/nowhere", *options)
 

@@ -45,10 +45,16 @@ class EditTests(SynchronousTestCase):
             "revision": self.revision,
             "changes": [],
             "moves": [],
+            "releases": [],
+            "uncertain": [],
             "seen": self.seen,
         }
         if command == "config":
-            return known | {"file": copy.deepcopy(self.file), "former": self.former}
+            return known | {
+                "file": copy.deepcopy(self.file),
+                "former": self.former,
+                "key_file": None,
+            }
         if command == "revisions" and "number" in request:
             if request["number"] not in self.history:
                 raise NoSuchRevision()
@@ -220,7 +226,14 @@ class ApplyTests(CommandCase):
 
     def answer(self, path: Path, command: str, **request: Any) -> Any:
         self.requests.append((str(path), request))
-        return {"changes": ["quorum: changed"], "moves": [], "revision": 4, "outcome": "not asked"}
+        return {
+            "changes": ["quorum: changed"],
+            "moves": [],
+            "releases": [],
+            "uncertain": [],
+            "revision": 4,
+            "outcome": "not asked",
+        }
 
     def test_diff_sends_the_file_as_a_dry_run_to_the_selected_node(self) -> None:
         file = self.write()

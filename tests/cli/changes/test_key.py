@@ -45,7 +45,16 @@ class KeyTests(CommandCase):
         elif not request.get("dry"):
             outcome = "decided"
             self.requests.append((command, request))
-        return {"changes": [], "moves": [], "revision": 4, "outcome": outcome, "away": self.away}
+        return {
+            "changes": [],
+            "moves": [],
+            "releases": [],
+            "uncertain": [],
+            "revision": 4,
+            "outcome": outcome,
+            "away": self.away,
+            "seen": "that file",
+        }
 
     def key(self, *words: str) -> tuple[int, str]:
         """Run the command; return its exit status and all output so far."""

@@ -46,7 +46,12 @@ class SaveCase(CommandCase):
         if command == "status":
             return {"config": {"path": str(self.file)}}
         if command == "config":
-            return {"file": {"key": self.keys[0]}, "key_file": self.loaded, "revision": 1}
+            return {
+                "file": {"key": self.keys[0]},
+                "key_file": self.loaded,
+                "revision": 1,
+                "seen": "that file",
+            }
         assert request["dry"]
         if len(self.outcomes) == 1:
             return {"outcome": self.outcomes[0]}

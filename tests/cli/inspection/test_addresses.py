@@ -16,7 +16,14 @@ from tests.cli.case import CommandCase
 
 def held(**settings: Any) -> dict[str, Any]:
     """Return the status of a healthy held data point, with overrides."""
-    return {"interface": "eth0", "left": None, "missing": [], "conflict": None} | settings
+    return {
+        "interface": "eth0",
+        "left": None,
+        "missing": [],
+        "conflict": None,
+        "verified": {},
+        "unanswered": [],
+    } | settings
 
 
 class ShowTests(SynchronousTestCase):
@@ -24,8 +31,8 @@ class ShowTests(SynchronousTestCase):
 
     def shown(self, **addresses: dict[str, Any] | None) -> list[str]:
         file = io.StringIO()
-        systems = {name: {"addresses": found} for name, found in addresses.items()}
-        show_addresses({"systems": systems}, Page(file))
+        systems = {name: {"addresses": found, "units": []} for name, found in addresses.items()}
+        show_addresses({"systems": systems, "muted": []}, Page(file))
         return file.getvalue().splitlines()
 
     def test_systems_without_local_addresses_print_nothing(self) -> None:

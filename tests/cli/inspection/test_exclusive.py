@@ -113,7 +113,14 @@ class ShowTests(SynchronousTestCase):
         assert_that(len(shown), less_than(MOST_POINTS + 6))
 
     def test_lease_watchdog_state_is_shown(self) -> None:
-        guard = {"pid": 77, "ready": True, "armed": 3, "restarts": 0, "trouble": None}
+        guard = {
+            "pid": 77,
+            "ready": True,
+            "armed": 3,
+            "restarts": 0,
+            "trouble": None,
+            "device": None,
+        }
         shown = self.shown({}, guard=guard)
         assert_that(shown[0], equal_to("The lease watchdog (process 77) protects 3 data points."))
         shown = self.shown({}, guard=guard | {"armed": 1})

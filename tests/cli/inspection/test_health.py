@@ -14,12 +14,13 @@ from unittest.mock import Mock
 from hamcrest import assert_that, contains_string, equal_to, has_length, matches_regexp, starts_with
 
 import flip.control.client
+from flip.base.alarms import Alarm, AlarmCode
 from flip.cli import local_nodes
 from flip.cli.inspection import health
 from flip.errors import RequestRefused
 from flip.units.systemd import Systemd
 from tests.cli.case import CommandCase
-from tests.cli.statuses import MEMBER, STATUS
+from tests.cli.statuses import MEMBER, STATUS, alarm_fields, served
 from tests.matchers import all_of
 
 
@@ -30,7 +31,7 @@ class HealthTests(CommandCase):
         super().setUp()
         self.status: dict[str, Any] = copy.deepcopy(STATUS)
         self.status["members"]["flip2"] = dict(MEMBER)
-        self.status["data"] = {"ip": {"points": 2, "unserved": [], "twice": []}}
+        self.status["data"] = {"ip": served(2)}
 
     def printed(self, *words: str, code: int) -> str:
         self.out.truncate(self.out.seek(0))
@@ -62,9 +63,13 @@ class HealthTests(CommandCase):
 
     def test_alarm_with_all_data_served_exits_1(self) -> None:
         """Newlines and "|" in the alarm cannot end the line or the text field."""
-        self.status["alarms"] = ["a hook said: a|b\nc", "something else"]
+        self.status |= alarm_fields(
+            Alarm(AlarmCode.HOOK_FAILED, "a hook said: a|b\nc", action="Fix it"),
+            Alarm(AlarmCode.HOOK_FAILED, "something else"),
+        )
         line = self.answered(1)
-        text = "FLIP WARNING - a hook said: a/b c (and 1 more: flip status) | servers=3"
+        problem = "a hook said: a/b c. Fix it [hook-failed]"
+        text = f"FLIP WARNING - {problem} (and 1 more: flip status) | servers=3"
         assert_that(line, starts_with(text))
 
     def test_unserved_data_point_exits_2(self) -> None:

@@ -20,11 +20,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip.base.version
 import flip.control.client
+from flip.base.alarms import Alarm, AlarmCode
 from flip.cli import main
 from flip.cli.inspection.status import show
 from flip.cli.page import Page
 from flip.errors import ControlUnavailable
-from tests.cli.statuses import MEMBER, STATUS
+from tests.cli.statuses import MEMBER, STATUS, alarm_fields, claimed, failing_check
 from tests.matchers import has_item, is_not
 
 
@@ -55,7 +56,7 @@ class ShowTests(SynchronousTestCase):
         lines = self.shown()
         assert_that(lines[0], equal_to("healthy: 3 of 3 nodes online"))
         assert_that(lines[2], equal_to("flip1 is active, has quorum (needs 2 of 3)"))
-        assert_that(lines[3], equal_to("up for 3 h, flip 0.1.0, /etc/flip/flip.json"))
+        assert_that(lines[3], equal_to("up for 3 h, flip 0.4.0, /etc/flip/flip.json"))
         assert_that(lines[4], equal_to(""))
         assert_that(lines[5], starts_with("NODE "))
 
@@ -67,8 +68,8 @@ class ShowTests(SynchronousTestCase):
         assert_that(self.line("flip1 is"), ends_with(f"has quorum {needed}"))
 
     def test_note_appears_if_the_installed_version_differs(self):
-        self.status["version"] = "0.0.9"
-        assert_that(self.line("note:"), starts_with("note: flip 0.1.0 is installed; run 'flip res"))
+        self.status["version"] = "0.4.1"
+        assert_that(self.line("note:"), starts_with("note: flip 0.4.0 is installed; run 'flip res"))
 
     def test_lost_quorum_comes_first_and_peers_are_shown_unreachable(self) -> None:
         self.status |= {"in_touch": False, "settled": False, "health": 3}
@@ -96,16 +97,17 @@ class ShowTests(SynchronousTestCase):
         )
 
     def test_alarms_precede_the_tables(self) -> None:
-        """They include state database errors and a poor local health score."""
-        self.status["alarms"] = ["flip2 runs another configuration", "journal: disk full"]
-        self.status["journal"]["error"] = "disk full"
+        """They include a poor local health score."""
+        self.status |= alarm_fields(
+            Alarm(AlarmCode.CONFIG_MISMATCH, "flip2 runs a different configuration"),
+            Alarm(AlarmCode.HOOK_FAILED, "a hook has failed"),
+        )
         self.status["health"] = 2
         lines = self.shown()
         alarms = [line for line in lines if line.startswith("ALARM")]
-        assert_that(alarms[:2], equal_to([f"ALARM {text}" for text in self.status["alarms"]]))
+        assert_that(alarms[0], starts_with("ALARM flip2 runs a different configuration"))
+        assert_that(alarms[1], starts_with("ALARM a hook has failed"))
         assert_that(alarms[2], contains_string("slow (local health score 2"))
-        self.status["alarms"] = []
-        assert_that(self.shown(), has_item(contains_string("journal.sqlite: disk full")))
         assert_that(lines.index(alarms[-1]), less_than(lines.index(self.line("NODE "))))
 
     def test_member_row_has_state_votes_last_ack_and_claims(self) -> None:
@@ -136,13 +138,7 @@ class ShowTests(SynchronousTestCase):
         assert_that(self.line("flip1 (me)"), ends_with("  a, b, c (taking)"))
 
     def test_claims_name_their_system_if_there_are_several(self) -> None:
-        jobs = {
-            "eligible": True,
-            "standing": "fit",
-            "held": ["nightly"],
-            "claims": {"nightly": "held"},
-        }
-        self.status["members"]["flip2"]["systems"]["job"] = jobs
+        self.status["members"]["flip2"]["systems"]["job"] = claimed("nightly")
         assert_that(self.line("flip2 "), ends_with("  was: job nightly"))
         assert_that(self.line("flip "), ends_with("  ip 192.168.0.1"))
 
@@ -189,14 +185,8 @@ class ShowTests(SynchronousTestCase):
         assert_that(lines, has_item("ip: 20 more waiting; --json shows all"))
 
     def test_only_a_failing_health_check_is_shown_with_its_reason(self) -> None:
-        check: dict[str, Any] = {
-            "fit": True,
-            "for": 9.0,
-            "successes": 9,
-            "failures": 0,
-            "reason": None,
-        }
-        self.status["systems"]["ip"]["check"] = check
+        check = failing_check(fit=True, successes=9, failures=0, reason=None)
+        self.status["systems"]["ip"]["checks"] = [check]
         assert_that(self.shown(), is_not(has_item(contains_string("health check"))))
         check |= {"failures": 1, "reason": "10.0.0.9:80: refused"}
         assert_that(self.shown(), has_item("ip health check (still healthy): 10.0.0.9:80: refused"))
@@ -206,7 +196,7 @@ class ShowTests(SynchronousTestCase):
         )
 
     def test_failing_check_shows_its_name_and_penalty(self) -> None:
-        check = {"fit": False, "for": 9.0, "reason": "refused", "name": "db", "penalty": 20}
+        check = failing_check(name="db", penalty=20)
         self.status["systems"]["ip"]["checks"] = [check]
         expected = 'ip health check "db" (penalty 20 for 9.0 s): refused'
         assert_that(self.shown(), has_item(expected))

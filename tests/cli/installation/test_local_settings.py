@@ -1,11 +1,8 @@
 """Tests for `flip invite --local-settings`, and for `flip join` with its invitation."""
 
-import base64
 import copy
 import io
-import json
 import sys
-import zlib
 from pathlib import Path
 from random import Random
 
@@ -123,13 +120,6 @@ class InviteTests(LocalSettingsCase):
         self.invite("web4")
         assert_that({*self.invited()}, equal_to(MINIMAL))
         self.assert_says("lacks this node's notify, http")
-
-    def test_older_join_gets_the_key_and_no_key_file(self):
-        self.use_key_file()
-        self.inherit(http={})
-        payload = self.out.getvalue().strip()[len(invitation.MARK) + 13 :]
-        packed = base64.b32decode(payload.upper() + "=" * (-len(payload) % 8))
-        assert_that({*json.loads(zlib.decompress(packed))}, equal_to({*MINIMAL, "http"}))
 
 
 class JoinTests(LocalSettingsCase):

@@ -19,6 +19,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli import main
 from flip.cli.maintenance import confirm_down
+from tests.cli.case import skip_version_check
 from tests.waiting import LIMIT
 
 
@@ -33,6 +34,7 @@ class ConfirmDownTests(SynchronousTestCase):
     """The prompt, the request to the node, and the output."""
 
     def setUp(self) -> None:
+        skip_version_check(self)
         directory = Path(mkdtemp())  # socket paths are limited in length
         self.addCleanup(rmtree, directory)
         self.path = directory / "control"

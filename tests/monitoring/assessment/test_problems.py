@@ -19,7 +19,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.alarms import Alarm, AlarmCode
 from flip.monitoring.assessment.problems import Severity, find_problems, headline, severity
-from tests.cli.statuses import MEMBER, STATUS
+from tests.cli.statuses import MEMBER, STATUS, alarm_fields, failing_check, served
 from tests.matchers import all_of, contains_exactly, is_not
 from tests.monitoring.statuses import ask
 from tests.scenarios.case import ONE, TWO, ClusterTestCase
@@ -171,8 +171,8 @@ class ClusterProblemTests(ClusterTestCase):
         assert_that(find_problems(ask(world, "flip"))[0].kind, equal_to("no-quorum"))
 
 
-class OlderStatusProblemTests(SynchronousTestCase):
-    """Problems derived from a status in the format of the first release."""
+class DocumentProblemTests(SynchronousTestCase):
+    """Problems derived from a handwritten status."""
 
     def setUp(self) -> None:
         self.status: dict[str, Any] = copy.deepcopy(STATUS)
@@ -181,7 +181,7 @@ class OlderStatusProblemTests(SynchronousTestCase):
     def test_rejected_node_is_critical_only_if_data_is_unserved(self):
         self.status["active_alarms"] = [Alarm(AlarmCode.NODE_REJECTED, "refused").plain()]
         for unserved, expected in (([], Severity.WARNING), ([ONE], Severity.CRITICAL)):
-            self.status["data"] = {"ip": {"points": 1, "unserved": unserved, "twice": []}}
+            self.status["data"] = {"ip": served(1) | {"unserved": unserved}}
             first = find_problems(self.status)[0]
             assert_that((first.code, first.severity), equal_to(("node-rejected", expected)))
 
@@ -202,8 +202,8 @@ class OlderStatusProblemTests(SynchronousTestCase):
         assert_that(problem.code, equal_to("no-quorum"))
         assert_that(problem.text, contains_string("1 of 3"))
 
-    def test_unreachable_peer_is_reported_with_the_age_of_its_last_ack(self) -> None:
-        self.status["members"]["flip2"] |= {"reachable": False, "last_ack": 2.2}
+    def test_unreachable_peer_is_reported_with_the_time_since_the_last_contact(self) -> None:
+        self.status["members"]["flip2"] |= {"reachable": False, "unreached": 2.2}
         (problem,) = find_problems(self.status)
         assert_that((problem.code, problem.subject), equal_to(("node-unreachable", "flip2")))
         assert_that(str(problem), string_contains_in_order("flip2", " 2 s"))
@@ -227,9 +227,11 @@ class OlderStatusProblemTests(SynchronousTestCase):
             problem.text,
             string_contains_in_order("ip", "192.168.0.3", "(2 ", "alive: exit status 1"),
         )
-        self.status["alarms"] = ["ip: alive kept failing here, so others serve its data"]
+        self.status |= alarm_fields(
+            Alarm(AlarmCode.QUARANTINED, "ip: alive kept failing", "ip", "ip")
+        )
         assert_that(self.lines(), equal_to(self.status["alarms"]))
-        ip["check"] = {"fit": False, "for": 3.0, "reason": "refused"}
+        ip["checks"] = [failing_check()]
         problem = find_problems(self.status)[0]
         assert_that(problem.code, equal_to("check-failed"))
         assert_that(problem.text, contains_string("refused"))
@@ -249,21 +251,21 @@ class OlderStatusProblemTests(SynchronousTestCase):
     def test_removed_node_does_not_report_quorum_loss(self) -> None:
         """The remedy for quorum loss would be to confirm all peers down."""
         alarm = "this server was taken out of the cluster: stop it"
-        self.status |= {"in_touch": False, "settled": False, "alarms": [alarm]}
+        self.status |= {"in_touch": False, "settled": False}
+        self.status |= alarm_fields(Alarm(AlarmCode.NODE_REMOVED, alarm))
         assert_that([one.text for one in find_problems(self.status)], equal_to([alarm]))
 
     def test_possible_split_brain_is_listed_first(self) -> None:
         twice = "job: a may be served TWICE: its lease is over"
-        self.status["alarms"] = ["no witness answers", twice]
+        self.status |= alarm_fields(
+            Alarm(AlarmCode.HOOK_FAILED, "a hook has failed"), Alarm(AlarmCode.LEASE_EXPIRED, twice)
+        )
         self.status["health"] = 2
-        self.status["journal"]["error"] = "disk full"
-        lines = self.lines()
-        assert_that(lines[0], equal_to(twice))
         assert_that(
-            lines[1:],
+            self.lines(),
             contains_exactly(
-                "no witness answers",
-                is_not(contains_string("TWICE")),
+                contains_string(twice),
+                contains_string("a hook has failed"),
                 contains_string("slow (local health score 2; 0 is healthy)"),
             ),
         )

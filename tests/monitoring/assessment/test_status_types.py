@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.base.alarms import AlarmCode
 from flip.cli.inspection.status import show
 from flip.cli.page import Page
-from flip.errors import UnknownAnswer
+from flip.errors import OldNode, UnknownAnswer
 from flip.monitoring.assessment import status_types
 from flip.monitoring.assessment.status_types import NodeStatus, WhereAnswer, read
 from flip.monitoring.reports.ownership import where
@@ -29,7 +29,7 @@ class AnswerTests(SynchronousTestCase):
         """Show a status, and return False if it was rejected as unknown."""
         try:
             known = read(answer)
-        except UnknownAnswer:
+        except (OldNode, UnknownAnswer):
             return False
         show(known, Page(io.StringIO()))
         return True
@@ -62,23 +62,17 @@ class AnswerTests(SynchronousTestCase):
             part["newer"] = [{}]
         assert_that(self.is_shown(answer), equal_to(True))
 
-    def test_problems_without_code_and_subject_are_accepted(self) -> None:
-        """Nodes that predate alarm codes report them."""
-        problem = {"kind": "down", "severity": "warning", "text": "b is down", "cure": None}
-        answer = full_status() | {"troubles": [problem]}
-        assert_that(read(answer)["troubles"], equal_to([problem]))
-
-    def test_revision_is_shown_if_reported(self) -> None:
+    def test_revision_is_shown(self) -> None:
         answer, file = full_status(), io.StringIO()
         answer["config"]["revision"] = 7
         show(read(answer), Page(file))
         assert_that(" ".join(file.getvalue().split()), contains_string("flip.json (revision 7)"))
 
     def test_rejection_names_the_version_the_field_and_the_remedy(self) -> None:
-        answer = full_status() | {"version": "9.0"}
+        answer = full_status() | {"version": "9.0.0"}
         del answer["members"]["flip"]["votes"]
         message = str(self.assertRaises(UnknownAnswer, read, answer))
-        assert_that(message, all_of(*map(contains_string, ("9.0", "`votes`", "--json"))))
+        assert_that(message, all_of(*map(contains_string, ("9.0.0", "`votes`", "--json"))))
         self.assertRaises(UnknownAnswer, read, [])
 
 

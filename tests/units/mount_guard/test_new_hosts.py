@@ -17,6 +17,7 @@ from tests.end_to_end.releases import LAST_RELEASE, installed_release
 from tests.units.mount_guard.case import MOUNT, GuardCase
 
 NODES = ["--node=a=127.0.0.1", "--node=b=127.0.0.2", "--node=c=127.0.0.3"]
+IMPORTS = "import json, sys; from flip.cli.installation import invitation"
 JOINING = {"id": "a", "key": "0123456789abcdefghij", "servers": {"a": {"ip": "127.0.0.1"}}}
 
 
@@ -34,7 +35,8 @@ class NewHostTests(GuardCase):
         assert_that(status, equal_to(0), self.err.getvalue())
 
     def join(self, guard_mounts):
-        line = invitation.write(JOINING, guard_mounts=guard_mounts)
+        choice = {} if guard_mounts is None else {invitation.GUARD_MOUNTS: guard_mounts}
+        line = invitation.write(JOINING | choice)
         self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(line.encode())))
         assert_that(self.flip("join"), equal_to(0), self.err.getvalue())
         assert_that(json.loads(paths.SYSTEM_FILE.read_text()), equal_to(JOINING))
@@ -87,16 +89,26 @@ class InvitationTests(InviteCase):
             assert_that(self.invite("flip1", *options), equal_to(0), self.err.getvalue())
             assert_that(self.invited()[invitation.GUARD_MOUNTS], equal_to(True))
 
-    def test_last_release_ignores_the_choice(self):
-        script = (
-            "import json, sys; from flip.cli.installation import invitation;"
-            " print(json.dumps(invitation.read(sys.stdin.buffer)))"
+    def test_last_release_reads_the_choice(self):
+        content = JOINING | {"key_file": True, invitation.GUARD_MOUNTS: True}
+        code = "print(json.dumps(invitation.read(sys.stdin.buffer)))"
+        printed = run_last_release(code, stdin=invitation.write(content))
+        assert_that(json.loads(printed), equal_to(content))
+
+    def test_choice_in_an_invitation_of_the_last_release_is_read(self):
+        code = (
+            "print(invitation.write(json.load(sys.stdin), dict(key_file=True), guard_mounts=True))"
         )
-        for extension in ({}, {"key_file": True}):
-            printed = subprocess.check_output(
-                [sys.executable, "-P", "-c", script],
-                input=invitation.write(JOINING, extension, guard_mounts=True),
-                env={"PYTHONPATH": str(installed_release(LAST_RELEASE))},
-                text=True,
-            )
-            assert_that(json.loads(printed), equal_to(JOINING | extension))
+        line = run_last_release(code, stdin=json.dumps(JOINING))
+        expected = JOINING | {"key_file": True, invitation.GUARD_MOUNTS: True}
+        assert_that(invitation.read([line.encode()]), equal_to(expected))
+
+
+def run_last_release(code, stdin):
+    """Return the output of Python code that uses the `invitation` module of the last release."""
+    return subprocess.check_output(
+        [sys.executable, "-P", "-c", f"{IMPORTS}; {code}"],
+        input=stdin,
+        env={"PYTHONPATH": str(installed_release(LAST_RELEASE))},
+        text=True,
+    )

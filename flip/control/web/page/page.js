@@ -129,7 +129,7 @@ function trouble(one) {
 }
 
 function isCritical(data) {
-  return [data.unserved, data.twice, data.failing ?? {}, data.incomplete].some((part) => Object.keys(part).length);
+  return [data.unserved, data.twice, data.failing, data.incomplete].some((part) => Object.keys(part).length);
 }
 
 function system([name, data]) {
