@@ -7,6 +7,7 @@ import copy
 import sys
 import textwrap
 from contextlib import redirect_stdout, suppress
+from pathlib import Path
 from typing import Any
 
 from flip.cli.arguments import add_node, control_socket, invalid, or_exit
@@ -73,10 +74,7 @@ def run(args: argparse.Namespace) -> int:
         if status:
             return status
     answer = client.request(path, "config")  # the key may have changed in the meantime
-    if not answer["revision"]:
-        with suppress(FlipError):  # a node that joins can fetch only a revision
-            answer["revision"] = client.request(path, "first-revision", timeout=REQUEST_TIMEOUT)
-    if not answer["revision"]:
+    if not (answer["revision"] or _commit_first_revision(path)):
         return invalid(
             "invite",
             f"the cluster has no revision yet, and {args.server} is already in this node's"
@@ -98,6 +96,14 @@ def run(args: argparse.Namespace) -> int:
         notes = inherited.notes
     _print(args.server, invitation.write(settings | _guard_choice()), notes)
     return 0
+
+
+def _commit_first_revision(control: Path) -> bool:
+    """Return whether the first revision is now committed; a node that joins can fetch no file."""
+    try:
+        return bool(client.request(control, "first-revision", timeout=REQUEST_TIMEOUT))
+    except FlipError:
+        return False
 
 
 def _guard_choice() -> dict[str, bool]:

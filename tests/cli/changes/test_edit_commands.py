@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 import flip.control.client
 from flip.cli import main
 from flip.errors import ControlUnavailable, NoSuchRevision
-from tests.cli.case import CommandCase
+from tests.cli.case import CommandCase, skip_version_check
 from tests.node.reconfiguration.case import with_system
 
 EARLIER = {"key": "old", "servers": {"b": {}}}
@@ -35,6 +35,7 @@ class EditTests(SynchronousTestCase):
         self.concurrent = 0  # changes committed between the dry run and the request
         self.requests: list[Any] = []
         self.dies = False
+        skip_version_check(self)
         self.revision = 3
         self.history: dict[int, Any] = {2: EARLIER}
         self.outcome: dict[str, Any] = {"outcome": "decided", "missing": []}
