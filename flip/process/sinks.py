@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import fcntl
 import os
-import re
 import select
 import stat
 import sys
@@ -76,7 +75,7 @@ class SharedStream:
             return
         created = not self._path.exists()
         try:
-            fresh = _open(self._path, 0o600)
+            fresh = open_log(self._path, 0o600)
             if created:  # keep the old file's permissions
                 os.fchmod(fresh, stat.S_IMODE(os.fstat(self._fd).st_mode))
         except OSError as error:
@@ -101,58 +100,8 @@ class SharedStream:
         return not os.path.samestat(status, os.fstat(self._fd))
 
 
-class LogFile(SharedStream):
-    """The ``--logfile`` destination, which rotates by size as twistd's own does.
-
-    `renew` rotates the file too, whatever its size, unless a different tool has renamed it.
-    Rotation by size ends permanently once such a tool has done so, or a rotation has failed.
-
-    :param length: the size in bytes at which the file becomes `PATH.1`, `PATH.1` becomes `PATH.2`,
-        and so on; None disables rotation.
-    :param kept: the number of rotated files to keep; None keeps all of them.
-    """
-
-    def __init__(
-        self, path: Path, length: int | None, kept: int | None, leaving: threading.Event
-    ) -> None:
-        super().__init__(_open(path, 0o666), leaving)
-        self._path = path
-        self._length = length
-        self._kept = kept
-
-    def write(self, data: bytes) -> None:
-        if self._length and os.fstat(self._fd).st_size >= self._length:
-            self._reopen()
-        super().write(data)
-
-    def _reopen(self) -> None:
-        """Rotate the file, unless a different tool has done so, and continue in a new one."""
-        if not stat.S_ISREG(os.fstat(self._fd).st_mode):
-            return  # never rotate a device such as /dev/null
-        if self._moved():
-            self._length = None  # an external tool rotates this file
-        else:
-            self._rotate()
-        super()._reopen()
-
-    def _rotate(self) -> None:
-        assert self._path is not None
-        pattern = re.compile(re.escape(self._path.name) + r"\.([0-9]+)")
-        matches = map(pattern.fullmatch, os.listdir(self._path.parent))
-        numbers = [int(match[1]) for match in matches if match]
-        try:
-            for number in sorted(numbers, reverse=True):
-                rotated = self._path.with_name(f"{self._path.name}.{number}")
-                if self._kept is not None and number >= self._kept:
-                    rotated.unlink()
-                else:
-                    rotated.rename(self._path.with_name(f"{self._path.name}.{number + 1}"))
-            self._path.rename(self._path.with_name(f"{self._path.name}.1"))
-        except OSError:
-            self._length = None  # the directory is not writable, so let the file grow
-
-
-def _open(path: Path, mode: int) -> int:
+def open_log(path: Path, mode: int) -> int:
+    """Open a file for appending; `mode` applies if it is new."""
     return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, mode)
 
 

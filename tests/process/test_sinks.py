@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import subprocess
 import sys
 import threading
 from pathlib import Path
@@ -10,7 +11,8 @@ from pathlib import Path
 from hamcrest import assert_that, equal_to, starts_with
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.process.sinks import LogFile, SharedStream
+from flip.process.log_file import LogFile
+from flip.process.sinks import SharedStream
 from tests.matchers import has_entries
 
 
@@ -63,6 +65,11 @@ class StreamTests(SinkTestCase):
         with self.path.open("wb", buffering=0) as file:
             SharedStream(file.fileno(), self.leaving).write(b"one\n")
             assert_that(file.tell(), equal_to(0))
+
+    def test_lease_watchdog_can_log_without_loading_twisted(self) -> None:
+        program = "import sys, flip.process.sinks; print('twisted' in sys.modules)"
+        printed = subprocess.check_output([sys.executable, "-c", program], text=True)
+        assert_that(printed, equal_to("False\n"))
 
     def test_old_file_is_used_if_reopening_fails(self) -> None:
         stream = self.opened()
@@ -121,6 +128,16 @@ class LogFileTests(SinkTestCase):
             log.write(line)
         assert_that(self.contents(), equal_to({"log.2": "2", "log.1": "3", "log": "4"}))
 
+    def test_rotation_keeps_the_mode_and_never_changes_the_umask(self) -> None:
+        """The umask also applies to the files and hooks that other threads create meanwhile."""
+        log = LogFile(self.path, 1, None, self.leaving)
+        self.path.chmod(0o604)
+        self.patch(os, "umask", lambda mask: self.fail("the umask was changed"))
+        for line in (b"1", b"2"):
+            log.write(line)
+        assert_that(self.contents(), equal_to({"log.1": "1", "log": "2"}))
+        assert_that(self.path.stat().st_mode & 0o777, equal_to(0o604))
+
     def test_external_rotation_disables_the_built_in_one(self) -> None:
         log = LogFile(self.path, 5, None, self.leaving)
         log.write(b"one\n")
@@ -142,7 +159,7 @@ class LogFileTests(SinkTestCase):
 
     def test_file_keeps_growing_if_it_cannot_be_renamed(self) -> None:
         log = LogFile(self.path, 1, None, self.leaving)
-        self.patch(Path, "rename", _refuse)
+        self.patch(os, "rename", _refuse)
         for line in (b"1", b"2", b"3"):
             log.write(line)
         assert_that(self.contents(), has_entries(log="123"))
