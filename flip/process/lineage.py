@@ -5,6 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from pathlib import Path
 
+from flip.base.process_stat import read_stat
+
 PROC = Path("/proc")
 
 
@@ -24,10 +26,9 @@ class Lineage:
         """Return whether all these processes have exited; False if the system does not tell."""
         if not self._command:
             return False
-        # The state is the letter after the name, which is in parentheses; see proc(5).
-        state = _read(self._process / "stat").rpartition(b") ")[2][:1]
-        if state not in (b"", b"Z"):  # neither gone nor a zombie
-            return False
+        with suppress(OSError):  # the process is gone
+            if not read_stat(self._process).is_zombie:
+                return False
         return all(_read(process / "cmdline") != self._command for process in PROC.glob("[0-9]*"))
 
 

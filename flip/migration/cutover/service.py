@@ -22,6 +22,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from flip.base.abbreviation import few
+from flip.base.process_stat import ProcessStat, read_stat
 from flip.errors import CutoverFailed, SystemdUnavailable
 from flip.hooks.units import BOOTED, Unit
 from flip.process.programs import queue
@@ -45,9 +46,7 @@ STARTS = ("Wants", "Upholds")
 PROPERTIES = ",".join(("MainPID", "KillMode", *INCOMING, *STOPPED_BY, *STARTS))
 ATTEMPTS = 5  # to move jobs that fork or exit meanwhile
 GLANCE = 0.2  # seconds between two looks at a running script
-STARTED = 19  # the position of the start time in /proc/PID/stat, after the name
 _SCRIPT_TIMEOUT = queue.TIMEOUT  # seconds after which flip ends a notify script
-_PARENT = 1  # the position of the parent's process ID there
 
 
 def unit_of(processes: Iterable[Path]) -> Unit | None:
@@ -106,7 +105,7 @@ def check_scripts_end(processes: Collection[Path], sleep: Callable[[float], None
     """
     daemon_pids = {process.name for process in processes}
     parents = {
-        pid: stat[_PARENT] for pid in os.listdir(PROC) if pid.isdigit() and (stat := _stat(pid))
+        pid: str(stat.parent) for pid in os.listdir(PROC) if pid.isdigit() and (stat := _stat(pid))
     }
     # keepalived's child processes run the scripts. Its main process has only jobs.
     runners = {pid for pid in daemon_pids if parents.get(pid) in daemon_pids}
@@ -121,7 +120,7 @@ def _await_script(pid: str, sleep: Callable[[float], None]) -> None:
     # keepalived passes its notify_fifo as the last argument to the script that reads it. That one
     # never ends, and flip does not run it.
     while not Path(words[-1]).is_fifo() and (stat := _stat(pid)):
-        age = _uptime() - int(stat[STARTED]) / os.sysconf("SC_CLK_TCK")
+        age = _uptime() - stat.started / os.sysconf("SC_CLK_TCK")
         if age > _SCRIPT_TIMEOUT:
             name = " ".join((words[0], *filter(os.path.isfile, words[1:])))
             raise CutoverFailed(
@@ -171,7 +170,7 @@ def _jobs(main: str, daemon_pids: Collection[str]) -> Iterator[int]:
     parents: dict[str, str] = {}
     for pid in filter(str.isdigit, os.listdir(PROC)):
         if pid != main and _control_group(PROC / pid) == group and (stat := _stat(pid)):
-            parents[pid] = stat[_PARENT]
+            parents[pid] = str(stat.parent)
     for pid in parents:
         # Climb to the top of its branch, just below the main process: a runner, or else a job.
         top = pid
@@ -181,14 +180,12 @@ def _jobs(main: str, daemon_pids: Collection[str]) -> Iterator[int]:
             yield int(pid)
 
 
-def _stat(pid: str) -> list[str]:
-    """Return the fields of a process that follow its name, or none if it has exited."""
+def _stat(pid: str) -> ProcessStat | None:
+    """Return the state of a process, or None if it has exited."""
     with suppress(OSError):
-        # The name is in parentheses, and may itself contain spaces and parentheses.
-        fields = (PROC / pid / "stat").read_bytes().rpartition(b")")[2].decode().split()
-        is_zombie = fields[:1] == ["Z"]
-        return [] if is_zombie else fields
-    return []
+        stat = read_stat(PROC / pid)
+        return None if stat.is_zombie else stat
+    return None
 
 
 def _uptime() -> float:

@@ -15,13 +15,12 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from flip.base.log import Logger
+from flip.base.process_stat import read_stat
 from flip.base.service_files import open_file
 from flip.base.volatile import VolatileFile
 
 PROC = Path("/proc")
 BOOT_ID = "sys/kernel/random/boot_id"
-STARTED = 22 - 3  # index of starttime (field 22) in /proc/PID/stat, counted from field 3
-GONE = frozenset("ZX")  # states of a process that has exited
 SLACK = 64  # obsolete lines allowed before the file is compacted
 
 _log = Logger()
@@ -54,12 +53,6 @@ def parse(text: str) -> list[Entry]:
         if pid.isdecimal() and start_time.isdecimal():
             entries.append(Entry(int(pid), int(start_time), boot))
     return entries
-
-
-def started(stat: str) -> int | None:
-    """Return the start time from the content of /proc/PID/stat, or None for a zombie."""
-    fields = stat.rpartition(")")[2].split()  # the command name may contain any character
-    return None if fields[0] in GONE else int(fields[STARTED])
 
 
 class RunningHooks:
@@ -142,12 +135,11 @@ class RunningHooks:
     def _entry(self, pid: int) -> Entry | None:
         """Return the process that currently has this PID; None if there is none, or no /proc."""
         try:
-            with open(f"{self._proc}/{pid}/stat", "rb", buffering=0) as file:
-                began = started(file.read().decode(errors="replace"))
+            stat = read_stat(f"{self._proc}/{pid}")
             self._boot = self._boot or (self._proc / BOOT_ID).read_text().strip()
         except OSError:
             return None
-        return None if began is None else Entry(pid, began, self._boot)
+        return None if stat.is_zombie else Entry(pid, stat.started, self._boot)
 
     def _rewrite(self) -> None:
         # Not atomic: a crash in between only makes the next start miss these hooks.

@@ -15,6 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple, Self
 
+from flip.base.process_stat import read_stat
 from flip.base.unit_names import escape
 from flip.hooks.hidden_mounts import writable_disks
 
@@ -89,17 +90,16 @@ class Process:
 
     def parent(self) -> int:
         """Return the ID of the parent, or 0."""
-        _state, parent, *_ = self._read("stat").rpartition(")")[2].split()
-        return int(parent)
+        return read_stat(self._directory).parent
 
     def has_exited(self) -> bool:
         """Return whether it holds nothing any more, although its parent may not know that yet."""
         try:
-            state, *_ = self._read("stat").rpartition(")")[2].split()
+            stat = read_stat(self._directory)
             threads = os.listdir(self._directory / "task")
         except OSError:
             return True
-        return state == "Z" and len(threads) <= 1
+        return stat.is_zombie and len(threads) <= 1
 
     def is_exiting(self) -> bool:
         """Return whether it has left its namespace, and may still be unmounting what that had."""

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import signal
 from collections.abc import Sequence
 from pathlib import Path
@@ -13,18 +12,18 @@ from hypothesis import strategies as st
 from twisted.logger import LogEvent, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.process.programs.running_hooks import BOOT_ID, SLACK, Entry, RunningHooks, parse, started
+from flip.process.programs.running_hooks import BOOT_ID, SLACK, Entry, RunningHooks, parse
 
 BOOT = "e8ad3a9c-8d0a-4e3c-9d2b-0d1f6f0c7a11"
 
 
-def stat(pid: int, began: int, state: str = "S", name: str = "sh") -> str:
+def stat(pid: int, began: int, state: str = "S") -> str:
     """Return a line of /proc/PID/stat, as the kernel writes it."""
-    return f"{pid} ({name}) {state} 1 {pid} {pid} {'0 ' * 15}{began} 4096 0\n"
+    return f"{pid} (sh) {state} 1 {pid} {pid} {'0 ' * 15}{began} 4096 0\n"
 
 
 class FormatTests(SynchronousTestCase):
-    """The formats of the hook list and of /proc/PID/stat."""
+    """The format of the hook list."""
 
     @given(st.lists(st.builds(Entry, st.integers(1, 1 << 22), st.integers(0), st.just(BOOT))))
     def test_entries_round_trip(self, entries: list[Entry]) -> None:
@@ -33,17 +32,6 @@ class FormatTests(SynchronousTestCase):
     def test_truncated_and_malformed_lines_are_skipped(self) -> None:
         assert_that(parse(f"12 345 {BOOT}\n12 345 e8ad"), equal_to([Entry(12, 345, BOOT)]))
         assert_that(parse(f"\n-1 2 {BOOT}\nx y z\n1 2\n\0\0\n"), empty())
-
-    def test_start_time_is_parsed_despite_a_misleading_program_name(self) -> None:
-        assert_that(started(stat(7, 99)), equal_to(99))
-        assert_that(started(stat(7, 99, name="a) Z 1 (b")), equal_to(99))
-
-    def test_zombie_has_no_start_time(self) -> None:
-        assert_that([started(stat(7, 99, "Z")), started(stat(7, 99, "X"))], equal_to([None, None]))
-
-    def test_real_stat_line_is_parsed(self) -> None:
-        text = Path(f"/proc/{os.getpid()}/stat").read_text()
-        assert_that(started(text), equal_to(int(text.rpartition(")")[2].split()[19])))
 
 
 class RunningHooksTests(SynchronousTestCase):
