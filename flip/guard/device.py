@@ -16,6 +16,7 @@ from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import chain
 
+from flip.base.atomic_files import write_atomically
 from flip.base.container import Remedy
 from flip.base.service_files import open_file
 from flip.base.volatile import VolatileFile
@@ -200,9 +201,8 @@ class LinuxWatchdog:
 
 def _write_record(path: str, arming: Arming) -> None:
     """Write a record atomically. It need not survive a power loss, so it is not synced."""
-    with open(f"{path}.new", "w", encoding="ascii", opener=open_file) as file:
-        json.dump([_boot_id(), arming.path, sorted(arming.points)], file)
-    os.replace(file.name, path)
+    record = json.dumps([_boot_id(), arming.path, sorted(arming.points)])
+    write_atomically(path, record.encode(), opener=open_file)
 
 
 def _read_record(path: str) -> Arming | None:

@@ -14,6 +14,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from flip.base.atomic_files import write_atomically
 from flip.base.unit_names import ORDERING_TARGET
 from flip.hooks.guarded_mounts import evictor_of, gate_of, is_helper
 from flip.units.mount_guard import guard_files
@@ -254,9 +255,7 @@ def _write(root: Path, wanted: Mapping[Path, str]) -> bool:
     changed = {root / path: text for path, text in wanted.items() if _text(root / path) != text}
     for path, text in changed.items():
         path.parent.mkdir(parents=True, exist_ok=True)
-        new = path.with_name(f".{path.name}.new")
-        new.write_text(text, encoding="utf-8")
-        new.replace(path)
+        write_atomically(path, text.encode())
     return bool(changed)
 
 

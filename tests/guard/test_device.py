@@ -99,7 +99,7 @@ class DeviceTests(SynchronousTestCase):
         assert_that(LinuxWatchdog(self.directory).recorded(), none())
 
     def test_record_that_cannot_be_written_makes_the_device_unusable(self):
-        Path(self.directory, f"{RECORD}.new").mkdir()
+        Path(self.directory, f".{RECORD}.new").mkdir()
         recording = calling(LinuxWatchdog(self.directory).record)
         assert_that(recording.with_args(Arming("/dev/dog", frozenset())), raises(UnusableDevice))
 

@@ -7,14 +7,16 @@ import grp
 import os
 import pwd
 import re
+import secrets
 import stat
 import sys
-import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
+from flip.base.atomic_files import staged, sync
 from flip.base.container import lacks_volume
 from flip.base.service_files import ACCOUNT as ACCOUNT
 
@@ -113,7 +115,7 @@ def replace(path: Path, content: bytes, reader: Account | None) -> None:
         mode = FILE_MODE
     with _staged(path, content, _Access(owner, group, mode, {})) as temporary:
         os.replace(temporary, path)
-    _sync_directory(path)
+    sync(path.parent)
 
 
 def update(contents: Mapping[Path, bytes]) -> dict[Path, Path]:
@@ -139,7 +141,7 @@ def update(contents: Mapping[Path, bytes]) -> dict[Path, Path]:
                 backup.unlink()
                 raise
             undo.callback(os.replace, backup, path)
-            _sync_directory(path)
+            sync(path.parent)
             backups[name] = backup
         undo.pop_all()
     return backups
@@ -165,33 +167,28 @@ def _access_to(path: Path) -> _Access:
 @contextmanager
 def _staged(path: Path, content: bytes, access: _Access) -> Iterator[Path]:
     """Provide a durable temporary file beside `path`, which the caller may rename."""
-    try:
-        descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
-    except OSError as error:
-        raise OSError(error.errno, error.strerror, str(path.parent)) from None
-    temporary = Path(name)
-    try:
-        with open(descriptor, "wb") as file:
-            os.fchown(descriptor, access.owner, access.group)
-            inherited = _access_to(temporary).attributes
-            for attribute, value in access.attributes.items() - inherited.items():
-                os.setxattr(descriptor, attribute, value)
-            os.fchmod(descriptor, access.mode)
-            file.write(content)
-            file.flush()
-            os.fsync(descriptor)
+    # The name is unique, because several commands may write at once.
+    temporary = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
+    with staged(temporary, content, opener=partial(_create_with, access), durable=True):
         yield temporary
-    finally:
-        temporary.unlink(missing_ok=True)
+    temporary.unlink(missing_ok=True)
 
 
-def _sync_directory(path: Path) -> None:
-    """Make the renaming of a file durable."""
-    directory = os.open(path.parent, os.O_RDONLY)
+def _create_with(access: _Access, path: str, flags: int) -> int:
+    """Create an empty file that has this access, and return its descriptor."""
     try:
-        os.fsync(directory)
-    finally:
-        os.close(directory)
+        descriptor = os.open(path, flags | os.O_EXCL, 0o600)
+    except OSError as error:
+        raise OSError(error.errno, error.strerror, os.path.dirname(path)) from None
+    with ExitStack() as undo:
+        undo.callback(os.close, descriptor)
+        os.fchown(descriptor, access.owner, access.group)
+        inherited = _access_to(Path(path)).attributes
+        for attribute, value in access.attributes.items() - inherited.items():
+            os.setxattr(descriptor, attribute, value)
+        os.fchmod(descriptor, access.mode)
+        undo.pop_all()
+    return descriptor
 
 
 def warn_if_output_is_public(secret: str = "the cluster key") -> None:

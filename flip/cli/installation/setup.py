@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Any
 
 import flip
+from flip.base.atomic_files import write_atomically
 from flip.base.subprocesses import run_command
 from flip.cli.help_text import add_command
 from flip.cli.installation.private_files import ACCOUNT, DIRECTORY_MODE, FILE_MODE
@@ -313,9 +314,7 @@ def _write_file(path: Path, text: str) -> None:
     if path.exists() and path.read_text(encoding="utf-8") == text:
         return
     path.parent.mkdir(parents=True, exist_ok=True)
-    new = path.with_name(f".{path.name}.new")
-    new.write_text(text, encoding="utf-8")
-    new.replace(path)
+    write_atomically(path, text.encode())
     print(f"Installed {path}.")
 
 

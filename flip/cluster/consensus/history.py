@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from itertools import pairwise
@@ -12,6 +11,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, DeferredLock
 
 from flip.base.abbreviation import few
+from flip.base.atomic_files import write_atomically
 from flip.base.log import Logger
 from flip.base.service_files import make_directory, open_file
 from flip.cluster.consensus.revision import Revision, verified
@@ -85,14 +85,7 @@ class RevisionHistory:
 
     def _write(self, number: int, document: bytes) -> None:
         make_directory(self._directory)
-        fresh = self._directory / f"{number}.new"
-        try:
-            with open(fresh, "wb", opener=open_file) as file:
-                file.write(document)
-            os.replace(fresh, self._path(number))
-        except OSError:
-            fresh.unlink(missing_ok=True)  # free the space, because the disk may be full
-            raise
+        write_atomically(self._path(number), document, opener=open_file)
         room = ROOM
         for age, earlier in enumerate(reversed(self._numbers())):
             room -= self._path(earlier).stat().st_size

@@ -12,6 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Protocol
 
+from flip.base.atomic_files import sync, write_atomically
 from flip.base.container import Remedy
 from flip.base.service_files import make_directory, open_file
 from flip.cluster.journal import wal
@@ -209,14 +210,8 @@ class StateDirectory:
     def save(self, content: bytes, name: str = REGISTER) -> None:
         if not self.locked:
             raise OSError(f"{self._path} is not locked by this process")
-        fresh = (self._path / name).with_suffix(".new")
-        with open(fresh, "wb", opener=open_file) as file:
-            file.write(content)
-            file.flush()
-            os.fsync(file.fileno())
-        os.replace(fresh, self._path / name)
+        write_atomically(self._path / name, content, opener=open_file, durable=True)
         self._expect_files(self._path / name)
-        sync(self._path)
 
     def reject(self, mark: str, name: str = REGISTER) -> str:
         aside = self._path / f"{name}.unreadable-{mark}"
@@ -313,12 +308,3 @@ class DirectoryLock:
         if self._fd is not None:
             os.close(self._fd)
             self._fd = None
-
-
-def sync(path: Path) -> None:
-    """Block until a file or a directory is durable."""
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -10,8 +10,9 @@ from pathlib import Path
 
 import msgspec
 
+from flip.base.atomic_files import sync
 from flip.base.service_files import make_directory, open_file
-from flip.cluster.journal.disk import AGREEMENT, REGISTER, StateDirectory, sync
+from flip.cluster.journal.disk import AGREEMENT, REGISTER, StateDirectory
 
 DATABASE = "journal.sqlite"
 # A `state_dir` may contain other files too, so these are named.

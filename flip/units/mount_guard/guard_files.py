@@ -6,11 +6,13 @@ the guard rewrites the polkit rule, and drops the right to open the gate, it thu
 
 from __future__ import annotations
 
+import os
 import sys
 from collections.abc import Collection
 from contextlib import suppress
 from pathlib import Path
 
+from flip.base.atomic_files import write_atomically
 from flip.config import paths
 from flip.hooks import guarded_mounts
 from flip.hooks.guarded_mounts import EVICTOR, GATE
@@ -191,7 +193,11 @@ def remember(*, wanted: bool) -> None:
     """
     path = paths.SYSTEM_FILE.with_name(CHOICE)
     path.parent.mkdir(parents=True, exist_ok=True)
-    new = path.with_name(f".{path.name}.new")
-    new.write_text("yes\n" if wanted else "no\n", encoding="utf-8")
-    new.chmod(0o644)
-    new.replace(path)
+    write_atomically(path, b"yes\n" if wanted else b"no\n", opener=_open_readable)
+
+
+def _open_readable(path: str, flags: int) -> int:
+    """Open a file that every user can read, whatever the umask."""
+    descriptor = os.open(path, flags, 0o644)
+    os.fchmod(descriptor, 0o644)
+    return descriptor

@@ -182,6 +182,13 @@ class FileTests(GrantStoreTestCase):
         self.open()
         assert_that(synced, equal_to([str(self.directory.resolve())]))
 
+    def test_grant_syncs_the_file_and_then_the_directory(self) -> None:
+        synced: list[str] = []
+        self.patch(os, "fsync", lambda fd: synced.append(os.readlink(f"/dev/fd/{fd}")))
+        self.grant(A)
+        directory = self.directory.resolve()
+        assert_that(synced, equal_to([str(directory / ".register.json.new"), str(directory)]))
+
     def test_unlocked_directory_is_neither_read_nor_written(self) -> None:
         self.grant(A)
         self.disk.unlock()
@@ -308,7 +315,7 @@ class FailureTests(GrantStoreTestCase):
 
     def test_partial_file_of_a_killed_process_is_ignored(self) -> None:
         self.grant(A)
-        (self.directory / "register.new").write_bytes(b'{"grants": [["ip", "b", {"no')
+        (self.directory / ".register.json.new").write_bytes(b'{"grants": [["ip", "b", {"no')
         assert_that(self.open().grants, equal_to({A: FIRST}))
         assert_that(self.grant(B), equal_to(True))
         assert_that(self.open().grants.keys(), equal_to({A, B}))

@@ -114,7 +114,7 @@ class CommandTests(FileTestCase):
     def test_restart_is_refused_if_deleted_state_cannot_be_written(self):
         self.parts.journal.durable()
         (self.state / "register.json").unlink()
-        (self.state / "register.new").mkdir()
+        (self.state / ".register.json.new").mkdir()
         self.refused("cannot be written again")
 
     def test_restart_is_refused_if_the_disk_hangs_even_after_the_check(self):

@@ -80,6 +80,11 @@ class NewHostTests(GuardCase):
             paths.SYSTEM_FILE.unlink()
             self.choice.unlink(missing_ok=True)
 
+    def test_service_can_read_the_choice_whatever_the_umask(self):
+        self.addCleanup(os.umask, os.umask(0o077))
+        guard_files.remember(wanted=True)
+        assert_that(self.choice.stat().st_mode & 0o777, equal_to(0o644))
+
 
 class InvitationTests(InviteCase):
     def test_invitation_has_the_choice(self):

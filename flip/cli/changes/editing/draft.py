@@ -16,6 +16,8 @@ from collections.abc import Iterator
 from contextlib import closing, suppress
 from pathlib import Path
 
+from flip.base.atomic_files import write_atomically
+from flip.base.service_files import open_file
 from flip.errors import CannotEdit
 
 PARENT = "/var/tmp"  # unlike /tmp, it outlasts a reboot
@@ -94,15 +96,7 @@ class Draft:
         return self.directory / f"{kind}-{number}.jsonc"
 
     def _write(self, path: Path, text: str) -> None:
-        descriptor, temporary = tempfile.mkstemp(dir=self.directory)
-        try:
-            with open(descriptor, "w", encoding="utf-8") as file:
-                file.write(text)
-                file.flush()
-                os.fsync(descriptor)
-            os.replace(temporary, path)
-        finally:
-            Path(temporary).unlink(missing_ok=True)  # or it would pass for one of the editor's
+        write_atomically(path, text.encode(), opener=open_file, durable=True)
 
 
 def new_draft() -> Draft:
