@@ -79,11 +79,6 @@ def add(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def are_used(args: argparse.Namespace) -> bool:
-    """Return whether the command line has one of the `OPTIONS`."""
-    return any(getattr(args, name, None) is not None for name in OPTIONS)
-
-
 def extended(settings: dict[str, Any], args: argparse.Namespace) -> dict[str, Any]:
     """Return the settings of a new cluster with those that the `OPTIONS` ask for.
 

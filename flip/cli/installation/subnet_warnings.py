@@ -7,18 +7,22 @@ These commands see only this host and the servers' addresses. Running nodes know
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
+from functools import partial
 from ipaddress import ip_address, ip_network
 
 from flip.addresses.diagnosis.links import vips_by_interface
 from flip.addresses.diagnosis.subnet_mismatch import HostNetwork, mismatch
+from flip.addresses.vips.detection import detect, with_interfaces
 from flip.addresses.vips.view import data_of
 from flip.base.abbreviation import few
 from flip.base.alarms import AlarmCode, with_remedy
 from flip.config import Config
 from flip.config.locations import ValidationIssue
 from flip.errors import AddressError
-from flip.kernel.blocking import listed
+from flip.kernel.blocking import listed, outgoing
 from flip.kernel.interface import Address
+from flip.kernel.sockets import HostSockets
+from flip.kernel.subnets import subnets_of
 
 
 def subnet_warnings(config: Config) -> Iterator[ValidationIssue]:
@@ -32,8 +36,10 @@ def subnet_warnings(config: Config) -> Iterator[ValidationIssue]:
         return  # the node reports this error when it starts
     all_vips = {ip for system in config.systems.values() for ip, _ in data_of(system)}
     host = HostNetwork.of(table.addresses, table.links, all_vips)
+    subnets = subnets_of(table.addresses, table.links, all_vips, partial(outgoing, HostSockets()))
     for name in names:
-        system = config.systems[name]
+        configured = config.systems[name]
+        system = with_interfaces(configured, detect(configured, subnets).interfaces)
         vips = list(host.lan_vips(system, vips_by_interface(system)))
         problem = _by_prefix(config, name, vips, host) or _distant_peers(config, name, vips, host)
         if problem:

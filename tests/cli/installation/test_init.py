@@ -130,7 +130,7 @@ class InitTests(InitCommandCase):
         assert settings["key"] not in text
         assert "witness" not in settings
         config = settings["cluster"]["system"]["ip"]["config"]
-        assert_that(config, equal_to({"interface": "eth0", "label": False, "kernel_lease": 3000}))
+        assert_that(config, equal_to({"label": False, "kernel_lease": 3000}))
 
     def test_label_is_turned_off_only_in_a_system_with_an_ipv4_vip(self):
         ipv6 = THREE.replace("192.0.2.10", "2001:db8::10")
@@ -317,9 +317,8 @@ class KernelTests(CommandCase):
             "--node a=192.0.2.1 --node b=192.0.2.2 --vip 192.0.2.10 --vip 2001:db8::10/64"
         )
         assert_that(settings["witness"], equal_to({"ping": ["192.0.2.254"]}))
-        data = ["192.0.2.10", {"id": "2001:db8::10/64", "config": {"interface": "eth1"}}]
         system = settings["cluster"]["system"]["ip"]
-        assert_that(system, has_entries(data=data, config=has_entries(interface="eth0")))
+        assert_that(system, has_entries(type="failover", data=["192.0.2.10", "2001:db8::10/64"]))
 
     def test_link_local_ipv6_gateway_gets_its_zone_index(self):
         settings = self.init("--node a=2001:db8::1 --node b=2001:db8::2 --vip 2001:db8::10")

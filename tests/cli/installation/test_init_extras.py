@@ -3,8 +3,6 @@
 import os
 import shlex
 import socket
-import subprocess
-import sys
 from pathlib import Path
 from threading import Event, Thread
 
@@ -24,8 +22,7 @@ from flip.config import Problem
 from flip.config.loading import read_document
 from flip.config.values import Alert
 from flip.units.rehearsal import FailedCheck, Rehearsal
-from tests.cli.init_case import PAIR, THREE, InitCommandCase
-from tests.end_to_end.releases import LAST_RELEASE, installed_release
+from tests.cli.init_case import THREE, InitCommandCase
 
 URL = "http://127.0.0.1:8404/health"
 EVERYTHING = (
@@ -116,9 +113,10 @@ class SettingsTests(ExtrasCase):
             assert_that(self.system(f"--type {kind}"), has_entries(type=kind))
 
     def test_interface_is_written_only_if_it_is_given(self):
-        assert_that(self.system("--dashboard")["config"], is_not(has_key("interface")))
-        config = self.system("--dashboard --interface eth0")["config"]
-        assert_that(config, has_entries(interface="eth0"))
+        for options in ("", "--dashboard"):
+            assert_that(self.system(options)["config"], is_not(has_key("interface")))
+            config = self.system(f"{options} --interface eth0")["config"]
+            assert_that(config, has_entries(interface="eth0"))
 
     def test_values_of_draining_and_the_dashboard_are_optional(self):
         config = self.system("--connection-draining")["config"]
@@ -258,35 +256,3 @@ class MailTrialTests(SynchronousTestCase):
         self.patch(init_trials, "_refusal", lambda alert: released.wait(60) and "")
         self.patch(init_trials, "MAIL_TIMEOUT", 0.01)
         assert_that(init_trials.mail_problem(Alert()), contains_string("no answer"))
-
-
-class ReleaseTests(InitCommandCase):
-    # Prints the file of the release, on the network of `InitCase`.
-    PROGRAM = """if True:
-        import sys
-        from flip.cli import command_line
-        from flip.cli.installation import init_settings as settings
-        settings.interfaces_for = lambda ip: ["eth0"]
-        settings.default_gateways = lambda version: ["192.0.2.254"]
-        settings.needs_vip_source = lambda witness, vips: False
-        for line in sys.argv[1:]:
-            args = command_line("init").parse_args(["init", *line.split()])
-            print(settings.commented(settings.from_options(args)), end="")
-    """
-
-    def test_command_lines_of_the_last_release_give_the_same_files(self):
-        lines = (
-            PAIR,
-            f"{THREE} --vip 2001:db8::10 --port 2300 --interface eth0",
-            f"{PAIR} --unit a.service --wit 192.0.2.7",
-            f"{THREE} --unit a.service --vip-first",
-        )
-        release = installed_release(LAST_RELEASE)
-        command = [sys.executable, "-c", self.PROGRAM, *lines]
-        expected = subprocess.check_output(command, cwd=release, env={}, text=True)
-        texts = []
-        for line in lines:
-            self.move_to("192.0.2.1")
-            self.init(line)
-            texts.append(self.file.read_text())
-        assert_that("".join(texts), equal_to(expected))

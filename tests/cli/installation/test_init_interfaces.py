@@ -24,7 +24,7 @@ class InterfaceTests(InitCommandCase):
             self.file.with_name(name).chmod(0o600)
 
     def test_one_command_each_gives_the_same_files(self):
-        line = self.init_on(1, ["eth0"], f"{PAIR} --type failover")
+        line = self.init_on(1, ["eth0"], PAIR)
         assert_that(self.err.getvalue(), contains_string("VIP 192.0.2.10 on eth0"))
         files = self.files()
         assert_that(self.init_on(2, ["ens18"], line), empty())
@@ -32,7 +32,7 @@ class InterfaceTests(InitCommandCase):
         assert_that(self.files(), equal_to(files))
 
     def test_invitation_with_the_name_is_answered_by_one_without_it(self):
-        line = self.init_on(1, ["eth0"], THREE)
+        line = self.init_on(1, ["eth0"], f"{THREE} --interface eth0")
         first_files = self.files()
         changed_line = self.init_on(2, ["ens18"], line)
         assert_that(self.err.getvalue(), contains_string("Run this on web1, web3"))
@@ -48,7 +48,7 @@ class InterfaceTests(InitCommandCase):
         assert_that([*found.values()], equal_to([first_files["flip.json"]]), "the backup")
 
     def test_edited_file_or_that_of_a_different_cluster_is_not_replaced(self):
-        line = self.init_on(1, ["eth0"], PAIR)
+        line = self.init_on(1, ["eth0"], f"{PAIR} --interface eth0")
         files = self.files()
         changed_line = self.init_on(2, ["ens18"], line)
         text = files["flip.json"]
