@@ -253,7 +253,7 @@ pin: $(STAMP)    ## record the settings of a release, for its commit
 lock: $(STAMP)   ## update the libraries that the Debian package bundles
 	$(BIN)/pip install --quiet --disable-pip-version-check uv
 	$(BIN)/uv pip compile --quiet --upgrade --generate-hashes --no-annotate --python-version 3.11 \
-		--python-platform linux --custom-compile-command 'make lock' --extra https setup.py \
+		--python-platform linux --custom-compile-command 'make lock' setup.py \
 		--output-file debian/requirements.txt
 
 $(STAMP): setup.py pyproject.toml

@@ -85,7 +85,7 @@ setup(
         "service-identity>=23.1",
     ],
     extras_require={
-        "https": [],  # released, and now part of every installation
+        "https": [],  # the manual of 0.4.0 installs it; every installation has what it needs
         "test": TEST,
         "dev": TEST + CHECKERS,
     },

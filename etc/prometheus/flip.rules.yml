@@ -97,18 +97,15 @@ groups:
           summary: "{{ $labels.member }} is paused, and does not react to a failure of its service"
           description: "Run 'flip resume' on that node when the work is done."
 
-      # The excluded codes are routine, or have their own rules. Older nodes report only a count.
+      # The excluded codes are routine, or have their own rules.
       - alert: FlipAlarm
         expr: |
-          flip_alarm{code!~"starting|stopping|no-quorum|node-down|node-stopped|node-unreachable|node-slow|unserved|service-down|split-brain|no-standby|quorum-at-risk|voters-at-risk|voters-unreachable"}
-          unless (flip_alarm{code="paused"} and on (job) flip_member_paused == 1)
-          or (flip_alarms > 0 unless on (job, instance) flip_alarm)
+          flip_alarm{code!~"starting|stopping|no-quorum|node-down|node-stopped|node-unreachable|node-slow|unserved|service-down|split-brain|no-standby|quorum-at-risk|voters-at-risk|voters-unreachable|paused"}
         for: 1m
-        labels: {severity: '{{ or $labels.severity "warning" }}'}
+        labels: {severity: "{{ $labels.severity }}"}
         annotations:
           summary: >-
-            flip on {{ $labels.instance }} has
-            {{ with $labels.code }}the alarm {{ . }}{{ else }}{{ $value }} alarm(s){{ end }}
+            flip on {{ $labels.instance }} has the alarm {{ $labels.code }}
             {{- with $labels.subject }} for {{ . }}{{ end }}
           description: "Run 'flip status' on that node for details and the remedy."
 

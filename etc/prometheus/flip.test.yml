@@ -68,7 +68,7 @@ tests:
       - {series: 'flip_served_twice{job="flip", instance="a", system="ip"}', values: "1x40"}
       - {series: 'flip_in_touch{job="flip", instance="a"}', values: "1x40"}
       - {series: 'flip_health{job="flip", instance="a"}', values: "2x40"}
-      - {series: 'flip_alarms{job="flip", instance="a"}', values: "1x40"}
+      - {series: 'flip_alarm{job="flip", instance="a", code="hook-failed", severity="warning"}', values: "1x40"}
     alert_rule_test:
       - eval_time: 2m
         alertname: FlipDataServedTwice
@@ -83,9 +83,9 @@ tests:
       - eval_time: 2m
         alertname: FlipAlarm
         exp_alerts:
-          - exp_labels: {job: flip, instance: a, severity: warning}
+          - exp_labels: {job: flip, instance: a, code: hook-failed, severity: warning}
             exp_annotations:
-              summary: "flip on a has 1 alarm(s)"
+              summary: "flip on a has the alarm hook-failed"
               description: "Run 'flip status' on that node for details and the remedy."
 
   # Two of three nodes fail in sequence, and the alerts keep firing after quorum is lost. The last
@@ -243,17 +243,15 @@ tests:
     promql_expr_test:
       - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m}
 
-  # A pause is one alert, however many nodes report it. Older nodes have only the alarm.
+  # A pause is one alert, however many nodes report it.
   - interval: 1m
     input_series:
       - {series: 'flip_member_paused{job="flip", instance="a", member="a"}', values: "0x2"}
       - {series: 'flip_member_paused{job="flip", instance="a", member="b"}', values: "1x2"}
       - {series: 'flip_member_paused{job="flip", instance="b", member="b"}', values: "1x2"}
       - {series: 'flip_alarm{job="flip", instance="a", code="paused", severity="warning"}', values: "1x2"}
-      - {series: 'flip_alarm{job="old", instance="x", code="paused", severity="warning"}', values: "1x2"}
     promql_expr_test:
       - expr: count by (alertname, job, member) (ALERTS{alertstate="firing"})
         eval_time: 2m
         exp_samples:
           - {labels: '{alertname="FlipPaused", job="flip", member="b"}', value: 1}
-          - {labels: '{alertname="FlipAlarm", job="old"}', value: 1}

@@ -291,7 +291,7 @@ class WheelTests(PlaybookCase):
         wheels, sources = self.network.shared / "wheels", self.network.directory / "sources"
         generated = shutil.ignore_patterns(".*", "build", "dist", "_trial_temp*")
         shutil.copytree(ROOT, sources, ignore=generated)
-        output(sys.executable, "-m", "pip", "wheel", "-q", "-w", wheels, f"{sources}[https]")
+        output(sys.executable, "-m", "pip", "wheel", "-q", "-w", wheels, sources)
         (wheel,) = wheels.glob("flip-*.whl")
         self.variables |= {
             "flip_package": "",

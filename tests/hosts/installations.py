@@ -14,7 +14,7 @@ from tests.waiting import wait_until
 
 PIP_PACKAGES = ("git", "python3-venv")
 # Debian 12's pip rejects a requirement whose URL has no host.
-FROM_GIT = "/opt/flip/bin/pip install 'flip[https] @ git+file://localhost/mnt/flip.git'"
+FROM_GIT = "/opt/flip/bin/pip install 'flip @ git+file://localhost/mnt/flip.git'"
 
 
 class InstallationTests(ClusterCase):

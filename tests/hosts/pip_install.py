@@ -12,8 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from tests.hosts.machines import ROOT, output
 
 CREATE = "{python} -m venv /opt/flip"
-BUILD = "/opt/flip/bin/pip wheel -w wheels '.[https]'"
-INSTALL = "/opt/flip/bin/pip install --no-index --find-links wheels 'flip[https]'"
+BUILD = "/opt/flip/bin/pip wheel -w wheels ."
+INSTALL = "/opt/flip/bin/pip install --no-index --find-links wheels flip"
 SETUP = "/opt/flip/bin/flip setup"
 PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"  # of root's login shell
 DESCRIBE = "import platform; print(platform.python_version(), platform.libc_ver()[1])"
@@ -62,5 +62,5 @@ def download_libraries(shared, python_version, libc_version):
         f"--dest={shared / 'index'}",
         "setuptools",
         "wheel",
-        f"{shared / 'checkout'}[https]",
+        shared / "checkout",
     )
