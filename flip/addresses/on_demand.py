@@ -69,7 +69,7 @@ class OnDemandAddresses:
         *,
         events: DrainingLog,
         alarm: ReportAlarm,
-        watch_expiry: Callable[[float | None, float], None] = lambda begin, end: None,
+        watch_expiry: Callable[[float | None, float], None],
     ) -> None:
         self.dispatcher = HookDispatcher(processes)
         self.service: AddressService | None = None

@@ -80,7 +80,7 @@ EventKind = Literal[
     "unreleased",
     "silent",
     "clock",
-    # Companions of alarms, which predate the alarm codes
+    # Companions of alarms
     "double",
     "realtime",
     "http",

@@ -6,8 +6,7 @@ They are written around every hook and between watchdog keepalives, and a succes
 at once. On a disk that hangs, they would block the writer. A thread would not help: its records
 would be late, and while it hangs, its process cannot die and release its locks.
 
-The daemon creates the directory. Without one, as under a daemon of an earlier version, the records
-are files in the state directory.
+The daemon creates the directory. Without one, the records are files in the state directory.
 """
 
 from __future__ import annotations

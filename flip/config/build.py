@@ -230,8 +230,8 @@ def digest_of(quorum: int, servers: Iterable[Server], systems: Iterable[System])
     return hashlib.sha256(text.encode("ascii")).digest()[:8]
 
 
-# Features that a file does not use are omitted from the digest. Older versions that lack those
-# features then compute the same digest, which allows rolling upgrades.
+# Features that a file does not use are omitted from the digest. A release that lacks such a
+# feature then computes the same digest, which allows rolling upgrades.
 
 
 def _server_digest_input(server: Server) -> list[Any]:
@@ -257,7 +257,7 @@ def _system_digest_input(system: System) -> list[Any]:
     if system.homes:
         described.append({"homes": dict(system.homes)})
     if any(check.can_demote for check in system.checks):
-        described.append("penalties")  # older versions ignore gossiped penalties
+        described.append("penalties")
     if system.role_check:
         described.append("role")
     if system.disabled:

@@ -136,7 +136,7 @@ def read_document(path: Path | str, descriptor: int | None = None) -> Document:
     """Read a configuration file and its key file, without validating the settings.
 
     The default `port` is made explicit, so that it is part of any revision made from the file.
-    A valid `$schema` is dropped, so that it cannot reach an older node or a file that flip writes.
+    A valid `$schema` is dropped, so that it cannot reach a revision, or a file that flip writes.
 
     :param descriptor: an open file to read instead, as if it were at `path`.
     :raises ConfigError: the file cannot be read, or is not a JSON object.

@@ -6,8 +6,7 @@ an exact tie: it lets half of the servers act, and never fewer.
 
 from __future__ import annotations
 
-# Pseudo-voters. They cannot collide with members because server IDs contain no slash. Older nodes
-# ignore them, like any voter that is not in their configuration.
+# Pseudo-voters. They cannot collide with members because server IDs contain no slash.
 WITNESS = "/witness"  # breaks a tie; added by a voter that could reach a witness
 OPERATOR = "/operator"  # an operator confirmed that the member is down: a quorum by itself
 

@@ -172,7 +172,7 @@ def outgoing(sockets: Sockets, ip: str) -> int | None:
     return NUMBER.unpack(fields[INTERFACE])[0] if INTERFACE in fields else None
 
 
-def selected_route(sockets: Sockets, ip: str, interface: str | None = None) -> SelectedRoute | None:
+def selected_route(sockets: Sockets, ip: str, interface: str | None) -> SelectedRoute | None:
     """Return the route to a destination, or None; Linux answers at once.
 
     :param interface: considers only its routes. If it has none, IPv4 assumes a direct one.

@@ -39,7 +39,7 @@ class RestartHistory(msgspec.Struct, frozen=True):
     times: tuple[float, ...] = ()
     absences: int = 0
 
-    def updated(self, unit: RestartingUnit, now: float, crashes: int = 0) -> RestartHistory:
+    def updated(self, unit: RestartingUnit, now: float, crashes: int) -> RestartHistory:
         """Return the history after a survey.
 
         :param crashes: those since the last survey. systemd's counter omits each one after which

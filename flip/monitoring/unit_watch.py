@@ -83,7 +83,7 @@ class UnitWatch:
         reconciler: Reconciler,
         surveyor: Surveyor | None,
         is_local: Callable[[str], bool],
-        crash_source: CrashSourceFactory | None = None,
+        crash_source: CrashSourceFactory | None,
     ) -> None:
         self._config = config
         self._clock = clock

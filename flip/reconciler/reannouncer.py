@@ -37,7 +37,7 @@ class Reannouncer:
         clock: IReactorTime,
         answered: Mapping[str, float],
         config: Config,
-        monitored: Callable[[str], bool] = lambda member: False,
+        monitored: Callable[[str], bool],
     ) -> None:
         self._systems = systems
         self._cluster_view = cluster_view

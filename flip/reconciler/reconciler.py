@@ -174,7 +174,7 @@ class Reconciler:
         self.cluster_view.add_obstacle(self._shared.obstacle, self._shared.concerns, always=True)
         self.mismatch = MismatchWatch(config, clock, self.cluster_view, journal, self._mark_all)
         self.config_mismatch = ConfigMismatchAlarm(
-            config, clock, self.cluster_view, journal, watch=self.mismatch
+            config, self.cluster_view, journal, self.mismatch
         )
         self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
         self._reannouncer = Reannouncer(

@@ -122,11 +122,6 @@ class Beliefs:
         claims = roster[member].claims or {}
         return datum in claims.get(system, {})
 
-    def lacks_data_list(self, member: str) -> bool:
-        """Return whether the node has received a member's claims, but cannot decode them."""
-        roster = self._parts.membership.roster
-        return member in roster and bool(roster[member].missing)
-
     def present_ranks(self) -> set[tuple[int, bytes]]:
         """Return the version and digest of the configuration that each present member reports."""
         roster = self._parts.membership.roster

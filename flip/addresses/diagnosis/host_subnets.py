@@ -27,7 +27,7 @@ class HostSubnets:
     :param publish: sets `subnets` and `other_subnets` in this node's record.
     :ivar known: the subnets in which any node has had an address of its own.
         It only grows, because all hosts may lose their addresses, and because a record's `subnets`
-        is empty while that peer restarts or if an older node has relayed the record.
+        is empty while that peer restarts.
     """
 
     def __init__(

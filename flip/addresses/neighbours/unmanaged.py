@@ -58,7 +58,7 @@ def is_unmanaged(address: Address, assigned: Assigned, interface: str, label: st
 def unmanaged_warning(
     addresses: Sequence[Address],
     *,
-    identical: Container[Address] = (),
+    identical: Container[Address],
     daemon: str | None = None,
 ) -> str:
     """Return the warning about unmanaged addresses: what flip does with them, and the remedy.

@@ -58,7 +58,7 @@ class DuplicateWatch:
         gate: AnnouncementGate,
         probes: PeerProbes,
         alarm: ReportAlarm,
-        roster: Roster | None = None,
+        roster: Roster | None,
     ) -> None:
         self._clock = clock
         self._roster = roster

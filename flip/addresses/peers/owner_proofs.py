@@ -78,7 +78,7 @@ class OwnerProofs:
         *,
         keys: Callable[[], Sequence[bytes]],
         announce: Callable[[Sequence[ManagedPoint]], None],
-        has_own_address: Callable[[], bool] = lambda: True,
+        has_own_address: Callable[[], bool],
     ) -> None:
         self.peer = ""
         self.systems: set[str] = set()

@@ -31,7 +31,6 @@ from flip.cluster.wire.seal import stretch
 from flip.config import Config, Problem
 from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
-from flip.config.identity import is_local
 from flip.config.loading import OWNERS_ONLY
 from flip.config.parsing.document import Document
 from flip.config.unvalidated import locate
@@ -102,7 +101,7 @@ def committed(host: HostAccess, id: str, file: Values, revision: Revision) -> Co
 
 
 def renumbered(
-    settings: Values, me: str, file: Values, has_address: Callable[[str], bool] = is_local
+    settings: Values, me: str, file: Values, has_address: Callable[[str], bool]
 ) -> Values:
     """Return `settings`, with the own file's addresses if this host has only the file's address.
 

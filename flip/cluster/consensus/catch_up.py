@@ -49,7 +49,7 @@ class RevisionCatchUp:
         applier: RevisionApplier,
         learn: Callable[[ConsensusResponse], None],
         met: Callable[[str], None],
-        transfers: FailedTransfers | None = None,
+        transfers: FailedTransfers,
     ) -> None:
         self._rng = rng
         self._acceptor_store = acceptor_store
@@ -140,8 +140,7 @@ class RevisionCatchUp:
                 RequestType.TELL, state.number, document=state.document, disk=state.disk
             )
             asked = self._membership.sync.ask(peer, question)
-            if self._transfers is not None:
-                self._transfers.watch(peer, asked)
+            self._transfers.watch(peer, asked)
             asked.addCallback(self._answered, peer).addErrback(self._failed, peer)
 
     def _answered(self, answer: ConsensusResponse, peer: str) -> None:

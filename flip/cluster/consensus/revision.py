@@ -93,11 +93,11 @@ class Revision(msgspec.Struct, frozen=True):
         continued on their own, so the cluster keeps looking for them.
     :ivar fences: the barriers that are not lifted yet. `fenced` has the data points they block.
     :ivar withdrawn: by digest, the values that the cluster has given up, each with the revision
-        that last did so, so that a late reload cannot bring them back. Older nodes drop it.
+        that last did so, so that a late reload cannot bring them back.
     :ivar moves: how many of the latest changes of the file in a row were made by `flip move`, or
-        undid such a change. Older nodes drop it.
+        undid such a change.
     :ivar failbacks: the latest `flip move` to a returned node, for each system and node. Later
-        revisions keep them, because a node may skip one. Older nodes drop them.
+        revisions keep them, because a node may skip one.
     """
 
     number: int

@@ -174,7 +174,7 @@ class ConsensusService:
         acceptor_store: AcceptorStore,
         membership: Membership,
         host: Configurable,
-        warn: Callable[[EventKind, str], None] = lambda kind, text: None,
+        warn: Callable[[EventKind, str], None],
     ) -> None:
         self._me = me
         self._clock = clock

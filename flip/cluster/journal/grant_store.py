@@ -270,7 +270,7 @@ class GrantStore:
 
 
 def _with_checksum(content: bytes) -> bytes:
-    """Append a checksum as the last member of a JSON object; older versions ignore it."""
+    """Append a checksum as the last member of a JSON object."""
     unclosed = content[:-1]  # without the final brace
     return unclosed + b',"checksum":%d}' % zlib.crc32(unclosed)
 

@@ -44,7 +44,7 @@ class Journal:
     Open the journal in the process that uses it, because locks and database connections do not
     survive a fork.
 
-    Two released names mislead: "trust" is a quarantine record, and a "down" is a verdict against
+    Two stored names mislead: "trust" is a quarantine record, and a "down" is a verdict against
     this node, not a `down` hook.
 
     :ivar path: the location of the database, for use in messages.

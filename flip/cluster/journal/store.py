@@ -2,7 +2,7 @@
 
 The table `held` has the node's claims, `facts` has named values, `downs` has the times at which the
 node was voted down, and `events` and `about` have the event history. The stored names are a
-released format: "buried" is `Contents.voted_down_incarnation`, and "trust" is a `QuarantineRecord`.
+stored format: "buried" is `Contents.voted_down_incarnation`, and "trust" is a `QuarantineRecord`.
 """
 
 from __future__ import annotations
@@ -415,7 +415,7 @@ class Store:
             self._repeats.popleft()
 
     def _note_about(self, event: Event) -> None:
-        # A separate table, created on demand, so that older versions can still use the file.
+        # A separate table, created on demand, because a stored database may lack it.
         if not self._has_about:
             self._database.execute("CREATE TABLE about (event INTEGER PRIMARY KEY, fields BLOB)")
             self._has_about = True

@@ -344,7 +344,7 @@ class Detector:
         else:
             self.probe_soon((id,))
 
-    def pinged_by(self, id: str, response: int = 0) -> int:
+    def pinged_by(self, id: str, response: int) -> int:
         """Handle a ping; return the challenge for its ack, or 0 for none.
 
         Only the pings of this node's predecessor matter, and only if every round probes all peers.

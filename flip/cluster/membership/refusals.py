@@ -81,7 +81,7 @@ class Refusals:
         quorum_tracker: QuorumTracker,
         changed: Callable[[], None],
         reached: Reached,
-        barred: Callable[[], bool] = lambda: False,
+        barred: Callable[[], bool],
     ) -> None:
         self.starting = True
         self.removed: Collection[str] = ()

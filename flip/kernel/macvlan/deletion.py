@@ -38,7 +38,7 @@ class MacvlanDeleter:
         reactor: Any,
         links: Mapping[str, Link],
         opened: Callable[[], Sock],
-        taken: Callable[[str], bool] = lambda name: False,
+        taken: Callable[[str], bool],
     ) -> None:
         self._taken = taken
         self._reactor = reactor

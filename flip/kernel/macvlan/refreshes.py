@@ -2,7 +2,6 @@
 
 A *refresh* is a RARP request from the virtual MAC. Its padding names the *sender*: the MAC address
 of the macvlan's parent. A host thus recognizes its own frames if a bridge or a bond reflects them.
-The refreshes of older versions name no sender.
 """
 
 from __future__ import annotations
@@ -110,7 +109,7 @@ def _filter(macvlans: Collection[Macvlan], own_senders: Collection[bytes]) -> Pr
     program = [(LOAD, 0, 0, _PACKET_TYPE), (EQUAL, 1, 0, _BROADCAST), _DROP]
     for sender in sorted(own_senders):
         program += [
-            (_LOAD_LENGTH, 0, 0, 0),  # a load beyond its end would drop an older version's frame
+            (_LOAD_LENGTH, 0, 0, 0),  # a load beyond its end would drop a frame without padding
             (AT_LEAST, 0, 5, _END),
             (LOAD_HALF, 0, 0, _SENDER),
             (EQUAL, 0, 3, int.from_bytes(sender[:2])),

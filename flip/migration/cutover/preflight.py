@@ -232,8 +232,8 @@ def _last_points(by_ip: Mapping[str, Sequence[ConfiguredVip]]) -> dict[str, Poin
 def check_scripts(
     hooks: Mapping[str, Mapping[str, Hook]],
     systems: Collection[str],
-    others: Iterable[Sequence[str]] = (),
-    doubts: Sequence[str] = (),
+    others: Iterable[Sequence[str]],
+    doubts: Sequence[str],
 ) -> None:
     """Check that the scripts which react to a change of role will ignore the cutover.
 

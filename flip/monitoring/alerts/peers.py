@@ -29,7 +29,7 @@ class AlertPeers:
     :ivar notices: those of the same peers, if they have the same destinations.
     """
 
-    def __init__(self, node: NodeParts, setting: bytes, just_left: Container[str] = ()) -> None:
+    def __init__(self, node: NodeParts, setting: bytes, just_left: Container[str]) -> None:
         self._me = node.config.id
         self.records: dict[str, Record] = {}
         self.notices: dict[str, Notice] = {}

@@ -61,7 +61,7 @@ class ProblemSurvey:
         status: NodeStatus,
         peers: AlertPeers,
         awaits_quorum_until: float | None,
-        recovers_until: float | None = None,
+        recovers_until: float | None,
     ) -> None:
         self._node = node
         self._me = node.config.id

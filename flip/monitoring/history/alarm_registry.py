@@ -61,13 +61,12 @@ class AlarmRegistry:
         journal: Journal,
         alarms: Callable[[], Iterable[Alarm]],
         is_expected: Callable[[Alarm], bool] = lambda alarm: False,
-        is_suspended: Callable[[Alarm], bool] = lambda alarm: False,
     ) -> None:
         self._clock = clock
         self._journal = journal
         self._derived = alarms
         self.is_expected = is_expected
-        self.is_suspended = is_suspended
+        self.is_suspended: Callable[[Alarm], bool] = lambda alarm: False
         self._suspended: frozenset[_Key] = frozenset()  # in `_reported`, and to be logged later
         self._expected: dict[_Key, float] = {}  # when each was raised, if expected ever since
         self._reported: dict[_Key, Alarm] = {}  # raised with `set`

@@ -84,7 +84,7 @@ class Notifier(Service):
         node: str,
         programs: Mapping[str, Hook],
         events: Callable[[], EventLog],
-        alarm: ReportAlarm | None = None,
+        alarm: ReportAlarm | None,
     ) -> None:
         """Create the service.
 

@@ -57,7 +57,7 @@ REANNOUNCED = Cause("reannounced", "it is still the owner")
 CONFIGURATION = Cause("configuration", "the configuration changed")
 DISABLED = Cause("disabled", "the system was disabled")
 ENABLED = Cause("enabled", "the system was enabled")
-# For a member that advertises a state without its cause, as older versions do.
+# For a member that advertises a state without a cause that this version knows.
 STATE_CAUSES = {
     EligibilityState.RETURNED: Cause("returned", "{} rejoined and is waiting for failback"),
     EligibilityState.DRAINED: Cause("drained", "{} is drained"),
@@ -258,7 +258,7 @@ class MoveCauses:
         return cause if self._seconds() - at <= RECENT else None
 
     def of_lone_release(
-        self, change: Change, system: str, cause: Cause = ISOLATED, missing: Sequence[str] = ()
+        self, change: Change, system: str, cause: Cause, missing: Sequence[str]
     ) -> Cause:
         """Return why this node released data points while it had no quorum.
 

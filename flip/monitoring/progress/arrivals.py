@@ -53,7 +53,6 @@ def arrivals(
 
     The claims of a dead peer remain for a while, so a peer counts only if it has responded at or
     after the time `since`.
-    An older version reports no unconfirmed starts, so its claims suffice.
     """
     membership = node.membership
     served: set[Point] = set()

@@ -395,8 +395,8 @@ def _claimed_by_system(
     claims: Claims | None,
     listed: tuple[str, ...],
     record: Record | None,
-    roles: Container[str] = (),
-    failing: Container[str] = (),
+    roles: Container[str],
+    failing: Container[str],
 ) -> dict[str, Claimed]:
     """Return a member's eligibility and claims for each system.
 

@@ -15,7 +15,7 @@ from itertools import filterfalse
 from typing import Any, NamedTuple
 
 from msgspec.structs import replace
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from flip.cluster.consensus import older_nodes, stopping
@@ -116,7 +116,7 @@ class ConfigCommands:
         self,
         parts: NodeParts,
         reloader: Reload,
-        former_keys: Callable[[], Deferred[list[str]]] = lambda: succeed([]),
+        former_keys: Callable[[], Deferred[list[str]]],
     ) -> None:
         self._parts = parts
         self._reloader = reloader

@@ -42,7 +42,7 @@ class DisableCommand:
 
         def target(committed: Values) -> Values:
             _require_system(name, committed)
-            return with_flags(committed, {name: disabled or None})  # older versions reject `false`
+            return with_flags(committed, {name: disabled or None})  # omit the default
 
         try:
             return await self._changes.submit(

@@ -51,7 +51,7 @@ class Child:
         reactor: Any,
         argv: Sequence[bytes],
         environ: Mapping[bytes, bytes],
-        given: bytes = b"",
+        given: bytes,
     ) -> None:
         opened: list[int] = []
         try:

@@ -64,7 +64,7 @@ class Roles:
         journal: Journal,
         membership: ClusterMembership,
         claims: Callable[[str], Mapping[str, Phase]],
-        isolated: Callable[[], bool] = lambda: False,
+        isolated: Callable[[], bool],
     ) -> None:
         self._config = config
         self._eligibility = eligibility

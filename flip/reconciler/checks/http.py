@@ -79,7 +79,7 @@ class HttpProbe:
 
             context = await self._authorities.current(check.timeout) if check.verify else None
             name = check.server_name or hostname or ""
-            return TlsClient(name, self._ca_file, verify=check.verify, context=context)
+            return TlsClient(name, context)
 
     def _load_context(self) -> SSL.Context:
         from flip.reconciler.checks.tls import load_context

@@ -58,22 +58,17 @@ class TlsClient:
     Twisted's own client reports every invalid certificate as "certificate verify failed".
 
     :param name: the host name or IP address to request and to verify.
-    :param ca_file: the trusted authorities; None selects those of the operating system.
-    :param context: the result of `load_context`. Without it, a client that verifies calls that
-        itself, which blocks.
-    :raises CheckFailed: `ca_file` cannot be used.
+    :param context: the result of `load_context`; None accepts any certificate.
     """
 
-    def __init__(
-        self, name: str, ca_file: Path | None, *, verify: bool, context: SSL.Context | None = None
-    ) -> None:
+    def __init__(self, name: str, context: SSL.Context | None) -> None:
         self._name = name.strip("[]").rstrip(".")
         self._is_address = isIPAddress(self._name) or isIPv6Address(self._name)
         self._rejection: str | None = None  # why `_verify` has refused a certificate
-        self._verifies = verify
-        if context is None:
-            context = load_context(ca_file) if verify else CertificateOptions().getContext()
-        self._context: SSL.Context = context
+        self._verifies = context is not None
+        self._context: SSL.Context = (
+            CertificateOptions().getContext() if context is None else context
+        )
 
     def clientConnectionForTLS(self, tlsProtocol: Any) -> SSL.Connection:
         """Create the connection; SNI does not allow IP addresses."""

@@ -36,7 +36,7 @@ class FenceSupervisor:
         clock: IReactorTime,
         reconciler: Reconciler,
         alarm: ReportAlarm,
-        is_inherited: Callable[[str | None, float], bool] = lambda configured, lease: False,
+        is_inherited: Callable[[str | None, float], bool],
     ) -> None:
         self._is_inherited = is_inherited
         self._reconciler = reconciler

@@ -196,7 +196,7 @@ class NotifyScriptRunner:
         runner: HookProcesses,
         reconciler: Reconciler,
         membership: ClusterMembership,
-        alarm: ReportAlarm | None = None,
+        alarm: ReportAlarm | None,
     ) -> None:
         self._reconciler = reconciler
         self._node = membership.roster.me

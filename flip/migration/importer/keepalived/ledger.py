@@ -62,7 +62,7 @@ class Ledger:
         """Record what a directive became."""
         self.enter(directive.location, directive.text, Disposition.CONVERTED, detail)
 
-    def not_needed(self, directive: Directive, reason: str = "") -> None:
+    def not_needed(self, directive: Directive, reason: str) -> None:
         """Record why a directive has no counterpart and needs none."""
         self.enter(directive.location, directive.text, Disposition.NOT_NEEDED, reason)
 

@@ -103,7 +103,7 @@ class _Trust:
 
     async def client(self, host: str) -> TlsClient:
         context = await self._authorities.current(AUTHORITIES_TIMEOUT)
-        return self._client(host, None, verify=True, context=context)
+        return self._client(host, context)
 
 
 @implementer(IAgentEndpointFactory)
