@@ -6,6 +6,7 @@ It is apart from `flip.process.sinks`, which the lease watchdog uses without loa
 from __future__ import annotations
 
 import os
+import re
 import stat
 import threading
 from contextlib import closing, suppress
@@ -14,6 +15,17 @@ from pathlib import Path
 from twisted.python import logfile
 
 from flip.process.sinks import SharedStream, open_log
+
+
+class _Rotator(logfile.LogFile):
+    def listLogs(self) -> list[int]:
+        """Return the numbers of the rotated files.
+
+        Twisted takes the path for a glob pattern, and would overwrite the files that it misses.
+        """
+        rotated = re.compile(rf"{re.escape(self.name)}\.([1-9][0-9]*)")
+        matches = map(rotated.fullmatch, os.listdir(self.directory))
+        return sorted(int(match[1]) for match in matches if match)
 
 
 class LogFile(SharedStream):
@@ -53,7 +65,7 @@ class LogFile(SharedStream):
     def _rotate(self) -> None:
         assert self._path is not None
         with suppress(OSError):
-            file = logfile.LogFile.fromFullPath(self._path, maxRotatedFiles=self._kept)
+            file = _Rotator.fromFullPath(self._path, maxRotatedFiles=self._kept)
             # To apply a mode, Twisted would change the umask under the other threads.
             file.defaultMode = None
             with closing(file):

@@ -122,6 +122,14 @@ class LogFileTests(SinkTestCase):
             equal_to({"log.2": "one\ntwo\n", "log.1": "three\n", "log": "four\n"}),
         )
 
+    def test_rotation_finds_exactly_its_own_files(self) -> None:
+        (self.directory / "log[a].x.7").write_text("other")
+        log = LogFile(self.directory / "log[a]", 1, None, self.leaving)
+        for line in (b"1", b"2", b"3"):
+            log.write(line)
+        expected = {"log[a].2": "1", "log[a].1": "2", "log[a]": "3", "log[a].x.7": "other"}
+        assert_that(self.contents(), equal_to(expected))
+
     def test_number_of_rotated_files_is_limited(self) -> None:
         log = LogFile(self.path, 1, 2, self.leaving)
         for line in (b"1", b"2", b"3", b"4"):
