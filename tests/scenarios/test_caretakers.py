@@ -226,7 +226,7 @@ class NewerArbiterTests(FilesCase):
         """That may keep what it holds, and the caretaker would not yield to it either."""
         file = two_servers(check=[CHECK])
         self.prepare(n0=later(file), n1=file, n2=later(file))
-        older = self.patch(service, "ALERTS", 0)
+        older = self.patch(service, "FEATURES", 511)
         self.start_nodes("n0")
         older.restore()
         self.start_nodes("n1", "n2")

@@ -17,7 +17,6 @@ from hamcrest import (
 )
 
 from flip.cluster.leases.transport import LeaseTransport
-from flip.cluster.membership import service
 from flip.cluster.membership.quorum import QuorumTracker
 from flip.cluster.wire.messages import GrantPoll
 from flip.reconciler.supervision.voter_watch import VoterWatch
@@ -178,15 +177,6 @@ class GivingWayTests(LostVotersCase):
         self.inject("fail-check n1", 3)
         self.world.cut(["n0"], FAR)
         self.await_owner("n1")
-
-    def test_voters_too_old_for_polls(self):
-        self.patch(service, "GRANT_POLLS", 0)
-        self.start()
-        self.world.cut(["n0"], FAR)
-        self.await_owner("n1", FAILOVER + 8)
-        self.expect_no_hooks("n1", self.world.now)
-        self.world.heal()
-        self.await_owner("n0")
 
     def test_owner_with_a_lease_from_before_it_was_shortened_keeps_that(self):
         self.start(lease=20_000)

@@ -43,17 +43,8 @@ from flip.cluster.membership.triggered_probes import PeerSearch
 from flip.cluster.membership.witness import Echo, Witnesses
 from flip.cluster.wire.claims import data_digest
 from flip.cluster.wire.messages import (
-    ALERTS,
-    CONFIG_SUMMARIES,
-    EXCLUSIVE_HOLD,
-    FORMER_LISTS,
-    GRANT_POLLS,
+    FEATURES,
     INCARNATIONS,
-    MAINTENANCE,
-    MANUAL_FAILBACK,
-    PEER_PROBES,
-    ROLE_ANSWERS,
-    SERVICES,
     Record,
     RestartState,
     Status,
@@ -576,7 +567,7 @@ def _first_record(config: Config, birth: int, boot: int) -> Record:
         config_version=config.config_version,
         protocol=PROTOCOL_VERSION,
         restart=RestartState.SUPPORTED.value,
-        features=_features(),
+        features=FEATURES,
     )
 
 
@@ -618,9 +609,3 @@ def _lists(config: Config) -> dict[bytes, tuple[str, ...]]:
 
 def _addresses(config: Config) -> dict[str, tuple[str, int]]:
     return {id: (server.ip, server.port) for id, server in config.servers.items()}
-
-
-def _features() -> int:
-    """Return the bits of `Record.features` that this version understands."""
-    settings = SERVICES | ROLE_ANSWERS | MANUAL_FAILBACK | EXCLUSIVE_HOLD | MAINTENANCE | ALERTS
-    return settings | PEER_PROBES | GRANT_POLLS | CONFIG_SUMMARIES | FORMER_LISTS

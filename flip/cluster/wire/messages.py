@@ -32,17 +32,10 @@ Standings = LongBytes  # see `Record.standings`
 Datum = Annotated[str, msgspec.Meta(max_length=256)]  # a data point of an exclusive system
 LONGEST_LEASE = 24 * 3600 * 1000  # milliseconds; the maximum that a configuration allows
 
-# The bits of `Record.features`. Each says that a member understands a message or some settings.
-PEER_PROBES = 1  # `ProbeRequest`
-SERVICES = 2  # `units` and the other settings that came with it
-ROLE_ANSWERS = 4  # `standby` and `timeout_penalty`
-MANUAL_FAILBACK = 8  # the `failbacks` of a revision
-GRANT_POLLS = 16  # `GrantPoll`
-CONFIG_SUMMARIES = 32  # `SummaryRequest` and `Record.comparisons`
-FORMER_LISTS = 64  # claims as bitmaps over a former list
-EXCLUSIVE_HOLD = 128  # `"on_isolation": "hold"` in an exclusive system, and `shared` checks
-MAINTENANCE = 256  # `connection_draining` and the other settings that came with it
-ALERTS = 512  # `alert`
+# The bits of `Record.features`, which docs/internals/protocol.md lists. Each says that a member
+# understands a message or some settings. 0.4.0 has all ten, and requires them of its peers.
+FEATURES = 0b11_1111_1111
+ALERTS = 0b10_0000_0000  # the bit that every build before 0.4.0 lacks
 
 RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
 

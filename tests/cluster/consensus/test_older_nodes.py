@@ -15,7 +15,7 @@ REFUSED = string_contains_in_order("n2", "before 0.4.0", "to 0.4.0 first")
 class OlderNodeTests(ReconfigurationCase):
     def begin_mixed(self, *, founded=True):
         self.running(founded=founded)
-        older = self.patch(service, "ALERTS", 0)
+        older = self.patch(service, "FEATURES", 511)
         self.restart("n2")
         older.restore()
         self.changed = with_data(self.file, "d0")

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.journal.grant_store import STUCK
 from flip.cluster.leases.voter_poll import PATIENCE, RETRY, VALID, VoterPoll
-from flip.cluster.wire.messages import GRANT_POLLS, CanGrant
+from flip.cluster.wire.messages import CanGrant
 from tests.configuration import system
 from tests.reconciler.fakes import Wire
 
@@ -26,9 +26,7 @@ class VoterPollTests(SynchronousTestCase):
         self.clock = Clock()
         self.wire = Wire()
         self.system = system(exclusive=True, voters=("a", "b", "c"))
-        self.roster = FakeRoster(
-            {id: SimpleNamespace(features=GRANT_POLLS, present=True, record=None) for id in "abcd"}
-        )
+        self.roster = FakeRoster({id: SimpleNamespace(present=True, record=None) for id in "abcd"})
         self.poll = VoterPoll(self.clock, self.wire.post(), self.roster, boot=0)
         self.notified = []
         self.poll.observers.append(self.notified.append)

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.cluster.membership.own_record import OwnRecord
 from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.claims import Phase, data_digest, list_digests
-from flip.cluster.wire.messages import FORMER_LISTS, Update
+from flip.cluster.wire.messages import Update
 from tests.cluster.membership.samples import record
 
 ROOM = 100  # bytes of claims
@@ -35,8 +35,8 @@ class EncodingTests(SynchronousTestCase):
         self.start("b")
         self.own.switch({}, b"second", 2)
 
-    def start(self, id, features=FORMER_LISTS, run=1):
-        self.roster.merge([Update(id, record(id, run, boot=run, features=features))], id)
+    def start(self, id, run=1):
+        self.roster.merge([Update(id, record(id, run, boot=run))], id)
 
     def publish(self, claims):
         self.own.amend(claims=claims)

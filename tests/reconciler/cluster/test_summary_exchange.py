@@ -5,7 +5,7 @@ from msgspec.structs import replace
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.wire.messages import CONFIG_SUMMARIES, INCARNATIONS, SummaryPart, encode
+from flip.cluster.wire.messages import INCARNATIONS, SummaryPart, encode
 from flip.cluster.wire.seal import Seal
 from flip.reconciler.cluster import summary_exchange
 from flip.reconciler.cluster.cluster_view import ClusterView
@@ -49,7 +49,7 @@ class ExchangeTests(SynchronousTestCase):
         self.caretaking = view.caretaking
         self.newest = view.newest
         roster.subscribe(view.learn)
-        FakePeers(own, roster).publish("arbiter", features=CONFIG_SUMMARIES, **NEWEST)
+        FakePeers(own, roster).publish("arbiter", **NEWEST)
         view.ranks.mismatch_persists = True
         newest = config(system(data="abc"), servers=SERVERS, id="arbiter", **NEWEST)
         SummarySender(newest, self.there, lambda: self.awaited)

@@ -5,7 +5,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState
-from flip.cluster.wire.messages import CONFIG_SUMMARIES, Status
+from flip.cluster.wire.messages import Status
 from flip.cluster.wire.summaries import ENTRY_SIZE, changes_fingerprint, encode_comparisons
 from flip.reconciler.changes.succession import Succession
 from flip.reconciler.cluster.cluster_view import ClusterView
@@ -48,7 +48,7 @@ class CaretakingTests(SynchronousTestCase):
         self.view.learn_summary(ReceivedSummary("arbiter", 1, summarize(newest, "me", {})))
 
     def publish(self, id, **fields):
-        self.peers.publish(id, features=CONFIG_SUMMARIES, **fields)
+        self.peers.publish(id, **fields)
 
     def rivals(self, datum="a"):
         return self.view.rivals("ip", datum)
