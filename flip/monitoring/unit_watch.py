@@ -311,7 +311,7 @@ class UnitWatch:
         """Return whether this node, or a different one on this host, accounts for a data point."""
         reconciler = self._reconciler.systems.get(name)
         holding = None if reconciler is None else reconciler.holdings.get(datum)
-        if holding is not None and (holding.phase is not None or holding.running is not None):
+        if holding is not None and (holding.phase is not None or holding.hook.is_running):
             return True
         servers = self._config.current.servers
         peers = self._reconciler.cluster_view.claimants(name, datum)

@@ -119,7 +119,7 @@ class Reannouncer:
                 taken = [
                     datum
                     for datum, holding in reconciler.holdings.items()
-                    if holding.taken is not None and holding.taken > answered
+                    if holding.claim.taken is not None and holding.claim.taken > answered
                 ]
                 self._conflicts |= {(name, datum): True for datum in taken}
                 reconciler.mark(taken)  # schedules the pass that calls `announce_conflicts`

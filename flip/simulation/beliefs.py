@@ -235,11 +235,11 @@ class Beliefs:
 
     def is_retry(self, point: Point) -> bool:
         """Return whether the previous attempt failed, even one that started no hook."""
-        return self._holding(point).error is not None
+        return self._holding(point).hook.error is not None
 
     def is_adopted(self, point: Point) -> bool:
         """Return whether this run has held a data point ever since a graceful restart."""
-        return self._holding(point).inherited
+        return self._holding(point).claim.inherited
 
     def is_outdated(self, point: Point) -> bool:
         """Return whether a change requires the release of a data point."""
@@ -253,7 +253,7 @@ class Beliefs:
         if reconciler is None or reconciler.ending or datum not in reconciler.holdings:
             return False
         holding = self._holding(point)
-        return holding.phase is Phase.RELEASING and not holding.failures
+        return holding.phase is Phase.RELEASING and not holding.hook.failure_count
 
     def is_voluntary_handover(self, point: Point) -> bool:
         """Return `is_handing_over`, unless a configuration change or a lease forces the release."""
@@ -268,20 +268,20 @@ class Beliefs:
     def is_running_hook(self, point: Point, event: str | None = None) -> bool:
         """Return whether the node awaits the result of the hook for `event`, or of any hook."""
         holding = self.holding(point)
-        running = None if holding is None else holding.running
+        running = None if holding is None else holding.hook.activity.value
         return running is not None and event in (None, running)
 
     def awaits_retry(self, datum: str) -> bool:
         """Return whether a hook of a data point, in any system, is waiting for its backoff."""
         reconcilers = self._parts.reconciler.systems.values()
         return any(
-            datum in system.holdings and system.holdings[datum].retry for system in reconcilers
+            datum in system.holdings and system.holdings[datum].hook.retry for system in reconcilers
         )
 
     def is_busy(self, system: str) -> bool:
         """Return whether a system's `alive` or `down` is running, or has failed."""
         holdings = self._parts.reconciler.systems[system].holdings.values()
-        return any(holding.running in ("alive", "down") or holding.error for holding in holdings)
+        return any(holding.hook.is_acting or holding.hook.error for holding in holdings)
 
     def releases_former(self, system: str) -> bool:
         """Return whether the node has yet to release data points that a system no longer lists."""
@@ -349,8 +349,8 @@ class Beliefs:
                 if not given_up_for_good:
                     yield f"{id}: {datum}: {error}"
             for datum, holding in reconciler.holdings.items():
-                if holding.running not in (None, "check"):  # `verify` recurs forever
-                    yield f"{id} is running {holding.running} for {datum}"
+                if holding.hook.is_acting:  # `verify` recurs forever
+                    yield f"{id} is running {holding.hook.activity.value} for {datum}"
         if parts.reconciler.orphaned.busy:
             yield f"{id} is releasing resources of an earlier configuration"
         if not parts.state_hooks.idle:

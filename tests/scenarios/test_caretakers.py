@@ -416,7 +416,7 @@ class NewerServerTests(FilesCase):
         self.world["n0"].reboot()
         self.world.run_until(lambda: Phase.TAKING in self.claims("n1").values(), SETTLING)
         holding = self.world["n1"].node.parts.reconciler.systems["ip"].holdings["d0"]
-        assert_that(holding.started, equal_to(False))
+        assert_that(holding.claim.started, equal_to(False))
 
     def test_peer_with_the_same_digest_and_a_lower_version_is_stood_in_for(self):
         """A third file outranks that peer, so it leaves everything to the up-to-date server."""

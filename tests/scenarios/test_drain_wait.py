@@ -177,7 +177,9 @@ class DrainWaitTests(CommandLineCase):
         self.start(type="replicate")
         self.fault("drain n0")
         for id in ("n1", "n2"):
-            self.world[id].node.parts.reconciler.systems["ip"].holdings["d0"].missing = True
+            self.world[id].node.parts.reconciler.systems["ip"].holdings[
+                "d0"
+            ].verification.missing = True
         self.world.run(5)
         self.drain(NOT_SERVED, "to serve d0")
 

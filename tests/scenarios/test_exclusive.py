@@ -498,7 +498,7 @@ class RecoveryTests(ExclusiveTestCase):
         world.run(2)
         world["flip1"].cease(("ip", TWO))
         reconciler = world["flip1"].running_node.parts.reconciler
-        world.run_until(lambda: reconciler.systems["ip"].holdings[TWO].running is None, 1)
+        world.run_until(lambda: not reconciler.systems["ip"].holdings[TWO].hook.is_running, 1)
         reconciler.force_release("ip", TWO)
         world.await_served("flip", {ONE, TWO}, 1)
 

@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 
 from flip.errors import CannotRestart
 from flip.monitoring.reports.status import status
+from flip.reconciler.local.hook_state import Activity
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.schedules.play import play
@@ -177,10 +178,10 @@ class ServiceTests(PauseCase):
         self.owner.hook_time = Uniform(0.5, 0.5)
         self.fault("vanish n0", 0)
         holding = self.owner.node.parts.reconciler.systems["ip"].holdings[VIP]
-        self.world.run_until(lambda: holding.running == "check", 2)
+        self.world.run_until(lambda: holding.hook.activity is Activity.CHECK, 2)
         self.pause()
         self.world.run(2)
-        assert_that(holding.missing, equal_to(False))
+        assert_that(holding.verification.missing, equal_to(False))
 
     def test_repair_that_fails_in_the_pause_causes_no_quarantine(self):
         self.begin(**JOB, alive_attempts=1)

@@ -16,6 +16,7 @@ from flip.cli.page import Page
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.reports.status import status
+from flip.reconciler.local.hook_state import Failures
 from flip.simulation.faults import read
 from flip.simulation.health import true_health
 from flip.simulation.world import World
@@ -125,8 +126,8 @@ class StatusWorkTests(ManySystemsCase):
         def prepare(world):
             for system in world["n0"].node.parts.reconciler.systems.values():
                 for holding in system.holdings.values():
-                    holding.missing = True
-                    holding.error = "exit status 1"
+                    holding.verification.missing = True
+                    holding.hook.restore(Failures(0, "exit status 1", took=0.0, since=0.0))
 
         self.expect_linear(prepare)
 

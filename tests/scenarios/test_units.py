@@ -114,7 +114,7 @@ class OrderTests(ServiceCase):
         self.patch(on_demand, "run_with_service", run_with_service)
         self.world["n0"].node.parts.reconciler.systems["ip"].crashed(VIP, "crashed")
         self.world.run(2)
-        assert_that(self.world["n0"].beliefs.holding(POINT).failures, greater_than(1))
+        assert_that(self.world["n0"].beliefs.holding(POINT).hook.failure_count, greater_than(1))
         assert_that(started, equal_to(["alive"]))
 
 

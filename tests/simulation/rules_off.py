@@ -177,7 +177,7 @@ def _journal_forgotten(self: ResourceTable, recorded: Iterable[Held], *, complet
 def _kept_without_alive(self: ResourceTable, recorded: Iterable[Held], *, complete: bool) -> None:
     _remember(self, recorded, complete=complete)
     for datum, holding in self.holdings.items():
-        if holding.phase is Phase.UNSURE and holding.recorded:
+        if holding.phase is Phase.UNSURE and holding.evidence.recorded:
             self.hold(datum)
 
 

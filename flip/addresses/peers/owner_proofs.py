@@ -177,7 +177,8 @@ class OwnerProofs:
             return False
         if holding is None:
             return False
-        return holding.begun and holding.error is None  # `alive` has started, and has not failed
+        # `alive` has started, and has not failed.
+        return holding.claim.begun and holding.hook.error is None
 
     def _answer(self, held: ManagedPoint, token: ProofToken) -> None:
         """Send a proof, if this node serves the data point and is not outranked."""
@@ -202,7 +203,7 @@ class OwnerProofs:
         holding = self._reconciler.systems[name].holdings.get(datum)
         if holding is None or holding.phase is not Phase.HELD:
             return False
-        if holding.missing:  # the last verification found the resource gone
+        if holding.verification.missing:  # the last verification found the resource gone
             return False
         if held.missing:  # the kernel lacks one of its addresses
             return False
@@ -235,10 +236,10 @@ class OwnerProofs:
         holding = self._reconciler.systems[name].holdings.get(datum)
         if holding is None or point not in self._managed:
             tenure = 0
-        elif holding.taken is None:  # no time of acquisition: adopted from the previous run
+        elif holding.claim.taken is None:  # no time of acquisition: adopted from the previous run
             tenure = LONGEST_TENURE
         else:
-            held_ms = int(1000 * (self._clock.seconds() - holding.taken))
+            held_ms = int(1000 * (self._clock.seconds() - holding.claim.taken))
             tenure = held_ms + 1  # never 0, which means not held
         return OwnerRank(state, min(penalty, HIGHEST_PENALTY), min(tenure, LONGEST_TENURE))
 

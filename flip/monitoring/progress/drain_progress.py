@@ -192,7 +192,7 @@ def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterat
 def _describe_failing_release(node: NodeParts, name: str, datum: str) -> str:
     """Describe a release that fails on this node; for units, add the remedy."""
     reconciler = node.reconciler.systems[name]
-    error = str(reconciler.holdings[datum].error).removesuffix(".")
+    error = str(reconciler.holdings[datum].hook.error).removesuffix(".")
     text = f"{name}: the release of {datum} is failing: {error}"
     if not reconciler.system.units:
         return text

@@ -82,11 +82,13 @@ def _defects(node: NodeParts) -> Defects:
     claimants = node.reconciler.cluster_view.present_claimants
     for name, system in node.reconciler.systems.items():
         for datum, holding in system.holdings.items():
-            if holding.error is not None:
+            if holding.hook.error is not None:
                 failing.add((name, datum))
             # A *relapse* is a resource that is still missing after a repair.
             gone = (
-                holding.missing or holding.relapse is not None or (name, datum) in addresses.missing
+                holding.verification.missing
+                or holding.verification.relapse is not None
+                or (name, datum) in addresses.missing
             )
             if holding.phase is Phase.HELD and gone:
                 missing.add((name, datum))
@@ -110,7 +112,7 @@ def _is_unreleased(holding: Holding) -> bool:
     if holding.superseded:  # its claim gave way to a peer's, and the cleanup is outstanding
         return True
     # `recorded` means that the state database has or had a claim that was more than unsure.
-    return holding.recorded and holding.phase in (Phase.UNSURE, Phase.RELEASING)
+    return holding.evidence.recorded and holding.phase in (Phase.UNSURE, Phase.RELEASING)
 
 
 def _unconfirmed_starts(node: NodeParts) -> dict[Point, UnconfirmedStart]:

@@ -55,11 +55,13 @@ from flip.monitoring.reports import address_status, lease_status
 from flip.monitoring.reports.draining_status import draining_status
 from flip.monitoring.reports.impairments import impairments
 from flip.reconciler.checks.check import CheckResults
+from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.local.resource_table import Holding
 from flip.reconciler.per_system.system import SystemReconciler
 
 EVENTS = 20  # recent events in the document
-UNIT_JOBS = {"alive": "starting", "down": "stopping"}  # what systemd does in place of each hook
+# What systemd does in place of each hook.
+UNIT_JOBS = {Activity.ALIVE: "starting", Activity.DOWN: "stopping"}
 
 
 class Availability(NamedTuple):
@@ -427,9 +429,9 @@ def _held(phases: Mapping[str, Phase]) -> list[str]:
 def _relapses(reconciler: SystemReconciler) -> dict[str, str]:
     """Describe the data points that a repair has failed to restore."""
     return {
-        datum: f"still missing after a repair: {holding.relapse}"
+        datum: f"still missing after a repair: {holding.verification.relapse}"
         for datum, holding in reconciler.holdings.items()
-        if holding.relapse is not None
+        if holding.verification.relapse is not None
     }
 
 
@@ -523,11 +525,11 @@ def why_waiting(node: NodeParts, reconciler: SystemReconciler, datum: str) -> st
 
 def _waits_for_hook(reconciler: SystemReconciler, holding: Holding) -> str | None:
     """Describe the hook or systemd job that is running or will be retried, if any."""
-    if holding.running in UNIT_JOBS and reconciler.system.units:
-        return f"systemd is {UNIT_JOBS[holding.running]} its units"
-    if holding.running is not None:
-        return f"its {holding.running} hook is running"
-    if holding.retry is not None:
+    if holding.hook.activity in UNIT_JOBS and reconciler.system.units:
+        return f"systemd is {UNIT_JOBS[holding.hook.activity]} its units"
+    if holding.hook.is_running:
+        return f"its {holding.hook.activity.value} hook is running"
+    if holding.hook.retry is not None:
         blocks_peers = holding.phase is Phase.RELEASING and not reconciler.system.disabled
         if blocks_peers and reconciler.system.units:
             return "its stop failed: no other node can acquire it until its units have stopped"

@@ -60,7 +60,7 @@ def _unreleased(parts: NodeParts, name: str) -> set[str]:
     # A cleanup that is left to a peer on this host stays due indefinitely.
     cleans = system.hooks["down"].runnable and not reconciler.cluster_view.cohosts.of(name)
     for datum, holding in system.holdings.items():
-        if holding.running or holding.superseded or (holding.cleaning and cleans):
+        if holding.hook.is_running or holding.superseded or (holding.cleaning and cleans):
             data.add(datum)
     return data | system.overlapped
 
@@ -79,8 +79,8 @@ def _failures(parts: NodeParts, name: str) -> Iterator[str]:
     reconciler = parts.reconciler
     holdings = reconciler.systems[name].holdings if name in reconciler.systems else {}
     for datum, holding in holdings.items():
-        if holding.error is not None and holding.failed_event == "down":
-            yield f"{datum}: {holding.error}"
+        if holding.hook.error is not None and holding.failed_event == "down":
+            yield f"{datum}: {holding.hook.error}"
         elif holding.superseded and not reconciler.systems[name].hooks["down"].runnable:
             yield f"{datum}: the down hook is missing"
     for (system, datum), error in reconciler.orphaned.errors.items():

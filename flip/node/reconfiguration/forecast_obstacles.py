@@ -156,7 +156,7 @@ class KnownRunTimes:
 def is_release_failing(running: SystemReconciler) -> bool:
     """Return whether `down` is failing for a resource that may be active."""
     for holding in running.holdings.values():
-        may_be_active = holding.recorded  # the state database has or had a definite claim on it
+        may_be_active = holding.evidence.recorded
         if may_be_active and holding.failed_event == "down":
             return True
     return False
@@ -172,6 +172,6 @@ def dormant_data(
             unreachable.update(fault.data)
     for datum, holding in running.holdings.items():
         is_claimed = holding.phase is not None
-        is_failing = holding.error is not None and holding.phase is not Phase.HELD
+        is_failing = holding.hook.error is not None and holding.phase is not Phase.HELD
         if is_claimed and (is_failing or datum in unreachable):
             yield datum

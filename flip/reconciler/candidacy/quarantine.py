@@ -519,7 +519,7 @@ class Quarantine:
         That leaves out the claims that a node merely assumes in order to clean up a new system.
         """
         holding = self._resource_table.holdings.get(datum)
-        return holding is not None and holding.phase is not None and holding.recorded
+        return holding is not None and holding.phase is not None and holding.evidence.recorded
 
     def _holds_any(self) -> bool:
         return Phase.HELD in self._resource_table.claims().values()

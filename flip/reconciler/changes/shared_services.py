@@ -22,7 +22,9 @@ from flip.config.resources import slots
 from flip.process.memories import Memory
 from flip.reconciler.changes.orphaned import OrphanedResources
 from flip.reconciler.cluster.cluster_view import SERVING, Point
-from flip.reconciler.local.holding import Holding, ServiceRepair
+from flip.reconciler.local.holding import Holding
+from flip.reconciler.local.hook_state import Activity
+from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.per_system.system import SystemReconciler
 
 
@@ -58,7 +60,7 @@ class SharedServices:
         due = {(name, datum) for name, data in self._due.items() for datum in data}
         for name, reconciler in self._hook_services():
             for datum, holding in reconciler.holdings.items():
-                if holding.repair is ServiceRepair.START:
+                if holding.service.repair is ServiceRepair.START:
                     due.add((name, datum))
         return SharedServicesMemory(tuple(sorted(due)))
 
@@ -141,7 +143,11 @@ class SharedServices:
     def _is_left(self, former: Point) -> bool:
         """Return whether a former's `down` is still to run, or runs despite a forced release."""
         holding = self._holding(former)
-        return former in self._orphaned or holding.outdated is not None or holding.running == "down"
+        return (
+            former in self._orphaned
+            or holding.outdated is not None
+            or holding.hook.activity is Activity.DOWN
+        )
 
     def _is_stopping(self, former: Point) -> bool:
         """Return whether the first `down` of a former is running or about to run."""
@@ -150,7 +156,7 @@ class SharedServices:
         holding = self._holding(former)
         if not self._is_left(former) or holding.failed_event == "down":
             return False
-        return holding.phase is not None or holding.running is not None  # a cleanup may never run
+        return holding.phase is not None or holding.hook.is_running  # a cleanup may never run
 
     def _note_releases(self, name: str) -> None:
         """Forget a system's released formers, and make the starts due that they may have undone."""
@@ -162,7 +168,7 @@ class SharedServices:
             return
         due = self._due.setdefault(name, set())
         for datum, holding in self._systems[name].holdings.items():
-            if holding.phase is Phase.HELD or holding.running == "alive":
+            if holding.phase is Phase.HELD or holding.hook.activity is Activity.ALIVE:
                 due.add(datum)
 
     def _start_due(self, name: str) -> None:

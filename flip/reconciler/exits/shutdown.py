@@ -35,6 +35,7 @@ from flip.reconciler.changes import orphaned
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.exits.voter_exit import VoterExit
 from flip.reconciler.local.hook_queue import STUCK
+from flip.reconciler.local.hook_state import Activity, HookState
 from flip.reconciler.local.resource_table import Holding
 from flip.reconciler.reconciler import Reconciler
 
@@ -94,49 +95,54 @@ def awaited_releases(
         system = system_reconciler.system
         window = policy.window(system.hook_timeout, exclusive=system.exclusive)
         for datum, holding in system_reconciler.holdings.items():
-            if holding.running is None and holding.phase is None:
+            if not holding.hook.is_running and holding.phase is None:
                 continue
-            failed = holding.phase is Phase.RELEASING and holding.failures > 0
+            failed = holding.phase is Phase.RELEASING and holding.hook.failure_count > 0
             # A hook without a claim blocks no peer, so even an exclusive one is given up.
             may_give_up = window != math.inf or holding.phase is None
             if may_give_up and _is_stuck(system, holding, began, now):
                 continue
-            if may_give_up and failed and not _retry_fits(holding, window, now):
+            if may_give_up and failed and not _retry_fits(holding.hook, window, now):
                 continue
-            event = "alive" if holding.running == "alive" else "down"
-            error = holding.error if failed else None
+            event = "alive" if holding.hook.activity is Activity.ALIVE else "down"
+            error = holding.hook.error if failed else None
             yield Release(name, datum, event, error, has_units=bool(system.units))
     yield from _orphans(reconciler, policy, began, now)
 
 
 def _is_stuck(system: System, holding: Holding, release_began: float, now: float) -> bool:
     """Return whether a hook is running, and has exceeded its limit during the shutdown."""
-    if not holding.running:
+    if not holding.hook.is_running:
         return False
-    hook_began = holding.began
+    hook_began = holding.hook.began
     return now > max(release_began, hook_began) + _limit(system, holding)
 
 
-def _retry_fits(holding: Holding, window: float, now: float) -> bool:
-    """Return whether a retry would end within `window` seconds of the first failed run's start."""
-    return _retry_end(holding, now) <= holding.failing_since + window
+def _retry_fits(hook: HookState, window: float, now: float) -> bool:
+    """Return whether a retry would end within `window` seconds of the first failed run's start.
+
+    It is assumed to take as long as the last run.
+    """
+    assert hook.failures is not None
+    return _retry_start(hook, now) + hook.failures.took <= hook.failures.since + window
 
 
 def _limit(system: System, holding: Holding) -> float:
     """Return the seconds after which a running hook must have survived SIGKILL."""
     # The guard of an exclusive system may extend a timeout up to `LONGEST`.
     timeout = max(system.time_limit, holding.timeout, LONGEST if system.exclusive else 0.0)
-    runs = 2 if holding.running == "alive" else 1  # the rollback of a group has its own timeout
+    # The rollback of a group has its own timeout.
+    runs = 2 if holding.hook.activity is Activity.ALIVE else 1
     members = max((len(point.members) for point in system.special.values()), default=1)
     # Each member's process may get `GRACE` seconds between SIGTERM and SIGKILL.
     return runs * (timeout + members * GRACE) + STUCK
 
 
-def _retry_end(holding: Holding, now: float) -> float:
-    """Return when the running or next retry ends, if it takes as long as the last run."""
-    if holding.running is not None:
-        return holding.began + holding.took
-    return (now if holding.retry is None else holding.retry.getTime()) + holding.took
+def _retry_start(hook: HookState, now: float) -> float:
+    """Return when the running retry began, or when the next one begins."""
+    if hook.is_running:
+        return hook.began
+    return now if hook.retry is None else hook.retry.getTime()
 
 
 def _orphans(
@@ -222,7 +228,7 @@ class Shutdown:
             reconciler.orphaned.retry()
             for system in reconciler.systems.values():
                 holdings = system.holdings.items()
-                system.mark([datum for datum, holding in holdings if holding.reset_backoff()])
+                system.mark([datum for datum, holding in holdings if holding.hook.reset_backoff()])
         emptied = reconciler.release_all()
         # At once, so that no peer sees the last claim go, and starts what it would have to stop.
         emptied.addCallback(lambda _: self._announce_exit())

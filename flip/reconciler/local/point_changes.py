@@ -58,7 +58,7 @@ def classify(holding: Holding, change: PointChange) -> ChangeEffect:
         return _classify_unclaimed(holding, change)
     if holding.outdated is not None:
         return ChangeEffect.REINSTATE if change.reverted else ChangeEffect.NONE
-    if holding.has_idle_claim:
+    if holding.claim.is_idle:
         return ChangeEffect.NONE  # no hook has run yet
     if not change.carries_over:
         return ChangeEffect.OUTDATE_CLAIM
@@ -74,7 +74,7 @@ def _classify_unclaimed(holding: Holding, change: PointChange) -> ChangeEffect:
     if holding.superseded:
         # Its claim gave way to a peer's, but the resource may still be active as it was acquired.
         return ChangeEffect.NONE if change.carries_over else _outdate_cleanup(holding)
-    if holding.running is not None:
+    if holding.hook.is_running:
         if change.configured and change.same_members:
             return ChangeEffect.NONE
         # The running cleanup could undo the `alive` of a data point that has gained a member.

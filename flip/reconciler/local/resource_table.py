@@ -40,8 +40,10 @@ from flip.reconciler.local.acquisitions import (
     recorded,
     service_of,
 )
+from flip.reconciler.local.claim_state import ClaimState, Inheritance, Progress
+from flip.reconciler.local.evidence import LiveEvidence, Recorded
+from flip.reconciler.local.holding import Cleanup
 from flip.reconciler.local.holding import Holding as Holding
-from flip.reconciler.local.holding import ServiceRepair as ServiceRepair
 from flip.reconciler.local.local_ownership import LocalOwnership
 from flip.reconciler.local.point_changes import (
     ChangeEffect,
@@ -50,6 +52,7 @@ from flip.reconciler.local.point_changes import (
     ended_by_barrier,
 )
 from flip.reconciler.local.replacements import Replacements
+from flip.reconciler.local.service_state import ServiceRepair
 
 CREDIBLE = 3  # consecutive `down` failures that are not considered transient
 SYSTEMD_TIMEOUT = 30.0  # seconds for systemd to report the state of units
@@ -96,9 +99,9 @@ class ResourceTable:
     def errors(self) -> dict[str, str]:
         """Return the error of each data point whose last hook has failed."""
         return {
-            datum: holding.error
+            datum: holding.hook.error
             for datum, holding in self.holdings.items()
-            if holding.error is not None
+            if holding.hook.error is not None
         }
 
     @property
@@ -150,11 +153,9 @@ class ResourceTable:
         if alike and not self._down:
             self._down = held.down  # the program is missing, so this is the last known one
         self.holdings[held.datum] = Holding(
-            Phase.UNSURE,
-            # An unsure record was inherited by the previous run and never confirmed.
-            recorded=held.phase is not Phase.UNSURE,
+            ClaimState(Phase.UNSURE),
+            LiveEvidence.of_record(held.phase),
             outdated=outdated,
-            vague=held.phase is Phase.TAKING,
             unadopted=self._left_by_replaced_hook(held) if alike else None,
         )
         same_down = held.down == self.hooks["down"].recorded
@@ -164,22 +165,16 @@ class ResourceTable:
     def _adopt(self, held: Held) -> None:
         """Keep holding a resource after a graceful restart; only the provider needs `alive`."""
         provided = self.hooks["alive"].provided
-        self.holdings[held.datum] = Holding(
-            Phase.HELD,
-            started=True,
-            begun=True,
-            recorded=True,
-            again=provided,
-            adopted=provided,
-            inherited=True,
-        )
+        inheritance = Inheritance.ADOPTING if provided else Inheritance.COMPLETE
+        claim = ClaimState(Phase.HELD, Progress.ALIVE_BEGUN, inheritance, again=provided)
+        self.holdings[held.datum] = Holding(claim, LiveEvidence(Recorded.CLAIM))
         self._ownership.adopted(held.system, held.datum, held.members)
 
     def claim_unsure(self, data: Iterable[str]) -> None:
         """Claim as unsure the given data points that have neither a claim nor a running hook."""
         for datum in data:
             holding = self.holdings.get(datum)
-            if holding is None or (holding.phase is None and holding.running is None):
+            if holding is None or (holding.phase is None and not holding.hook.is_running):
                 holding = self._assumed()
                 self.holdings[datum] = holding
                 if holding.phase is not None:
@@ -188,7 +183,7 @@ class ResourceTable:
     def _assumed(self) -> Holding:
         """Return the holding for a resource that may be active here without a record."""
         # Without its hooks, a claim would block the peers until the programs appear.
-        return Holding(Phase.UNSURE) if self.equipped else _pending_cleanup()
+        return Holding(ClaimState(Phase.UNSURE)) if self.equipped else _pending_cleanup()
 
     def _suspect(self, data: Iterable[str], *, complete: bool) -> None:
         """Handle data points that a previous run may have left without a record.
@@ -273,9 +268,9 @@ class ResourceTable:
         if datum not in self.system.points:
             holding.unconfigure()
         if new_alive and holding.phase is Phase.TAKING:
-            holding.reset_backoff()  # the failures were those of a different program
+            holding.hook.reset_backoff()  # the failures were those of a different program
         elif not same_hooks or before.type != self.system.type:
-            holding.stop_waiting()  # a new hook may work, and peers may now be waiting for it
+            holding.hook.stop_waiting()  # a new hook may work, and peers may now be waiting for it
 
     def _apply(
         self, effect: ChangeEffect, record: Held, before: System, *, new_alive: bool
@@ -285,7 +280,7 @@ class ResourceTable:
         holding = self.holdings[datum]
         match effect:
             case ChangeEffect.DISCARD:
-                holding.stop_waiting()
+                holding.hook.stop_waiting()
                 del self.holdings[datum]
             case ChangeEffect.OUTDATE_CLEANUP:
                 holding.outdate_cleanup(record)
@@ -337,7 +332,7 @@ class ResourceTable:
     def claim(self, datum: str, holding: Holding, phase: Phase) -> None:
         """Create a claim or change its phase, and reset its failure count."""
         self.holdings[datum] = holding
-        holding.claim(phase, exclusive=self.system.exclusive)
+        holding.enter(phase, exclusive=self.system.exclusive)
         self._record(datum, phase)
         if phase is Phase.UNSURE:
             self._ownership.lost(self.system.name, datum, self._members(datum))
@@ -351,7 +346,8 @@ class ResourceTable:
         phase = Phase.TAKING
         records = []
         for datum in data:
-            self.holdings[datum] = Holding(phase, taken=now, recorded=True, fresh=True)
+            evidence = LiveEvidence(Recorded.CLAIM, fresh=True)
+            self.holdings[datum] = Holding(ClaimState(phase, taken=now), evidence)
             self._changed[datum] = phase
             members, config = self.present(datum)
             records.append(Held(name, datum, phase, self._down, config, members))
@@ -366,9 +362,9 @@ class ResourceTable:
     def announced(self, datum: str) -> None:
         """Record that `alive` succeeded for a data point that is held."""
         holding = self.holdings[datum]
-        adopted = holding.adopted
+        was_adopting = holding.claim.adopting
         holding.announced()
-        if not adopted:
+        if not was_adopting:
             self._ownership.acquired(self.system.name, datum, self._members(datum))
 
     def _members(self, datum: str) -> tuple[str, ...]:
@@ -387,7 +383,7 @@ class ResourceTable:
 
     def cannot_release(self, holding: Holding) -> bool:
         """Return whether a release has failed, and the program of `down` is missing."""
-        return holding.error is not None and not self.hooks["down"].runnable
+        return holding.hook.error is not None and not self.hooks["down"].runnable
 
     def supersede(self, datum: str) -> None:
         """Replace the claim on a data point that a peer has acquired by a pending cleanup (R4).
@@ -398,7 +394,7 @@ class ResourceTable:
         This installs a new `Holding`; the caller's one no longer describes the data point.
         """
         holding = self.holdings[datum]
-        holding.stop_waiting()
+        holding.hook.stop_waiting()
         self.holdings[datum] = _superseded(holding.outdated)
         self._record(datum, Phase.UNSURE)
 
@@ -472,7 +468,7 @@ class ResourceTable:
     def _record(self, datum: str, phase: Phase) -> None:
         """Note a holding's claim for publication, and write its journal record.
 
-        :param phase: the phase to record, unless the holding's flags say that less is known.
+        :param phase: the phase to record, unless the holding shows that less is known.
         """
         holding = self.holdings[datum]
         self._changed[datum] = holding.published
@@ -489,19 +485,19 @@ class ResourceTable:
 
 def _pending_cleanup() -> Holding:
     """Return a holding without a claim, for which `down` must run once."""
-    return Holding(cleaning=True)
+    return Holding(cleanup=Cleanup.DUE)
 
 
 def _superseded(outdated: Held | None) -> Holding:
     """Return the pending cleanup that remains when a claim has given way to a peer's."""
-    return Holding(cleaning=True, superseded=True, outdated=outdated)
+    return Holding(cleanup=Cleanup.SUPERSEDED, outdated=outdated)
 
 
 def _journal_phase(holding: Holding, phase: Phase) -> Phase:
     """Return the phase to record for a holding, which tells the next run what may be live."""
-    if holding.fresh or holding.vague:
-        return Phase.TAKING  # never seen live, regardless of the current phase
-    if phase is Phase.TAKING and holding.started:
+    if holding.evidence.never_seen_live:
+        return Phase.TAKING  # regardless of the current phase
+    if phase is Phase.TAKING and holding.claim.started:
         return Phase.UNSURE  # the resource may predate this claim
     return phase
 
@@ -513,8 +509,8 @@ def _tries_current_config(holding: Holding) -> bool:
     that config may be at fault. The two then alternate: the active one is tried after 3, 5, 7 ...
     failures.
     """
-    keeps_failing = holding.vague and holding.failures >= CREDIBLE
-    return keeps_failing and holding.failures % 2 == 1
+    keeps_failing = holding.evidence.vague and holding.hook.failure_count >= CREDIBLE
+    return keeps_failing and holding.hook.failure_count % 2 == 1
 
 
 def _commands(hooks: Mapping[str, Hook]) -> dict[str, tuple[str, ...]]:

@@ -30,7 +30,7 @@ def note_release(journal: Journal, system: System, holding: Holding, seconds: fl
 
     A precautionary cleanup does not count, and neither does a release with former settings.
     """
-    if holding.phase is not Phase.RELEASING or not holding.recorded or holding.outdated:
+    if holding.phase is not Phase.RELEASING or not holding.evidence.recorded or holding.outdated:
         return
     is_slowest = seconds > journal.slow_releases.get(system.name, 0.0)
     if is_slowest and _exceeds_margin(system, seconds):

@@ -15,7 +15,6 @@ from twisted.python.failure import Failure
 from flip.base.log import Logger
 from flip.base.unit_names import instance
 from flip.cluster.wire.claims import Phase
-from flip.reconciler.local.holding import CHECK
 from flip.reconciler.local.resource_table import ResourceTable
 
 # Takes names of units, and fires with those that are known to be active.
@@ -63,7 +62,7 @@ class ActiveUnits:
     def covers(self, datum: str) -> bool:
         """Return whether a data point's units were all active, and no hook has run for it since."""
         table = self._resource_table
-        if self._last_hooks.get(datum) != table.holdings[datum].began:
+        if self._last_hooks.get(datum) != table.holdings[datum].hook.began:
             return False
         return all(instance(unit, datum) in self._active for unit in table.system.units)
 
@@ -73,11 +72,9 @@ class ActiveUnits:
         if table.paused or not table.system.units:
             return {}
         return {
-            datum: holding.began
+            datum: holding.hook.began
             for datum, holding in table.holdings.items()
-            if holding.phase is Phase.HELD
-            and holding.running in (None, CHECK)
-            and datum not in excepted
+            if holding.phase is Phase.HELD and not holding.hook.is_acting and datum not in excepted
         }
 
 

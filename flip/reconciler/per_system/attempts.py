@@ -2,7 +2,7 @@
 
 `SystemReconciler` decides which hook is due. `Attempts` runs it, updates the data point's
 `Holding`, and returns an `AttemptResult`, from which the caller updates the claim. A resource is
-*never live* if there is no evidence that it was ever active on this node (`Holding.fresh`).
+*never live* if there is no evidence that it was ever active on this node (`LiveEvidence.fresh`).
 """
 
 from __future__ import annotations
@@ -31,9 +31,12 @@ from flip.process.programs.call import Hook, HookCall, HookResult, is_absent
 from flip.process.programs.hooks import is_own
 from flip.process.programs.runner import Provider, Runner
 from flip.reconciler.candidacy.quarantine import Quarantine
+from flip.reconciler.local.claim_state import Progress
 from flip.reconciler.local.hook_queue import HookQueue
+from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.local.replacements import Replacements
-from flip.reconciler.local.resource_table import Holding, ResourceTable, ServiceRepair
+from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.local.slow_releases import note_release
 
 # The `down` failures (7.5 s) after which a resource that was never live counts as absent.
@@ -225,9 +228,9 @@ def _needed(alive: HookCall, holding: Holding) -> HookCall | None:
     hook = alive.hook
     if holding.phase is not Phase.HELD or not (hook.service or hook.units):
         return alive
-    if holding.repair is ServiceRepair.NONE:
+    if holding.service.repair is ServiceRepair.NONE:
         return alive.without_service if hook.provided else None
-    if holding.repair is ServiceRepair.RESTART and hook.units:
+    if holding.service.repair is ServiceRepair.RESTART and hook.units:
         return alive._replace(hook=restarting(hook))
     return alive
 
@@ -353,13 +356,13 @@ class Attempts:
         assert self._provider is not None
         began = self._clock.seconds()
         calls = []
-        flags_before = [(holding.started, holding.begun) for _, _, holding in jobs]
+        progress = [holding.claim.progress for _, _, holding in jobs]
         for event, datum, holding in jobs:
             if event == "alive":
                 calls.append(self._begin(datum, holding))
             else:
                 calls.append(self._resource_table.down(datum, holding))
-            holding.start_hook(event, began)
+            holding.hook.start(event, began)
         running = maybeDeferred(self._provider.run_all, calls)
         results = await running.addErrback(lambda failure: [_failed(failure)] * len(calls))
         seconds = self._clock.seconds() - began
@@ -367,7 +370,7 @@ class Attempts:
 
         def record() -> list[AttemptResult]:
             outcomes = []
-            for call, job, before, result in zip(calls, jobs, flags_before, results, strict=True):
+            for call, job, before, result in zip(calls, jobs, progress, results, strict=True):
                 event, _, holding = job
                 error = self._note(call, holding, result, seconds, outstanding)
                 if event == "alive":
@@ -382,8 +385,8 @@ class Attempts:
 
     async def alive(self, datum: str, holding: Holding) -> AttemptResult:
         """Run `alive`."""
-        was_started = holding.started
-        flags_before = was_started, holding.begun
+        before = holding.claim.progress
+        was_started = holding.claim.started
         call = self._begin(datum, holding)
         was_paused = self._resource_table.paused
         try:
@@ -396,7 +399,7 @@ class Attempts:
         # The operator may have interrupted a repair that was running when the pause began.
         pause_began = self._resource_table.paused and not was_paused
         excused = pause_began and holding.phase is Phase.HELD
-        return self._after_alive(call, holding, error, flags_before, excused=excused)
+        return self._after_alive(call, holding, error, before, excused=excused)
 
     def _begin(self, datum: str, holding: Holding) -> HookCall:
         """Prepare an `alive` call, and register the matching `down` call with the permit."""
@@ -417,25 +420,25 @@ class Attempts:
         call: HookCall,
         holding: Holding,
         error: HookFailed | None,
-        flags_before: tuple[bool, bool],
+        before: Progress,
         excused: bool = False,
     ) -> AttemptResult:
         """Classify the result of `alive`, and tell the quarantine of too many failures.
 
-        :param flags_before: `Holding.started` and `Holding.begun` before the hook.
+        :param before: the progress of the claim before the hook.
         :param excused: whether this failure must not begin a quarantine.
         """
         if error is None:
             return AttemptResult.HELD
         if self._stopped:
             return AttemptResult.UNDECIDED
-        holding.alive_failed(flags_before, killed=error.killed, clean=error.clean)
+        holding.alive_failed(before, killed=error.killed, clean=error.clean)
         if error.after_service:
-            holding.service_started()
+            holding.service.forget_repair()  # it has started, and only its VIPs have failed
         if self._is_obsolete(call):
-            holding.reset_backoff()
+            holding.hook.reset_backoff()
             return AttemptResult.UNDECIDED
-        tried_enough = holding.failures >= self._quarantine.attempts and not excused
+        tried_enough = holding.hook.failure_count >= self._quarantine.attempts and not excused
         # A hook that was withheld, or killed because its lease expired, is not at fault.
         if tried_enough and not (error.refused or self._permit.lapsed(call.datum)):
             self._quarantine.gave_up(call.datum, f"alive: {error.details}")
@@ -458,7 +461,9 @@ class Attempts:
         error = await self._run(call, holding)
         outcome = self._after_down(holding, error)
         # A resource for which `alive` has never worked may be absent although `down` fails.
-        never_live = outcome is AttemptResult.FAILED and holding.phase is not None and holding.fresh
+        never_live = (
+            outcome is AttemptResult.FAILED and holding.phase is not None and holding.evidence.fresh
+        )
         if not never_live or error is None or not self._suggests_absent(error):
             return outcome
         if is_own(call.hook):
@@ -475,7 +480,7 @@ class Attempts:
             return AttemptResult.UNDECIDED
         if holding.phase is not None or holding.superseded:
             return AttemptResult.FAILED  # the resource may be active, so this is never given up
-        if holding.cleaning and holding.failures < CLEANING_ATTEMPTS:
+        if holding.cleaning and holding.hook.failure_count < CLEANING_ATTEMPTS:
             return AttemptResult.FAILED
         return AttemptResult.GONE  # nothing claims it, so the failing cleanup is given up
 
@@ -484,10 +489,10 @@ class Attempts:
     ) -> HookFailed | None:
         """Run a hook; return its failure, or None on success.
 
-        :param was_started: `Holding.started` before the hook.
+        :param was_started: `ClaimState.started` before the hook.
         """
         began = self._clock.seconds()
-        holding.start_hook(call.event, began)
+        holding.hook.start(call.event, began)
         if call.event == "down":
             runner = self._vip_first or self._runner
             ended = await release(runner, call, self._resource_table.replacements)
@@ -504,14 +509,16 @@ class Attempts:
 
     def release_forced(self, holding: Holding) -> None:
         """Record how long a release had lasted when an operator gave up on it."""
-        is_running = holding.running == "down"
-        self._time_release(holding, self._clock.seconds() - holding.began if is_running else 0.0)
+        hook = holding.hook
+        last_attempt = self._clock.seconds() - hook.began if hook.activity is Activity.DOWN else 0.0
+        self._time_release(holding, last_attempt)
 
     def _time_release(self, holding: Holding, last_attempt: float) -> None:
         """Record the length of a release that ends now, including its failed attempts."""
         seconds = last_attempt
-        if holding.failures:
-            seconds = self._clock.seconds() - holding.failing_since
+        failures = holding.hook.failures
+        if failures is not None and failures.consecutive:
+            seconds = self._clock.seconds() - failures.since
         note_release(self._journal, self._resource_table.system, holding, seconds)
 
     async def _start(self, call: HookCall) -> HookResult | HookFailed:
@@ -548,17 +555,20 @@ class Attempts:
         self.durations[call.event, succeeded].add(seconds)
         if isinstance(ended, HookResult):
             # It was live already (held, or kept from a previous run), or was never acquired here.
-            redundant = holding.phase is Phase.HELD or holding.kept or not holding.recorded
+            redundant = (
+                holding.phase is Phase.HELD or holding.claim.kept or not holding.evidence.recorded
+            )
             self.durations.succeeded(call, ended.duration, redundant=redundant)
             holding.hook_succeeded()
             self.hook_log.done(call.event, call.datum, ended.duration, due)
             return None
-        holding.hook_failed(f"{call.event}: {ended.details}", seconds)
+        holding.hook.failed(f"{call.event}: {ended.details}", seconds)
         blameless = call.hook.program.provided or ended.refused or self._permit.lapsed(call.datum)
         if call.event == "alive" and not blameless:
             self.durations.failed[call.hook][call.datum] = call.members
-        listed = self.hook_log.failed(call.event, call.datum, holding.failures, ended.details, due)
-        if listed and holding.failures == 1:  # retries would only repeat the event
+        times = holding.hook.failure_count
+        listed = self.hook_log.failed(call.event, call.datum, times, ended.details, due)
+        if listed and times == 1:  # retries would only repeat the event
             text = f"{call.system}: {call.event} {call.datum} failed: {ended.details}"
             about = EventDetails(call.system, (call.datum,), reason=call.event)
             self._journal.note_event("failed", text, about)
@@ -578,21 +588,21 @@ class Attempts:
         otherwise the claim is dropped after `NEVER_LIVE_FAILURES` failures.
         """
         if "verify" in self._resource_table.hooks:
-            holding.start_absence_check(self._clock.seconds())
+            holding.hook.start_absence_check(self._clock.seconds())
             ended = await attempt(self._runner, self._resource_table.verify(datum))
-            holding.end_check()
+            holding.hook.end()
             if self._stopped:
                 return AttemptResult.UNDECIDED
-            holding.absence_checked(present=isinstance(ended, HookResult))
+            holding.evidence.absence_checked(present=isinstance(ended, HookResult))
             absent = isinstance(ended, HookFailed) and self._suggests_absent(ended)
         else:
-            absent = holding.failures >= NEVER_LIVE_FAILURES
+            absent = holding.hook.failure_count >= NEVER_LIVE_FAILURES
         if not absent:
             return AttemptResult.FAILED
         name = self._resource_table.system.name
         text = (
             f"{name}: {datum} was never active on this node, so other nodes may acquire it although"
-            f" its down hook fails ({holding.error})"
+            f" its down hook fails ({holding.hook.error})"
         )
         _log.warn("{text}", text=text)
         self._journal.note_event("never-live", text, EventDetails(name, (datum,)))

@@ -58,14 +58,14 @@ class QueuedHooks:
         # The queue watches `together` grow, because its jobs count towards the concurrency limit.
         for datum in self.hook_queue.ready(together, release_limit):
             holding = holdings.get(datum)
-            if holding is None or holding.running is not None or holding.retry is not None:
+            if holding is None or not holding.hook.may_start:
                 continue
             event = self.needed_event(datum, holding, situations)
             if event is None:
                 self.mark((datum,))
             elif event == "alive" and self.journal.is_recording(self.table.system.name, datum):
                 unrecorded.append(datum)  # `alive` waits until its claim is written
-            elif provided and holding.outdated is None and holding.error is None:
+            elif provided and holding.outdated is None and holding.hook.error is None:
                 together.append((event, datum, holding))
             else:
                 self._begin(self._run(event, datum, holding), count=1)

@@ -17,7 +17,8 @@ from dataclasses import dataclass
 from flip.cluster.wire.claims import Phase
 from flip.process.programs.call import pause
 from flip.reconciler.candidacy.quarantine import Quarantine
-from flip.reconciler.local.resource_table import Holding, ResourceTable, ServiceRepair
+from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.per_system.attempts import AttemptResult, Job
 from flip.reconciler.per_system.release_pacing import ReleasePacing
 from flip.reconciler.per_system.starts import Starts
@@ -52,9 +53,9 @@ class HookOutcomes:
                 released.append(datum)
                 self.drop(datum, holding)
             elif outcome is AttemptResult.FAILED:
-                self.postpone(datum, holding, pause(holding.failures))
+                self.postpone(datum, holding, pause(holding.hook.failure_count))
             # `overtaken`: it was marked while the hook ran. `again`: another `alive` is due.
-            if outcome is not AttemptResult.HELD or holding.overtaken or holding.again:
+            if outcome is not AttemptResult.HELD or holding.hook.overtaken or holding.claim.again:
                 due.append(datum)
         self.pacing.released(released)
         self.mark_own(due)
@@ -62,12 +63,13 @@ class HookOutcomes:
     def _became_active(self, datum: str, holding: Holding) -> None:
         """Record the success of an acquisition, a re-announcement or a repair."""
         if holding.phase is Phase.TAKING:
-            if holding.begun:  # otherwise a verification has found it active
+            if holding.claim.begun:  # otherwise a verification has found it active
                 self.starts.add(datum, repair=False)
             self.table.hold(datum)
             self.quarantine.given_up.pop(datum, None)
         elif holding.phase is Phase.HELD:
-            if holding.lost or holding.repair is not ServiceRepair.NONE:
+            was_lost = holding.verification.loss is not None
+            if was_lost or holding.service.repair is not ServiceRepair.NONE:
                 self.starts.add(datum, repair=True)
                 self.quarantine.repaired(datum)
             self.table.announced(datum)

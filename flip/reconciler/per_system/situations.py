@@ -10,7 +10,7 @@ is then either the same for the whole system, or follows from the key that `step
 =========================  =====================================================================
 input                      part of the key
 =========================  =====================================================================
-the holding                its phase and five flags
+the holding                its phase and progress; whether it is recorded, failing or outdated
 the placement              wanted, provisional, and the next owner
 the peers' claims          each claimant and its phase
 is the next owner ready?   follows from that owner, the peers' claims and `may_acquire`
@@ -87,10 +87,9 @@ class Situations:
         claims_key = may_acquire, *claimants, *claimants.values()
         key = (
             holding.phase,
-            holding.started,
-            holding.begun,
-            holding.recorded,
-            holding.error is None,
+            holding.claim.progress,
+            holding.evidence.recorded,
+            holding.hook.error is None,
             holding.outdated is None,
             datum in placement.wanted,
             datum in placement.provisional,
@@ -117,7 +116,7 @@ class Situations:
         The placement can briefly name a peer that is still joining. If that peer then waits for a
         failback, the data point stays here, and its start would have been abandoned in vain.
         """
-        once_held = replace(holding, phase=Phase.HELD)
+        once_held = replace(holding, claim=replace(holding.claim, phase=Phase.HELD))
         return all(self.step(datum, state) is Step.RELEASE for state in (holding, once_held))
 
     def cleanable(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
@@ -137,7 +136,7 @@ class Situations:
         claims = view.claims(name, datum)
         # A cohost may be about to serve it. A node that releases everything cannot wait to find
         # out, so it trusts its own record that the VIP is its own.
-        can_wait = not (self.ending and holding.recorded)
+        can_wait = not (self.ending and holding.evidence.recorded)
         for id in view.cohosts.sharing(table.down(datum, holding)):
             has_unknown_claims = id in claims and claims[id] is None
             may_serve_soon = has_unknown_claims or self.placement.owners.get(datum) == id
@@ -155,7 +154,7 @@ class Situations:
         if self.acting or self.ending or self.excluded or self.giving_way is not GivingWay.NOTHING:
             return False
         claims = self.cluster_view.claimants(self.system.name, datum)
-        return holding.error is None and set(claims.values()).isdisjoint(SERVING)
+        return holding.hook.error is None and set(claims.values()).isdisjoint(SERVING)
 
     @cached_property
     def _uniform(self) -> bool:
@@ -200,9 +199,9 @@ class Situations:
         hands_over = heir_ready and not assigned and self._gives_way(datum, holding)
         return Situation(
             phase=holding.phase,
-            started=holding.started,
-            begun=holding.begun,
-            failed=holding.error is not None,
+            started=holding.claim.started,
+            begun=holding.claim.begun,
+            failed=holding.hook.error is not None,
             outdated=holding.outdated is not None,
             wanted=assigned and can_serve,
             acting=self.acting or (rivals.served and self._yields(holding)),
@@ -268,12 +267,12 @@ class Situations:
         """
         is_leftover = holding.phase in (Phase.UNSURE, Phase.RELEASING)
         is_relayed = self.giving_way is not GivingWay.NOTHING
-        return is_leftover and (self.ready or is_relayed or not holding.recorded)
+        return is_leftover and (self.ready or is_relayed or not holding.evidence.recorded)
 
 
 def _is_idle(holding: Holding) -> bool:
     """Return whether a data point has no claim, or only one under which nothing has started."""
-    return holding.phase is None or holding.has_idle_claim
+    return holding.phase is None or holding.claim.is_idle
 
 
 def checks_conflicts(system: System) -> bool:

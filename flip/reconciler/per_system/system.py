@@ -52,8 +52,10 @@ from flip.reconciler.local.hook_queue import (
     concurrency,
     stuck_after,
 )
+from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.local.point_changes import ended_by_barrier
-from flip.reconciler.local.resource_table import Holding, ResourceTable, ServiceRepair
+from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.per_system.attempts import Attempts, RunTimes
 from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck
@@ -65,7 +67,7 @@ from flip.reconciler.per_system.planned_stops import PlannedStops
 from flip.reconciler.per_system.release_pacing import ReleasePacing
 from flip.reconciler.per_system.situations import Situations, checks_conflicts
 from flip.reconciler.per_system.system_gates import GivingWay, SystemGates
-from flip.reconciler.per_system.verification import CHECK, Verification
+from flip.reconciler.per_system.verification import Verification
 from flip.reconciler.per_system.vip_first import VipFirst
 
 MANY = 50  # outstanding hook processes above which claim updates are batched
@@ -192,7 +194,7 @@ class SystemReconciler:
         """Drop those claims on `data` under which nothing has started, with their grants."""
         for datum in sorted(data):
             holding = self.holdings.get(datum)
-            if holding is not None and holding.has_idle_claim:
+            if holding is not None and holding.claim.is_idle:
                 self._drop(datum, holding)
 
     def _postpone_releases(self) -> None:
@@ -201,9 +203,9 @@ class SystemReconciler:
         The placement is about to return these resources to this node, where they may be active.
         """
         for datum, holding in self.holdings.items():
-            waiting = holding.phase is Phase.RELEASING and holding.running is None
+            waiting = holding.phase is Phase.RELEASING and not holding.hook.is_running
             if waiting and holding.outdated is None:
-                holding.stop_waiting()
+                holding.hook.stop_waiting()
                 self.postpone(datum, holding, RETURN_TIME)
 
     @property
@@ -267,7 +269,7 @@ class SystemReconciler:
         """Return those of `failures` whose error is that of `alive`."""
         failed = {datum: self.quarantine.start_failed(datum) for datum in self.quarantine.given_up}
         for datum, holding in self.holdings.items():
-            if holding.error is not None:
+            if holding.hook.error is not None:
                 failed[datum] = holding.failed_event == "alive"
         return [datum for datum, in_alive in failed.items() if in_alive]
 
@@ -333,8 +335,10 @@ class SystemReconciler:
         """Run `alive` again for the given data points that are held, to update neighbours (R6)."""
         for datum in data:
             holding = self.holdings.get(datum)
-            if holding is not None and (holding.phase is Phase.HELD or holding.running == "alive"):
-                holding.announce_again()
+            if holding is None:
+                continue
+            if holding.phase is Phase.HELD or holding.hook.activity is Activity.ALIVE:
+                holding.claim.announce_again()
                 self.mark((datum,))
 
     def expect_stop(self, expected: bool) -> None:
@@ -348,11 +352,11 @@ class SystemReconciler:
         the request, and one that is due must not be delayed, because it may restore the VIPs.
         """
         holding = self.holdings[datum]
-        has_other_alive = holding.again or holding.running == "alive"
+        has_other_alive = holding.claim.again or holding.hook.activity is Activity.ALIVE
         if has_other_alive or self._resource_table.paused:
             return False
         self._verifier.end(datum)
-        holding.need_repair(ServiceRepair.START)
+        holding.service.need_repair(ServiceRepair.START)
         self.announce((datum,))
         return True
 
@@ -411,7 +415,7 @@ class SystemReconciler:
             if holding is None:
                 continue
             self._verifier.end(datum)
-            if holding.running is not None:
+            if holding.hook.is_running:
                 continue  # the running hook's result determines the state
             if holding.phase is Phase.HELD:
                 self._resource_table.claim(datum, holding, Phase.UNSURE)
@@ -428,12 +432,14 @@ class SystemReconciler:
         self._handover.stop()
         self._hook_queue.clear()
         for holding in self.holdings.values():
-            holding.stop_waiting()
+            holding.hook.stop_waiting()
 
     def retry(self) -> None:
         """Clear all failures, end the quarantine, and retry immediately."""
         self.quarantine.reset()
-        self.mark([datum for datum, holding in self.holdings.items() if holding.reset_backoff()])
+        self.mark(
+            [datum for datum, holding in self.holdings.items() if holding.hook.reset_backoff()]
+        )
 
     def force_release(self, datum: str) -> None:
         """Drop the claim on a data point that is being released, although `down` fails.
@@ -441,10 +447,10 @@ class SystemReconciler:
         This is an operator override: a failing `down` otherwise blocks every other node.
         """
         holding = self.holdings[datum]
-        holding.stop_waiting()
+        holding.hook.stop_waiting()
         self._vip_first.withdraw(datum, holding)
         self._attempts.release_forced(holding)
-        if holding.running is None:
+        if not holding.hook.is_running:
             self._drop(datum, holding)
             self.mark((datum,))
             return
@@ -503,14 +509,14 @@ class SystemReconciler:
         holdings = self.holdings
         for datum in data:
             holding = holdings[datum]
-            if holding.running is None:
+            if not holding.hook.is_running:
                 self._consider(datum, holding, situations)
-            elif holding.running == CHECK:
+            elif holding.hook.activity is Activity.CHECK:
                 self._interrupt(datum, holding, situations)
             else:
-                holding.overtake()  # the data point is marked again when the hook finishes
+                holding.hook.overtake()  # the data point is marked again when the hook finishes
                 starting = self._attempts.starts_units(datum)
-                if holding.running == "alive" and self._permit.lapsed(datum):
+                if holding.hook.activity is Activity.ALIVE and self._permit.lapsed(datum):
                     self._permit.kill(datum)
                 elif starting and situations.ends_start(datum, holding):
                     self._attempts.abandon(datum)
@@ -545,9 +551,9 @@ class SystemReconciler:
         elif step is Step.WITHDRAW:
             self._drop(datum, holding)
             self.mark((datum,))
-        elif self._announcing(datum, holding) and holding.retry is None:
+        elif self._announcing(datum, holding) and holding.hook.may_start:
             self._hook_queue.add(datum, HookPriority.ALIVE)
-        elif runnable and situations.cleanable(datum, holding, table) and holding.retry is None:
+        elif runnable and situations.cleanable(datum, holding, table) and holding.hook.may_start:
             self._hook_queue.add(datum, HookPriority.CLEANING)
 
     def _awaits_former_name(self, datum: str, holding: Holding) -> bool:
@@ -556,16 +562,18 @@ class SystemReconciler:
         Even a cleanup must not stop them, because only the `down` of that name knows what must stop
         first. A recorded claim of the data point itself goes ahead.
         """
-        return datum in self.overlapped and bool(self.system.units) and not holding.recorded
+        return (
+            datum in self.overlapped and bool(self.system.units) and not holding.evidence.recorded
+        )
 
     def _acquire(self, datum: str, holding: Holding, step: Step) -> None:
         """Take one of the `CLAIMING` steps."""
         if holding.phase is not Phase.TAKING:
             self._resource_table.claim(datum, holding, Phase.TAKING)
-            holding.date_claim(self._clock.seconds())
+            holding.claim.date(self._clock.seconds())
         if step is Step.ASK:
             self._ask(datum)
-        if step is Step.TAKE and holding.retry is None:
+        if step is Step.TAKE and holding.hook.retry is None:
             self._hook_queue.add(datum, HookPriority.ALIVE)
 
     def _ask(self, datum: str) -> None:
@@ -593,15 +601,15 @@ class SystemReconciler:
 
     def _announcing(self, datum: str, holding: Holding) -> bool:
         """Return whether `alive` is due again for a held data point, and may run now."""
-        if not holding.again or holding.phase is not Phase.HELD:
+        if not holding.claim.again or holding.phase is not Phase.HELD:
             return False
         if self._resource_table.paused and starts_service(self.system):
             return False
         # Retries and re-announcements do not change ownership, so R1 allows them. Waiting until
         # this node is ready would leave the resource unreachable.
         stays_here = self.gates.has_quorum and datum in self.wanted
-        is_retry = holding.error is not None
-        return self.gates.acting or holding.adopted or stays_here or is_retry
+        is_retry = holding.hook.error is not None
+        return self.gates.acting or holding.claim.adopting or stays_here or is_retry
 
     def _release(self, datum: str, holding: Holding) -> None:
         """Claim a data point as releasing, and queue its `down`."""
@@ -612,14 +620,14 @@ class SystemReconciler:
             if Phase.HELD in peers.values():  # the claim could only block later handovers
                 self._resource_table.supersede(datum)
                 self._permit.relinquish(datum)
-        if holding.phase is not None and holding.retry is None:
-            urgency = HookPriority.DOWN if holding.recorded else HookPriority.CLEANING
+        if holding.phase is not None and holding.hook.retry is None:
+            urgency = HookPriority.DOWN if holding.evidence.recorded else HookPriority.CLEANING
             lapsed = self._permit.lapsed(datum)
             self._hook_queue.add(datum, HookPriority.LAPSED if lapsed else urgency)
 
     def _drop(self, datum: str, holding: Holding) -> None:
         """Drop a claim that was released or withdrawn, and what was requested for it."""
-        holding.stop_waiting()
+        holding.hook.stop_waiting()
         self._resource_table.drop(datum)
         self._permit.relinquish(datum)
         self._conflict_check.close(self.system.name, datum)
@@ -657,10 +665,10 @@ class SystemReconciler:
 
     def postpone(self, datum: str, holding: Holding, seconds: float) -> None:
         """Start no hook for a data point for `seconds`, and then decide again."""
-        holding.wait(self._clock.callLater(seconds, self._resume, datum, holding))
+        holding.hook.wait(self._clock.callLater(seconds, self._resume, datum, holding))
 
     def _resume(self, datum: str, holding: Holding) -> None:
-        holding.waited()
+        holding.hook.waited()
         self.mark((datum,))
 
 

@@ -28,7 +28,6 @@ from flip.errors import HookFailed
 from flip.process.programs.call import VERIFY_SERVICE, HookCall, HookResult
 from flip.process.programs.runner import Provider, Runner
 from flip.reconciler.candidacy.quarantine import Quarantine
-from flip.reconciler.local.holding import CHECK as CHECK
 from flip.reconciler.local.hook_queue import (
     STUCK,
     HookPriority,
@@ -41,8 +40,8 @@ from flip.reconciler.local.resource_table import (
     SYSTEMD_TIMEOUT,
     Holding,
     ResourceTable,
-    ServiceRepair,
 )
+from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.per_system.active_units import ActiveUnits, UnitQuery
 from flip.reconciler.per_system.attempts import AttemptResult, attempt
 from flip.reconciler.per_system.starts import Starts
@@ -129,7 +128,7 @@ class Verification:
         table = self._resource_table
         if self._in_bulk or not self._verifies:
             for holding in table.holdings.values():
-                holding.forget_loss()
+                holding.verification.forget_loss()
         if not self._verifies or self._loop.interval != table.system.check_interval:
             self._loop.stop()
         if not self._loop.running:
@@ -178,12 +177,12 @@ class Verification:
     def crashed(self, datum: str, reason: str) -> None:
         """Treat the crash of a unit as a failed verification, unless one has found it already."""
         holding = self._resource_table.holdings[datum]
-        if self._resource_table.paused or holding.missing:
+        if self._resource_table.paused or holding.verification.missing:
             return
         self.end(datum)
-        holding.need_repair(ServiceRepair.START)
+        holding.service.need_repair(ServiceRepair.START)
         holding.found_missing()
-        self._report_missing(datum, reason, holding.repair)
+        self._report_missing(datum, reason, holding.service.repair)
         self._quarantine.lost(datum)
         self._due.mark((datum,))
 
@@ -215,11 +214,11 @@ class Verification:
         """
         hook = self._resource_table.hooks.get("verify")
         has_program = hook is not None and not hook.provided
-        return holding.kept and has_program and not self._resource_table.system.exclusive
+        return holding.claim.kept and has_program and not self._resource_table.system.exclusive
 
     async def keep(self, datum: str, holding: Holding) -> AttemptResult:
         """Adopt a resource from a previous run if verification finds it present."""
-        holding.try_keeping()
+        holding.claim.try_keeping()
         if not await self._verify(datum, holding):
             return AttemptResult.UNDECIDED
         name = self._resource_table.system.name
@@ -273,14 +272,14 @@ class Verification:
         """Start the next verifications of the present round, and end it after the last."""
         yielding = self._round is _Round.YIELDING
         for datum, verified in list(self._early.items()):
-            if yielding or verified.again:  # a periodic round or an `alive` is waiting
+            if yielding or verified.claim.again:  # a periodic round or an `alive` is waiting
                 self.end(datum)
         verify = self._check if self._round is _Round.PERIODIC else self._confirm
         for datum in self._hook_queue.ready():
             holding = self._resource_table.holdings.get(datum)
             if yielding or holding is None or holding.phase is not Phase.HELD:
                 continue
-            if holding.running is None and not holding.again and holding.retry is None:
+            if holding.hook.may_start and not holding.claim.again:
                 # Otherwise `alive` is about to run anyway.
                 self._hook_queue.begun(Deferred.fromCoroutine(verify(datum, holding)))
         if not self._hook_queue.outstanding:
@@ -306,7 +305,7 @@ class Verification:
         """Return the seconds for which a missing data point has failed every verification."""
         system = self._resource_table.system
         tolerated = 0.0
-        if system.verify_check is not None and holding.repair is ServiceRepair.RESTART:
+        if system.verify_check is not None and holding.service.repair is ServiceRepair.RESTART:
             # A check counts as failed only after `fall` consecutive failures.
             tolerated = (system.verify_check.fall - 1) * system.check_interval
         return max(tolerated, self.starts.age(datum))
@@ -317,16 +316,16 @@ class Verification:
         if outcome is None:
             return None
         if outcome is True:
-            holding.forget_loss()
+            holding.verification.forget_loss()
             return True
         call, repair, failure = outcome
         # The check of the units is killed if systemd does not answer, which proves nothing.
         unanswered = repair is ServiceRepair.START and failure.killed
         if unanswered or _is_between_runs(call, failure) or self._tolerates(holding, repair):
             return None
-        holding.need_repair(repair)
+        holding.service.need_repair(repair)
         if not call.hook.provided:  # the provider knows whether it has restored a VIP
-            holding.lose(failure.details)
+            holding.verification.lose(failure.details)
         self._report_missing(datum, failure.details, repair)
         return False
 
@@ -339,7 +338,7 @@ class Verification:
 
         :param early: verify only the service, and not the provider's VIPs.
         """
-        holding.start_check()
+        holding.hook.start_check()
         began = self._clock.seconds()
         table = self._resource_table
         system = table.system
@@ -360,12 +359,12 @@ class Verification:
             failure = result if isinstance(result, HookFailed) else None
             if remaining and _is_between_runs(call, failure):
                 failure = None  # the units are being recycled, so let the next call decide
-        holding.end_check()
+        holding.hook.end()
         self._due.mark((datum,))
         if failure is None:
             if remaining:
                 return None  # cut short before all calls have run
-            holding.forget_misses()
+            holding.verification.forget_misses()
             self.starts.passed(datum, began)
             return True
         if cut_short:
@@ -392,10 +391,10 @@ class Verification:
         """Count a failure of a `verify` check; return whether it has failed too few times yet."""
         check = self._resource_table.system.verify_check
         if check is not None and repair is ServiceRepair.RESTART:
-            holding.count_miss(check.fall)
+            holding.verification.count_miss(check.fall)
         else:
-            holding.forget_misses()
-        return holding.misses > 0  # the count returns to 0 when it reaches `fall`
+            holding.verification.forget_misses()
+        return holding.verification.misses > 0  # the count returns to 0 when it reaches `fall`
 
     def _report_missing(self, datum: str, reason: str, repair: ServiceRepair) -> None:
         self._missing_count += 1

@@ -24,6 +24,7 @@ from flip.cluster.wire.claims import Phase
 from flip.errors import HookFailed
 from flip.process.programs.call import CONTINUITY, HookCall, HookResult
 from flip.process.programs.runner import Runner
+from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.local.resource_table import Holding, ResourceTable
 from flip.reconciler.per_system.attempts import StartService, VipsLost, attempt, restarting
 
@@ -60,7 +61,7 @@ class VipFirst:
         for datum, holding in list(self._under_vips.items()):
             if self.is_planned(datum):
                 continue
-            if holding.running == "down" or self.ends_start(datum, holding):
+            if holding.hook.activity is Activity.DOWN or self.ends_start(datum, holding):
                 self.withdraw(datum, holding)
 
     def stop(self) -> None:
@@ -77,8 +78,8 @@ class VipFirst:
     def run(self, call: HookCall) -> Deferred[HookResult]:
         """Run a `down` as a `Runner` does; the VIPs go last if it is a planned stop."""
         holding = self.table.holdings[call.datum]
-        was_intact = holding.intact
-        holding.begin_service_stop()
+        was_intact = holding.service.intact
+        holding.service.begin_stop()
         if was_intact and self.applies(call) and self.is_planned(call.datum):
             return Deferred.fromCoroutine(self._stop(call, holding))
         return self.runner.run(call)
@@ -103,15 +104,15 @@ class VipFirst:
         """
         # A boot, a package upgrade or an operator may have started the service too.
         stops_strays = bool(call.hook.units) or self.table.system.remove_on_start
-        in_doubt = not holding.intact and (may_run or stops_strays)
+        in_doubt = not holding.service.intact and (may_run or stops_strays)
         if in_doubt and await self._check(call, "check") is not None:
             if not call.hook.units:
                 return await self._stop_for_restart(call.datum, holding)
             spared = _count_spared(call.hook.units, holding)
             call = call._replace(hook=restarting(call.hook, spared))
         # If a change of `alive` is the only reason to run it, its failure must cause no outage.
-        is_serving = holding.phase is Phase.HELD and not holding.missing
-        holding.disturb_service()
+        is_serving = holding.phase is Phase.HELD and not holding.verification.missing
+        holding.service.begin_start(fresh=holding.evidence.fresh)
         try:
             result = await self._start(call, holding, start_service)
         except CancelledError:
@@ -132,9 +133,9 @@ class VipFirst:
         :raises CancelledError: `alive` may run, but the stop may have outlasted that decision.
         """
         stopped = await attempt(self.runner, self.table.down(datum, holding).partial_stop)
-        if isinstance(stopped, HookFailed) and not holding.half_stopped:
+        if isinstance(stopped, HookFailed) and not holding.service.half_stopped:
             return HookFailed(f"cannot stop the service for a restart: {stopped.details}")
-        holding.service_stopped()
+        holding.service.stopped()
         raise CancelledError()
 
     async def _start(
@@ -179,9 +180,9 @@ class VipFirst:
 
 def _count_spared(units: Sequence[str], holding: Holding) -> int:
     """Return how many units at the beginning need no restart, although the VIPs were absent."""
-    if holding.fresh or holding.first_start:
+    if holding.evidence.fresh or holding.service.first_start:
         return 0  # a mount that flip has not started may have missed the last owner's writes
-    if holding.half_stopped:
+    if holding.service.half_stopped:
         # What lies below a mount, such as a volume, cannot stop before it.
         mounts = (count for count, unit in enumerate(units, start=1) if _is_mount(unit))
         return max(mounts, default=0)

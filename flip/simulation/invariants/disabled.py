@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from flip.base.points import Point
 from flip.process.programs.call import HookCall
+from flip.reconciler.local.hook_state import Activity
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
 from flip.simulation.machine import Machine
@@ -85,7 +86,9 @@ def is_disabled(machine: Machine, name: str) -> bool:
 def _alive_began(machine: Machine, point: Point) -> float | None:
     """Return when the node began the `alive` whose result it awaits, or None."""
     holding = None if machine.node is None else machine.beliefs.holding(point)
-    return holding.began if holding is not None and holding.running == "alive" else None
+    if holding is None or holding.hook.activity is not Activity.ALIVE:
+        return None
+    return holding.hook.began
 
 
 def _is_occupied(machine: Machine, name: str) -> bool:

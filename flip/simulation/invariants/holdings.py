@@ -67,7 +67,7 @@ class LegalHoldings(Invariant):
     def _check_points(self) -> None:
         for (machine, point), awaits_result in list(self._points.items()):
             holding = None if machine.node is None else machine.beliefs.holding(point)
-            if awaits_result and holding is not None and holding.running is not None:
+            if awaits_result and holding is not None and holding.hook.is_running:
                 continue
             del self._points[machine, point]
             if holding is not None:

@@ -16,6 +16,7 @@ from functools import partial
 from flip.base.points import Point
 from flip.cluster.wire.claims import Phase
 from flip.process.programs.call import HookCall
+from flip.reconciler.local.hook_state import Activity
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.owners import Exclusive
 from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
@@ -63,7 +64,7 @@ class ServiceOrder(Invariant):
     def _orders(self, machine: Machine, point: Point) -> set[bool]:
         """Return the values that `vip_first` has had since the last hook of a data point began."""
         holding = None if machine.node is None else machine.beliefs.holding(point)
-        began = -math.inf if holding is None else holding.began
+        began = -math.inf if holding is None else holding.hook.began
         if began > -math.inf:  # convert it from the node's time
             age = machine.running_node.reactor.seconds() - began
             began = self.world.now - age * _INTERVAL_MARGIN - SLACK
@@ -136,7 +137,7 @@ class ServiceOrder(Invariant):
             return False
         holding = machine.beliefs.holding(point) if machine.running else None
         if holding is not None and holding.phase is Phase.HELD:
-            is_repairing = holding.again or holding.running == "alive"
+            is_repairing = holding.claim.again or holding.hook.activity is Activity.ALIVE
             if not is_repairing and machine.services[unit].works:
                 raise self.violated(f"{machine.id} keeps {unit}, which started without its VIP")
         self.world.schedule(PACE, partial(self._verify_restart, machine, unit, point))

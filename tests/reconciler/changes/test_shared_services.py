@@ -9,7 +9,9 @@ from flip.cluster.journal.journal import Held
 from flip.cluster.wire.claims import Phase
 from flip.process.programs.call import Hook
 from flip.reconciler.changes.shared_services import SharedServices
-from flip.reconciler.local.holding import Holding
+from flip.reconciler.local.claim_state import ClaimState
+from flip.reconciler.local.holding import Cleanup, Holding
+from flip.reconciler.local.hook_state import Activity, HookState
 from flip.simulation.host import validated
 from tests.scenarios.service_case import PROVIDER, described
 
@@ -29,7 +31,7 @@ class NoOrphans(frozenset):
 class SharedServicesTests(SynchronousTestCase):
     def replace(self, former):
         """Replace a VIP that has this local state."""
-        self.holdings = {KEPT: Holding(Phase.HELD), OLD: former}
+        self.holdings = {KEPT: Holding(ClaimState(Phase.HELD)), OLD: former}
         reconciler = SimpleNamespace(
             system=system(KEPT, OLD),
             holdings=self.holdings,
@@ -44,12 +46,13 @@ class SharedServicesTests(SynchronousTestCase):
         self.services.update()
 
     def test_memory_has_the_start_that_no_pass_has_made_due_yet(self):
-        self.replace(Holding(Phase.RELEASING, outdated=RECORD))
+        self.replace(Holding(ClaimState(Phase.RELEASING), outdated=RECORD))
         assert_that(self.services.memory().due, equal_to(()))
         del self.holdings[OLD]
         assert_that(self.services.memory().due, equal_to((("ip", KEPT),)))
 
     def test_new_vip_waits_for_a_cleanup_only_if_that_is_running(self):
-        for running, waits in ((None, False), ("down", True)):
-            self.replace(Holding(cleaning=True, superseded=True, outdated=RECORD, running=running))
+        for activity, waits in ((Activity.IDLE, False), (Activity.DOWN, True)):
+            hook = HookState(activity)
+            self.replace(Holding(cleanup=Cleanup.SUPERSEDED, hook=hook, outdated=RECORD))
             assert_that(self.services.obstacle("ip", NEW) is not None, equal_to(waits))

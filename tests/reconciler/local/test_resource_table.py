@@ -19,6 +19,7 @@ from flip.config import System
 from flip.config.values import Point
 from flip.process.programs.hooks import Hook
 from flip.reconciler.local.acquisitions import outdated
+from flip.reconciler.local.claim_state import ClaimState
 from flip.reconciler.local.resource_table import Holding, ResourceTable
 from tests.addresses.case import ADDRESS, addresses
 from tests.configuration import system
@@ -44,7 +45,7 @@ class ResourceTableTests(SynchronousTestCase):
         resource_table.hold("a")
         resource_table.switch(after, hooks)
         holding = resource_table.holdings["a"]
-        return MOVES if holding.outdated else AGAIN if holding.again else STAYS
+        return MOVES if holding.outdated else AGAIN if holding.claim.again else STAYS
 
     def test_claiming_new_data_points_together_equals_claiming_each(self) -> None:
         one = addresses(["10.0.0.1", "10.0.0.2"], config=PLACE)
@@ -59,7 +60,7 @@ class ResourceTableTests(SynchronousTestCase):
                     table.claim_new(one.data, 7.0)
                 else:
                     for datum in one.data:
-                        table.claim(datum, Holding(taken=7.0), Phase.TAKING)
+                        table.claim(datum, Holding(ClaimState(taken=7.0)), Phase.TAKING)
             with closing(open_journal(directory, Clock())) as stored:
                 states.append(
                     (table.holdings, table.claims(), journal.held(), stored.held(), stored.clean)
@@ -119,7 +120,7 @@ class ResourceTableTests(SynchronousTestCase):
             resource_table.claim("a", holding := Holding(), Phase.TAKING)
             resource_table.hold("a")
             resource_table.switch(system(), hooks)
-            assert_that(AGAIN if holding.again else STAYS, equal_to(expected))
+            assert_that(AGAIN if holding.claim.again else STAYS, equal_to(expected))
 
     def test_restart_applies_the_same_rules_as_a_reconfiguration(self) -> None:
         for other, expected in (({"kernel_lease": 3000}, False), ({"label": "mail"}, True)):

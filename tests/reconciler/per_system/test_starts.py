@@ -53,7 +53,7 @@ class StartTests(VerificationCase):
             self.hooks.succeed("a")
             self.fail_until_repair()
             self.succeed_all()
-        self.assertIsNotNone(self.reconciler.systems["ip"].holdings["a"].relapse)
+        self.assertIsNotNone(self.reconciler.systems["ip"].holdings["a"].verification.relapse)
 
     def test_hanging_early_verification_yields_to_the_periodic_round(self) -> None:
         self.wait(EVERY - 2)

@@ -15,6 +15,7 @@ from flip.config import Config
 from flip.config.values import Check
 from flip.process.programs.call import UNITS_PROGRAM, VERIFY_SERVICE
 from flip.process.programs.hooks import Hook
+from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.per_system.verification import CONCURRENCY
 from tests.configuration import config, system
 from tests.reconciler.verification_case import EVERY, VerificationCase
@@ -169,11 +170,11 @@ class ManyTests(VerificationCase):
         while any(name.startswith("check") for name in self.hooks.started) or self.hooks.running:
             self.hooks.started.clear()
             for name, datum in list(self.hooks.running):
-                if self.reconciler.systems[name].holdings[datum].running == "check":
+                if self.reconciler.systems[name].holdings[datum].hook.activity is Activity.CHECK:
                     self.hooks.fail(datum)
             self.clock.advance(0)
             if not any(
-                holding.running == "check"
+                holding.hook.activity is Activity.CHECK
                 for holding in self.reconciler.systems["ip"].holdings.values()
             ):
                 break

@@ -308,7 +308,7 @@ class EligibilityInvariantTests(ClusterTestCase):
     def release(self, machine: Machine) -> None:
         """Make a machine appear to be releasing TWO."""
         holding = machine.running_node.parts.reconciler.systems["ip"].holdings[TWO]
-        self.patch(holding, "phase", Phase.RELEASING)
+        self.patch(holding.claim, "phase", Phase.RELEASING)
 
     def prepare_failback(self, stop=Machine.kill, resume=Machine.start) -> Machine:
         """Interrupt a node under manual failback; return its peer, about to hand back TWO."""

@@ -20,6 +20,7 @@ from flip.cluster.membership.detector import rotation
 from flip.cluster.membership.health import WORST
 from flip.cluster.wire.claims import Phase
 from flip.process.programs.call import Hook, HookCall
+from flip.reconciler.local.hook_state import Activity, HookState
 from flip.reconciler.local.resource_table import Holding
 from flip.reconciler.per_system.decision import Step
 from flip.simulation.distributions import Uniform
@@ -62,7 +63,7 @@ class InvariantTests(ClusterTestCase):
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
         reconciler = world["flip"].running_node.parts.reconciler.systems["ip"]
         reconciler.owners[TWO] = "flip1"
-        reconciler.holdings[TWO].phase = Phase.RELEASING
+        reconciler.holdings[TWO].claim.phase = Phase.RELEASING
         with self.assertRaises(Violation) as caught:
             world["flip"].hook_started(self.call("down", TWO))
         assert_that(caught.exception, violation_of("LiveNextOwner", "to flip1"))
@@ -111,7 +112,8 @@ class InvariantTests(ClusterTestCase):
         """Make the node "flip" claim and serve the data point of flip1."""
         machine = self.world["flip"]
         parts = machine.running_node.parts
-        parts.reconciler.systems["ip"]._resource_table.claim(TWO, Holding(running="down"), phase)
+        holding = Holding(hook=HookState(Activity.DOWN))
+        parts.reconciler.systems["ip"]._resource_table.claim(TWO, holding, phase)
         parts.membership.own.amend(claims=parts.reconciler.claims())
         machine.serve(("ip", TWO))
         return machine
@@ -244,7 +246,7 @@ class InvariantTests(ClusterTestCase):
         parts = machine.running_node.parts
         parts.membership.quorum_tracker.ready = False
         machine.cease(("ip", TWO))
-        parts.reconciler.systems["ip"].holdings[TWO].phase = phase
+        parts.reconciler.systems["ip"].holdings[TWO].claim.phase = phase
         return machine
 
     def call(self, event: str, datum: str) -> HookCall:

@@ -8,6 +8,7 @@ from flip.hooks import units
 from flip.kernel.interface import AddAddress
 from flip.process.programs import services
 from flip.reconciler.local import resource_table
+from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.per_system import attempts, verification
 from flip.reconciler.per_system.vip_first import VipFirst
 from flip.simulation import hooks
@@ -74,7 +75,7 @@ class PlantedFaultTests(ServiceCase):
         needed = attempts._needed
 
         def restart(call, holding):
-            holding.repair = resource_table.ServiceRepair.RESTART
+            holding.service.repair = ServiceRepair.RESTART
             return needed(call, holding)
 
         self.patch(attempts, "_needed", restart)
