@@ -1,11 +1,15 @@
 """This version's commands address a node of an earlier release, as they do after pip."""
 
 import subprocess
+from contextlib import redirect_stdout
+from io import StringIO
+from signal import SIGTERM
 
 from hamcrest import assert_that, contains_string, equal_to, not_, starts_with
 
 from flip.cli.demo.scenario import ALL_ACTIVE, DATA, IDS, SYSTEM
 from flip.cli.demo.workspace import TRACEBACK
+from flip.control import stop_command
 from tests.end_to_end.release_case import ReleaseTestCase
 from tests.end_to_end.releases import ROOT
 from tests.launcher import BIN
@@ -58,3 +62,18 @@ class OlderDaemonTests(ReleaseTestCase):
             assert_that(done.returncode, equal_to(code), done.stdout)
             assert_that(done.stdout, contains_string("Upgrade all nodes to 0.4.0 first"))
             assert_that(done.stdout, not_(contains_string(TRACEBACK)))
+
+    def test_stop_command_lets_0_3_0_stop(self):
+        """flip-handover.service runs it before the node gets its signal."""
+        self.start_cluster("e2217122")
+        systemd = {
+            "show": ["ActiveState=active", "MainPID=7"],
+            "list-jobs": ["1 unit stop waiting"],
+        }
+        self.patch(stop_command, "_systemctl", lambda verb, *arguments: systemd[verb])
+        self.patch(stop_command, "control_socket", {7: self.nodes.root / "flip" / "control"}.get)
+        with redirect_stdout(StringIO()) as output:
+            stop_command.main("unit")
+        assert_that(output.getvalue(), starts_with("handover before the stop: failed: "))
+        self.nodes.nodes["flip"].send(SIGTERM)
+        assert_that(self.nodes.nodes["flip"].wait(10), equal_to(-SIGTERM))
