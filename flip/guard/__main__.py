@@ -13,21 +13,14 @@ import resource
 import socket
 import sys
 import time
-from collections.abc import Callable
 from contextlib import suppress
-from functools import cache
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from flip.process.spool import Spool
+from functools import partial
 
 # The directory that contains the package `flip`.
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
 
 NICENESS = -10  # deadlines matter more than throughput
-FLUSH_TIMEOUT = 1.0  # seconds to wait for standard error to be flushed at exit
 _STDIN = 0
-_STDERR = 2
 
 
 def main() -> None:
@@ -35,6 +28,8 @@ def main() -> None:
     niceness = os.getpriority(os.PRIO_PROCESS, 0)
     _raise_priority()  # first, because imports can otherwise take seconds on a busy host
     sys.path.insert(0, ROOT)  # -IS omits site-packages, so import flip from this location
+    # Nothing of flip is imported later, because pip may have replaced its files by then.
+    from flip.guard import own_log
     from flip.guard.loop import Loop
     from flip.process import realtime
     from flip.process.programs.protection import expose
@@ -60,9 +55,9 @@ def main() -> None:
         connection=socket.socket(fileno=os.dup(_STDIN)),
         lock=lock_path,
         environ=os.environb,
-        log_line=lambda text: _log_line(node, text),
+        log_line=partial(own_log.log_line, node),
         prepare=prepare,
-        log_critical=_critical_logger(node),
+        log_critical=partial(own_log.log_critical, node),
     )
     # Leave only the loop's descriptor, so that closing it really ends the connection.
     with open(os.devnull, "rb") as devnull:
@@ -71,9 +66,7 @@ def main() -> None:
         loop.note(f"runs without real-time priority: {realtime_problem}")
     sys.dont_write_bytecode = True  # a late import must not wait for a frozen disk
     loop.run()
-    has_logged = _log_spool.cache_info().currsize > 0
-    if has_logged:
-        _log_spool().finish(FLUSH_TIMEOUT)
+    own_log.flush()
 
 
 def _raise_priority() -> None:
@@ -89,60 +82,6 @@ def _restore_limits(niceness: int, limits: tuple[int, int]) -> None:
     resource.setrlimit(resource.RLIMIT_NOFILE, limits)
     with suppress(OSError):  # fails only for a negative niceness; SCHED_RESET_ON_FORK has set 0
         os.setpriority(os.PRIO_PROCESS, 0, niceness)
-
-
-def _critical_logger(node: str) -> Callable[[str], bool]:
-    """Return a function that sends a critical line to journald, if that takes it without a wait."""
-    from flip.base.escaping import escape_text
-    from flip.process.systemd import is_journal
-
-    def log_critical(text: str) -> bool:
-        if not is_journal(_STDERR, os.environ):
-            return False
-        line = f"<2>[flip-guard {node}] {escape_text(text)}\n"
-        try:
-            with socket.fromfd(_STDERR, socket.AF_UNIX, socket.SOCK_STREAM) as journal:
-                journal.send(line.encode("utf-8", "backslashreplace"), socket.MSG_DONTWAIT)
-        except OSError:
-            return False
-        return True
-
-    return log_critical
-
-
-def _log_line(node: str, text: str) -> None:
-    """Write to standard error from a thread, because its reader or disk may block."""
-    from flip.base.escaping import escape_text
-    from flip.process.systemd import is_journal
-
-    # journald adds its own timestamp, and reads the severity "warning" from this prefix.
-    prefix = "<4>" if is_journal(_STDERR, os.environ) else time.strftime("%Y-%m-%dT%H:%M:%S%z ")
-    for line in escape_text(text).splitlines():
-        _log_spool().put(f"{prefix}[flip-guard {node}] {line}\n")
-
-
-@cache
-def _log_spool() -> Spool[str]:
-    """Start the thread that writes the log, on first use.
-
-    A thread that hangs on a disk keeps a killed process from exiting, and so from freeing its lock
-    for a replacement. While the daemon runs, the guard logs through it instead.
-    """
-    from threading import Event
-
-    from flip.base.plurals import quantity
-    from flip.process.sinks import SharedStream
-    from flip.process.spool import Spool
-
-    stream = SharedStream(_STDERR, leaving=Event())  # never set, so writes are always retried
-    spool = Spool(
-        deliver=lambda lines: stream.write("".join(lines).encode("utf-8", "backslashreplace")),
-        gap=lambda count, seconds: (
-            f"[flip-guard] {quantity(count, 'log line was', 'log lines were')} dropped\n"
-        ),
-    )
-    spool.start()
-    return spool
 
 
 if __name__ == "__main__":

@@ -2,69 +2,37 @@
 
 import os
 import signal
-import subprocess
-import sys
-from pathlib import Path
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, not_
+from hamcrest import assert_that, empty, has_entries, starts_with
 
 import flip
+from flip.base.version import NEXT
 from flip.cli.demo.scenario import IDS
-from flip.cli.demo.workspace import TRACEBACK
 from tests.end_to_end.exclusive import ExclusiveCluster, overlaps
+from tests.end_to_end.installation import Installation, drain_fail_over_and_stop
 from tests.end_to_end.release_case import ReleaseTestCase
-from tests.end_to_end.releases import LAST_RELEASE, ROOT, VERSIONS, install, installed_release
-
-LATE_IMPORTS = Path(__file__).with_name("late_imports.py")
+from tests.end_to_end.releases import ROOT
 
 
-class LateImportTests(ReleaseTestCase):
-    def test_every_late_import_of_the_daemon_succeeds(self):
-        installed = install(installed_release(LAST_RELEASE), Path(self.mktemp()).absolute())
-        with subprocess.Popen(
-            [sys.executable, "-P", LATE_IMPORTS],
-            env={"PYTHONPATH": str(installed)},
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-        ) as daemon:
-            assert_that(daemon.stdout.readline(), equal_to("loaded\n"))
-            install(ROOT, installed)
-            output, _ = daemon.communicate("\n")
-        assert_that(daemon.returncode, equal_to(0), output)
-        assert_that(output, contains_string("import HostAddresses"))
-
-
-class ExclusiveTests(ReleaseTestCase):
+class ReplacedCase(ReleaseTestCase):
     """Each node holds one data point of an exclusive system, and has a lease watchdog."""
-
-    release = LAST_RELEASE
 
     def setUp(self):
         cluster = ExclusiveCluster()
         self.addCleanup(cluster.close)
+        self.addCleanup(self._look_for_tracebacks, cluster)
+        self.addCleanup(lambda: assert_that(overlaps(cluster.spans()), empty()))
         self.prepare(cluster)
-        installed = install(self.old, cluster.root / "installed")
-        cluster.start(path=self.path, environ={"PYTHONPATH": str(installed)})
+        self.installation = Installation(self.old, cluster.root / "installed")
+        cluster.start(path=self.path, environ=self.installation.environ)
         cluster.await_default_placement()
-        install(ROOT, installed)
+        self.installation.replace(ROOT)
 
-    def assert_unharmed(self):
-        assert_that(overlaps(self.nodes.spans()), empty())
-        for id in IDS:
-            assert_that(self.nodes.logged(id), not_(contains_string(TRACEBACK)))
 
-    def test_commands_that_load_modules_work(self):
-        cluster = self.nodes
-        self.flip("flip", "move", "a", "flip2")
-        cluster.await_settled({"flip2": {"a", "c"}})
-        self.flip("flip1", "disable", "ip", "--yes")
-        assert_that(set().union(*cluster.holders().values()), empty())
-        self.flip("flip1", "enable", "ip", "--yes")
-        cluster.await_settled({"flip2": {"a", "c"}})
-        assert_that(cluster.status("flip"), has_entries(version=VERSIONS[LAST_RELEASE]))
-        self.assert_unharmed()
+class ExclusiveTests(ReplacedCase):
+    def test_nodes_drain_fail_over_and_stop(self):
+        drain_fail_over_and_stop(self.nodes)
+        assert_that(self.installation.late_imports(), empty())
 
     def test_old_watchdog_releases_and_a_new_one_serves_an_old_daemon(self):
         cluster = self.nodes
@@ -78,4 +46,12 @@ class ExclusiveTests(ReleaseTestCase):
             self.start(id, old=False)
             cluster.await_default_placement()
             assert_that(cluster.status(id), has_entries(version=flip.__version__))
-        self.assert_unharmed()
+
+
+class RestartTests(ReplacedCase):
+    def test_nodes_restart_into_this_version(self):
+        for id in IDS:
+            self.flip(id, "restart")
+            self.nodes.await_default_placement()
+            version = self.nodes.status(id)["version"]
+            assert_that(version, starts_with(NEXT))  # the copy names no commit

@@ -1,0 +1,32 @@
+"""A failover, a drain and a stop import nothing, so pip can replace the files of a running node."""
+
+from hamcrest import assert_that, empty, has_item
+
+from tests.end_to_end.case import DaemonTestCase
+from tests.end_to_end.exclusive import ExclusiveCluster, overlaps
+from tests.end_to_end.installation import Installation, drain_fail_over_and_stop
+from tests.end_to_end.releases import ROOT
+
+
+class LateImportTests(DaemonTestCase):
+    """Each node holds one data point of an exclusive system, and has a lease watchdog."""
+
+    def setUp(self):
+        self.nodes = cluster = ExclusiveCluster()
+        self.addCleanup(cluster.close)
+        self.addCleanup(self._look_for_tracebacks, cluster)
+        self.installation = Installation(ROOT, cluster.root / "installed")
+        cluster.start(environ=self.installation.environ)
+        cluster.await_default_placement()
+
+    def test_nodes_drain_fail_over_and_stop_without_their_files(self):
+        self.installation.remove()
+        drain_fail_over_and_stop(self.nodes)
+        assert_that(self.installation.late_imports(), empty())
+        assert_that(overlaps(self.nodes.spans()), empty())
+
+    def test_late_import_of_a_command_is_noticed(self):
+        self.installation.replace(ROOT)
+        self.nodes.flip("move", "a", "flip2", "--socket", str(self.nodes.workspace.control("flip")))
+        moves = "flip.node.reconfiguration.move_command"
+        assert_that(self.installation.late_imports(), has_item(moves))
