@@ -1,7 +1,7 @@
 """``python -m flip.startup_check FILE ID``: verifies that the installed version could start a node.
 
 It builds the daemon as twistd does, rehearses its start, and prints its version. Running daemons of
-earlier versions call it before they restart, so its arguments, output and exit status must not
+other versions call it before they restart, so its arguments, output and exit status must not
 change.
 """
 
@@ -42,8 +42,11 @@ def check(file: str, id: str, running: Predecessor | None) -> None:
     if node.config.id != id:
         raise CannotRestart(f"It would start as {node.config.id}, and abandon what {id} holds.")
 
-    from flip.node.reconfiguration.rehearsal import rehearse  # after the reactor has been installed
+    # After the reactor has been installed.
+    from flip.node.reconfiguration.rehearsal import rehearse
+    from flip.node.reconfiguration.running_version import refuse_old_daemon
 
+    refuse_old_daemon(node.config, running)
     rehearse(node.config, node.reactor, running)
     rehearse_release(node.reactor, id)
 
@@ -60,7 +63,7 @@ def _find_plugin(running: Predecessor) -> None:
 if __name__ == "__main__":
     file, id = sys.argv[1:]
     try:
-        check(file, id, Predecessor.of(os.getppid(), os.environ))
+        check(file, id, Predecessor.of(os.environ))
     except FlipError as error:
         reason = error.details if isinstance(error, CannotRestart) else error
         print(reason, file=sys.__stderr__, flush=True)

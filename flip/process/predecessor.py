@@ -2,8 +2,8 @@
 
 Before ``flip restart``, the daemon runs `flip.startup_check` of the installed version as a child
 process. That check must not mistake the daemon's own sockets and files for obstacles. The daemon
-describes itself in the environment variable `DESCRIPTION`. A daemon of an older version does not,
-so the facts are then read from /proc; see proc(5).
+describes itself in the environment variable `DESCRIPTION`. Its open files and sockets are read from
+/proc; see proc(5).
 """
 
 from __future__ import annotations
@@ -30,36 +30,27 @@ _Ip = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 
 class Predecessor(msgspec.Struct, frozen=True):
-    """A daemon that is about to execute the installed version. Fields are only ever added.
+    """A daemon that is about to execute the installed version.
+
+    A different version of flip reads this, so a new field needs a default.
 
     :ivar argv: its command line.
-    :ivar moves_state: whether it moves its state if `state_dir` was edited.
-    :ivar serves: the systems in which it serves something; None if it does not tell.
+    :ivar serves: the systems in which it serves something.
+    :ivar version: its version of flip; None up to 0.4.0, which tells that only in its status.
     """
 
     pid: int
     state_dir: str
     argv: tuple[str, ...]
-    moves_state: bool = True
-    serves: tuple[str, ...] | None = None
+    serves: tuple[str, ...] = ()
+    version: str | None = None
 
     @classmethod
-    def of(cls, parent: int, environ: Mapping[str, str]) -> Predecessor | None:
-        """Return the daemon that has started this process, or None if it was no daemon.
-
-        A daemon of an older version is recognized by its open state database.
-
-        :param parent: the ID of the parent process.
-        """
-        if DESCRIPTION in environ:
-            return msgspec.json.decode(environ[DESCRIPTION], type=cls)
-        with suppress(OSError):
-            for opened in map(Path, _open_files(parent)):
-                if opened.name == "journal.sqlite":
-                    argv = os.fsdecode(Path(f"/proc/{parent}/cmdline").read_bytes()).split("\0")
-                    # Each argument ends with NUL, so the last item is empty.
-                    return cls(parent, str(opened.parent), tuple(argv[:-1]), moves_state=False)
-        return None
+    def of(cls, environ: Mapping[str, str]) -> Predecessor | None:
+        """Return the daemon that has described itself to this process, if any."""
+        if DESCRIPTION not in environ:
+            return None
+        return msgspec.json.decode(environ[DESCRIPTION], type=cls)
 
     def option(self, *names: str) -> str | None:
         """Return the value of an option on the daemon's command line."""

@@ -15,6 +15,7 @@ from pathlib import Path
 from flip.base.advice import command
 from flip.base.container import OWN_FILES, Remedy, in_container
 
+UNKNOWN_PID = 0  # from `listener`, on a system that does not tell who listens
 _UCRED = struct.Struct("3i")  # struct ucred; see unix(7)
 
 
@@ -132,7 +133,7 @@ def is_listening(control: Path) -> bool:
 def listener(path: Path) -> int | None:
     """Return the ID of the process that listens on a socket.
 
-    :returns: None if no connection is possible; 0 if the system does not tell the ID.
+    :returns: None if no connection is possible; `UNKNOWN_PID` if the system does not tell the ID.
     """
     with socket.socket(socket.AF_UNIX) as probe:
         probe.settimeout(5)
@@ -141,7 +142,7 @@ def listener(path: Path) -> int | None:
         except OSError:
             return None
         if sys.platform != "linux":
-            return 0
+            return UNKNOWN_PID
         credentials = probe.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _UCRED.size)
         pid, _uid, _gid = _UCRED.unpack(credentials)
         return int(pid)

@@ -109,7 +109,7 @@ def _early_fallback(environment: Mapping[str, str]) -> dict[str, str]:
     """
     directory = Path(__file__).with_name("early_fallback").resolve()
     ignored = sys.flags.ignore_environment or sys.flags.no_site or os.pathsep in str(directory)
-    if ignored or not os.access(directory / "sitecustomize.py", os.R_OK):  # gone after a downgrade
+    if ignored:
         return {}
     entries = str(directory), environment.get("PYTHONPATH")
     return {"PYTHONPATH": os.pathsep.join(filter(None, entries))}

@@ -38,7 +38,7 @@ class RestartTicket(msgspec.Struct, frozen=True):
     :ivar muted: the muted VIPs of the address provider; this applies even after the deadline.
     :ivar muted_hooked: those of `ip_up`.
     :ivar memories: the state of the node's parts; see `flip.process.memories`. New state belongs
-        here. The fields above are what versions without memories read and write.
+        here.
     :ivar overflow: an inherited file descriptor with the memories, if they are too large.
     :ivar state_dir: where the previous run has left its state; `id` is its node ID.
     """

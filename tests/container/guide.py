@@ -32,7 +32,7 @@ ROUNDS = 3
 NETWORK_CAPABILITIES = (12, 13)  # CAP_NET_ADMIN and CAP_NET_RAW
 HEALTH = "docker exec flip flip health"
 LOG_LIMIT = 10  # megabytes
-NEWER_VERSION = "99.0"
+NEWER_VERSION = "99.0.0"
 
 
 def commands(words):

@@ -1,18 +1,15 @@
-"""Role checks in a cluster with older nodes. The checks of f0a11edb have only two results."""
+"""Role checks in a cluster with nodes of the last release."""
 
-import json
 import math
 import time
-from functools import partial
 from signal import SIGTERM
 
-from hamcrest import assert_that, empty, equal_to, has_item, less_than, string_contains_in_order
+from hamcrest import assert_that, empty, equal_to, has_item, less_than
 
 from flip.cli.demo.scenario import IDS, SYSTEM
 from flip.guard.fence import SERVING
-from tests import phrases
 from tests.end_to_end.exclusive import DATA, ExclusiveCluster, overlaps
-from tests.end_to_end.release_case import FORCE, ReleaseTestCase
+from tests.end_to_end.release_case import ReleaseTestCase
 from tests.required import require
 from tests.watchdog.stand_in import StandIn
 
@@ -27,14 +24,12 @@ read -r answer < {directory}/answer-$FLIP_NODE
 case $answer in
     primary) exit 0 ;;
     standby) exit 1 ;;
-    silent) kill -KILL $$ ;;  # not a timeout, which a busy machine would cause on older nodes too
+    silent) kill -KILL $$ ;;  # no answer, without the wait for a timeout
 esac"""
 
 
 class RoleTestCase(ReleaseTestCase):
     """Three nodes with a role check whose answers the test sets; at first, all are standbys."""
-
-    release = "f0a11edb"
 
     def configure(self, **system):
         cluster = ExclusiveCluster(ping_timeout=TIMEOUT)
@@ -116,33 +111,6 @@ class MixedClusterTests(RoleTestCase):
         self.await_owners(C)
         self.assert_acquired_by(B, A, C)
 
-    def test_standby_setting_is_refused_while_an_older_member_runs_or_is_stopped(self):
-        cluster = self.nodes
-        for id in IDS:
-            self.start(id, old=id == C)
-        self.await_settled()
-        cluster.system["check"]["standby"] = 1
-        changed = cluster.write("changed.json")
-        apply = partial(
-            cluster.flip, "apply", str(changed), "-c", str(self.path), "--id", A, *FORCE
-        )
-
-        def assert_refused():
-            refused = apply()
-            assert_that(refused.returncode, equal_to(1))
-            assert_that(refused.stderr, string_contains_in_order("standby", C, phrases.UNSUPPORTED))
-            assert_that(cluster.status(A)["config"]["revision"], equal_to(0))
-
-        assert_refused()
-        self.stop(C)
-        assert_refused()
-        self.start(C, old=False)
-        self.await_settled()
-        assert_that(apply().returncode, equal_to(0))
-        self.await_settled()
-        committed = json.loads(self.flip(C, "config"))
-        assert_that(committed["cluster"]["system"][SYSTEM]["check"], has_item("standby"))
-
 
 class RollingUpgradeTests(RoleTestCase):
     """A owns a fenced data point, and B is barred. All three nodes are lease voters."""
@@ -223,15 +191,3 @@ class OlderOwnerTests(RollingUpgradeTests):
     """A voter is upgraded first, so an older owner also renews with a newer voter."""
 
     order = (C, A)
-
-
-class FifthReleaseTests(OlderOwnerTests):
-    release = "61165770"
-
-
-class SixthReleaseTests(OlderOwnerTests):
-    release = "2358fcfe"
-
-
-class LastReleaseTests(OlderOwnerTests):
-    release = "e2217122"

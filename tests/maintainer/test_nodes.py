@@ -6,7 +6,7 @@ from hamcrest import assert_that, contains_exactly, contains_string, empty, equa
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli.maintenance import restart
-from tools.maintainer.nodes import FLIP, HOME, PATIENCE, UNSUPPORTED, Daemon, main
+from tools.maintainer.nodes import FLIP, HOME, PATIENCE, Daemon, main
 
 UNIT = "flip.service"
 OLD, NEW = (Path(HOME, "runtimes", name, "bin/python3.11") for name in ("old", "new"))
@@ -36,7 +36,6 @@ class FakeHost:
         self.forbidden, self.failed = set(), set()
         self.time = 0
         self.said, self.calls = [], []
-        self.handovers = []
         self.current = NEW
 
     def _state(self):
@@ -71,9 +70,6 @@ class FakeHost:
 
     def enabled(self):
         return [UNIT]
-
-    def start_handover(self, unit):
-        self.handovers.append(unit)
 
     def has_failed(self, unit):
         return unit in self.failed
@@ -117,19 +113,6 @@ class UpgradeTests(SynchronousTestCase):
         assert_that(main(self.host, "upgraded"), equal_to(0))
         assert_that((self.host.calls, self.host.said), equal_to(([RESTART], [])))
 
-    def test_handover_unit_is_started_for_each_running_node_of_the_package(self):
-        self.host.units = {"flip@a.service": "active", "flip@b.service": "active"}
-        main(self.host, "upgraded")
-        assert_that(self.host.handovers, equal_to([*self.host.units]))
-
-    def test_handover_unit_is_not_started_against_the_policy_or_for_pip(self):
-        self.host.forbidden.add("start")
-        main(self.host, "upgraded")
-        self.host.forbidden.clear()
-        self.host.present = daemon(home="/opt/flip"), status("first")
-        main(self.host, "upgraded")
-        assert_that(self.host.handovers, empty())
-
     def test_daemon_that_is_current_is_left_alone(self):
         for found in (daemon(python=NEW), None):
             self.host.present = found, status("first")
@@ -139,12 +122,6 @@ class UpgradeTests(SynchronousTestCase):
         self.host.present = daemon(home="/opt/flip"), status("first")
         self.assert_outcome(0, "does NOT use this package")
         assert_that(self.host.calls, empty())
-
-    def test_daemon_without_the_command_is_restarted_by_systemd(self):
-        self.host.exits[FLIP] = restart.UNSUPPORTED
-        self.assert_outcome(0, "with a handover")
-        assert_that(self.host.calls, equal_to([RESTART, ("systemctl", "restart", UNIT)]))
-        assert_that(UNSUPPORTED, equal_to(restart.UNSUPPORTED))
 
     def test_policy_prevents_the_restart(self):
         self.host.forbidden.add("restart")

@@ -3,7 +3,6 @@
 import errno
 import os
 import re
-import subprocess
 import sysconfig
 from pathlib import Path
 
@@ -126,70 +125,13 @@ class RuntimeTests(SynchronousTestCase):
         self.runtimes.prune()
         assert_that(self.existing(), equal_to(both))
 
-    def test_daemon_of_a_virtual_environment_has_its_modules_until_it_exits(self):
-        module = f"python3.11/site-packages/{MODULE}"
-        install(self.home / "runtimes/former/lib" / module, "old")
-        restored, packaged = self.home / "lib" / module, self.home / HOOKS / "ip_up"
-        packaged.parent.mkdir(parents=True)
-        packaged.symlink_to(self.home / "library/flip/hooks/ip_up")
-        self.start(2, "python3", f"0-1 r-xp {self.home}/lib/_core.so (deleted)")
-        self.upgrade("new")
-        self.runtimes.prune()
-        assert_that(restored.read_text(), equal_to("old"))
-        self.start(2, "python3")
-        self.runtimes.prune()
-        assert_that((restored.exists(), packaged.is_symlink()), equal_to((False, True)))
-
-    def test_hooks_keep_the_path_of_a_virtual_environment_through_later_upgrades(self):
-        hooks = "python3.13/site-packages/flip/hooks"
-        install(self.home / "runtimes/former/lib" / hooks / "ip_up")
-        self.upgrade()
-        self.runtimes.prune()
-        location = (self.upgrade() / SITE / HOOKS_LINK).readlink()
-        assert_that(location, equal_to(self.home / "lib" / hooks))
-
-
-class VirtualEnvironmentTests(SynchronousTestCase):
-    """preinst, in a temporary root directory with one of the first packages."""
-
-    def setUp(self):
-        self.root = Path(self.mktemp()).resolve()
-        self.home = self.root / "usr/lib/flip-ha"
-        self.module = self.home / "lib/python3.11/site-packages" / MODULE
-        install(self.module, "old")
-        for name in ("bin/python3.11", "lib/python3.11/os.py", "lib/flip-ha/pyvenv.cfg"):
-            install(self.root / "usr" / name)
-        (self.root / "usr/bin/python3").symlink_to("python3.11")
-        (self.home / "bin").mkdir()
-        (self.home / "bin/python3").symlink_to("../../../bin/python3")
-
-    def preinst(self):
-        command = ["sh", ROOT / "debian/flip-ha.preinst", "upgrade"]
-        environ = os.environ | {"DPKG_ROOT": str(self.root)}
-        subprocess.run(command, env=environ, umask=0o077, check=True)
-
-    def unpack(self):
-        self.module.unlink()
-        (self.home / "bin/python3").unlink()
-        (self.home / "bin/python3").symlink_to("../runtimes/python3")
-
-    def assert_old_version_can_start(self):
-        runtime = (self.home / "bin/python3").resolve(strict=True).parents[1]
-        assert_that((runtime / "lib/python3.11/os.py").exists())
-        assert_that(runtime.stat().st_mode & 0o777, equal_to(0o755))
-        for library in (runtime / SITE, self.home / "runtimes/library"):
-            assert_that((library / MODULE).read_text(), equal_to("old"))
-
-    def test_old_version_is_the_current_runtime_after_unpacking(self):
-        self.preinst()
-        self.unpack()
-        self.assert_old_version_can_start()
-
-    def test_repeating_an_interrupted_unpacking_keeps_that_runtime(self):
-        self.preinst()
-        self.unpack()
-        self.preinst()
-        self.assert_old_version_can_start()
+    def test_hooks_keep_the_path_that_nodes_have_recorded(self):
+        link = self.upgrade() / SITE / HOOKS_LINK
+        assert_that(link.readlink(), equal_to(self.home / HOOKS))
+        recorded = self.home / "lib/python3.13/site-packages/flip/hooks"
+        link.unlink()
+        link.symlink_to(recorded)
+        assert_that((self.upgrade() / SITE / HOOKS_LINK).readlink(), equal_to(recorded))
 
 
 class DeclarationTests(SynchronousTestCase):

@@ -75,12 +75,6 @@ class HealthTests(SynchronousTestCase):
         assert_that(FILTERS["flip_restart_obstacles"](down, False, ()), empty())
         assert_that(obstacles(down, status()), has_length(1))
 
-    def test_upgrade_that_only_reveals_a_dead_service_does_not_stop_the_play(self):
-        for standing, count in (("unfit", 0), ("fit", 1)):
-            owner = {"systems": {"": {"held": ["192.0.2.10"], "standing": standing}}}
-            before = status() | {"members": {"web1": owner}}
-            assert_that(obstacles(status("service-down"), before), has_length(count))
-
     def test_no_other_critical_alarm_is_tolerated(self):
         tolerated = PLUGIN["CIRCUMSTANCES"] | (PLUGIN["REGRESSIONS"] - {"service-down"})
         assert_that({AlarmCode(code).severity for code in tolerated}, equal_to({Severity.WARNING}))

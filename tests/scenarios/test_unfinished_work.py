@@ -13,7 +13,6 @@ from hamcrest import (
 
 from flip.base.alarms import AlarmCode
 from flip.base.durations import PLANNED_WORK
-from flip.monitoring.movement.handovers import Handovers, HandoversMemory
 from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from tests.node.reconfiguration.case import with_servers, with_system
@@ -205,14 +204,7 @@ class ExplanationTests(UnfinishedCase):
         marks = [event.about.routine for event in events if event.kind == "standing"]
         assert_that(marks, equal_to([True, True, False]))
 
-    def test_handover_for_an_upgrade_from_a_version_without_gaps_is_no_outage(self):
-        remember = Handovers.memory
-
-        def remember_like_0_2_0(handovers):
-            memory = remember(handovers)
-            return HandoversMemory(memory.releases, memory.turned)
-
-        self.patch(Handovers, "memory", remember_like_0_2_0)
+    def test_handover_for_an_upgrade_is_no_outage(self):
         self.settle("fenced")
         self.inject("slow-start n0,n1/db.service:20s")
         self.inject("upgrade n0", then=8)

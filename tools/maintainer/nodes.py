@@ -21,7 +21,6 @@ FLIP = f"{HOME}/bin/flip"  # PATH may lead to an installation with pip
 UNITS = ("flip.service", "flip@*.service")
 POLICY = "/usr/sbin/policy-rc.d"
 FORBIDDEN = 101  # exit status of `POLICY`
-UNSUPPORTED = 5  # exit status of `flip restart` if the running daemon is too old for it
 PATIENCE = 90.0  # seconds for a start, as in the units
 POLL = 1.0  # seconds
 
@@ -74,9 +73,6 @@ class Host:
 
     def revert(self, python: Path) -> bool:
         """Make the runtime of a daemon's executable the current one; return False if it is gone."""
-        runtimes = Path(HOME, "runtimes").resolve()
-        if not python.is_relative_to(runtimes):  # a virtual environment, which preinst has saved
-            python = runtimes / "former/bin" / python.name.removesuffix(" (deleted)")
         script = f"{HOME}/maintainer/runtime.py"
         return self.call(sys.executable, "-IB", script, "select", str(python)) == 0
 
@@ -94,10 +90,6 @@ class Host:
         """Return the units that start at boot. systemctl cannot list those of a template."""
         wanted = (Path("/etc/systemd/system").glob(f"*.wants/{pattern}") for pattern in UNITS)
         return list(dict.fromkeys(link.name for links in wanted for link in sorted(links)))
-
-    def start_handover(self, unit: str) -> None:
-        """Start the handover unit of a node's unit. That fails if an operator has masked it."""
-        _output("systemctl", "start", "--no-block", unit.replace("flip", "flip-handover", 1))
 
     def has_failed(self, unit: str) -> bool:
         """Return whether a unit has ended with an error."""
@@ -144,8 +136,6 @@ def upgrade(host: Host, *, python_only: bool = False) -> bool:
             host.say(_does_not_start(unit))
             return False
         daemon = host.daemon(unit)
-        if daemon is not None and daemon.is_packaged and not host.forbids(unit, "start"):
-            host.start_handover(unit)  # the node may have started without one
         if daemon is None or daemon.python == host.python():
             continue
         if not daemon.is_packaged:
@@ -174,11 +164,7 @@ def _restart(host: Host, unit: str, old: Daemon) -> bool:
         return daemon is not None and daemon.python == host.python()
 
     before = host.status(options)
-    result = host.call(FLIP, "restart", *options)
-    if result == UNSUPPORTED:
-        host.say(f"restarting {unit} with a handover instead.")
-        result = host.call("systemctl", "restart", unit)
-    if result == 0:
+    if host.call(FLIP, "restart", *options) == 0:
         return True
     after = host.status(options)
     refused = all(after.get(field) == before.get(field) for field in ("boot", "status"))

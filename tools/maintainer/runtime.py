@@ -13,14 +13,13 @@ import shutil
 import subprocess
 import sys
 import sysconfig
-from collections.abc import Callable, Iterator
-from contextlib import suppress
+from collections.abc import Callable
 from pathlib import Path
 from tempfile import mkdtemp
 
 SITE = "lib/python3/dist-packages"  # where Debian's Python finds libraries, below its prefix
-# Where the first packages had the bundled hooks. Nodes record that path, and would release and
-# reacquire their resources if it changed.
+# The path of the bundled hooks. Nodes record it, and would release and reacquire their resources if
+# it changed.
 HOOKS = "lib/python3.11/site-packages/flip/hooks"
 HOOKS_LINK = "flip/hooks/location"  # tells `flip.process.programs.hooks` that path
 # Loads every extension module, and writes Twisted's plugin cache, which the service cannot write.
@@ -53,7 +52,6 @@ class Runtimes:
         """
         self._directory.mkdir(exist_ok=True)
         hooks = self._hooks()
-        self._restore_former_library()
         runtime = Path(mkdtemp(prefix="", dir=self._directory))
         try:
             runtime.chmod(0o755)
@@ -83,8 +81,6 @@ class Runtimes:
         for runtime in self._directory.iterdir():
             if not runtime.is_symlink() and f"{runtime}/" not in used:
                 shutil.rmtree(runtime)
-        if f"{self._home}/lib/" not in used:
-            _keep_only_links(self._home / "lib")
 
     def _point(self, name: str, target: Path) -> None:
         new = self._directory / f"{name}.new"
@@ -94,21 +90,8 @@ class Runtimes:
 
     def _hooks(self) -> Path:
         """Return the path under which the nodes of this host know the bundled hooks."""
-        for _, original in self._former_libraries():
-            return original / "flip/hooks"
         link = self._directory / "library" / HOOKS_LINK
         return link.readlink() if link.is_symlink() else self._home / HOOKS
-
-    def _restore_former_library(self) -> None:
-        """Return the files that preinst has saved to the daemons of a package without runtimes."""
-        for saved, original in self._former_libraries():
-            link_tree(saved, original)
-
-    def _former_libraries(self) -> Iterator[tuple[Path, Path]]:
-        """Yield the library of a virtual environment that preinst has saved, and where it was."""
-        former = self._directory / "former"
-        for saved in former.glob("lib/*/site-packages"):
-            yield saved, self._home / saved.relative_to(former)
 
     def _paths_in_use(self) -> str | None:
         """Return a text with the paths that processes use; None if that cannot be determined."""
@@ -162,18 +145,6 @@ def _link(source: str | Path, target: str | Path) -> None:
         os.link(source, target, follow_symlinks=False)
     except OSError:  # for example, a different file system
         shutil.copy2(source, target, follow_symlinks=False)
-
-
-def _keep_only_links(tree: Path) -> None:
-    """Delete the restored files. The package itself has only symbolic links in this tree."""
-    for path in sorted(tree.rglob("*"), reverse=True):
-        if path.is_symlink():
-            continue
-        if path.is_file():
-            path.unlink()
-        else:
-            with suppress(OSError):  # it is not empty
-                path.rmdir()
 
 
 def main(command: str, *arguments: str) -> None:

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 from flip.base.alarms import AlarmCode
-from flip.base.container import Remedy
 from flip.base.escaping import escape_line
+from flip.base.support import OLDEST_SUPPORTED
 from flip.cli.arguments import add_node, control_socket
 from flip.cli.help_text import add_command
 from flip.cli.progress import REMINDER
@@ -26,9 +26,7 @@ from flip.errors import ControlUnavailable, RequestRefused
 from flip.process.lineage import Lineage
 from flip.process.preflight import listener
 
-# Exit statuses.
-FAILED = 1
-UNSUPPORTED = 5
+FAILED = 1  # exit status
 
 # Time limits: for the node's response to the request, and then for its return.
 PREPARING = 7 * 86400.0  # seconds; in effect unlimited, because the node waits for its `down` hooks
@@ -51,7 +49,7 @@ class _WaitPrinter:
 
     def silence(self) -> None:
         """Print that the node does not say what it waits for."""
-        self._print("the node, which reports no progress: it runs an older version, or is stalled")
+        self._print("the node, which reports no progress and may be stalled")
 
     def waiting_for(self, awaited: str) -> None:
         """Print the wait at most `BRIEF` seconds after a change, and repeat it as a reminder."""
@@ -74,12 +72,12 @@ def add(subparsers: Any) -> None:
         help="restart or upgrade a node without a failover",
         description="Replace the running daemon with the installed version, after checking that"
         " it can start, and that no service would be lost. The node keeps its resources; they"
-        " fail over if it is not back within 10 s. Resources of exclusive systems are handed over,"
-        " and so is everything while a peer runs a version without this command. The restart"
-        " waits until connection draining has ended on this node.",
+        " fail over if it is not back within 10 s. Resources of exclusive systems are handed over."
+        " The restart waits until connection draining has ended on this node. It is refused if the"
+        f" node runs a version before {OLDEST_SUPPORTED}.",
         notes=[
             "Exit status: 0 the new process is running; 1 the restart was refused, or the node did"
-            f" not come back; {UNSUPPORTED} the running version does not support this command."
+            " not come back."
         ],
         examples=["flip restart"],
     )
@@ -107,24 +105,15 @@ def run(args: argparse.Namespace) -> int:
             file=sys.stderr,
         )
         raise
-    except RequestRefused as error:
-        if not _is_unknown_command(error):
-            raise
-        print(
-            "The running version does not support 'flip restart'. Restart its service instead, for"
-            f" example with {Remedy.RESTART}.",
-            file=sys.stderr,
-        )
-        return UNSUPPORTED
     if answer["handover"] is not None:
         print(f"Handing over the resources, because {answer['handover']}.", flush=True)
         # Watch no process: nothing is left to adopt, so the node may exit, and be started again by
         # a supervisor.
         lineage = Lineage(None)
     # The node may have lost its quorum since it reported its status.
-    was_ready = was_ready and answer.get("in_touch", True)
+    was_ready = was_ready and answer["in_touch"]
     # The new process may listen on a different socket.
-    sockets = list(dict.fromkeys((socket, Path(answer.get("control", socket)))))
+    sockets = list(dict.fromkeys((socket, Path(answer["control"]))))
     try:
         status = _await_next_run(sockets, answer["boot"], lineage, printer, ready=was_ready)
     except ProcessLookupError:
@@ -132,13 +121,6 @@ def run(args: argparse.Namespace) -> int:
     if status is None:
         return _fail(f"did not come back within {RETURNING:.0f} s, so its resources fail over")
     return _report_new_run(status, answer, was_ready=was_ready)
-
-
-def _is_unknown_command(refusal: RequestRefused) -> bool:
-    """Return whether the node has refused because its version has no `restart` command."""
-    # Every version quotes an unknown command. Further lines are the output of a failed check.
-    first_line = refusal.details.partition("\n")[0]
-    return "'restart'" in first_line
 
 
 def _report_new_run(status: Any, answer: Any, *, was_ready: bool) -> int:
@@ -151,7 +133,7 @@ def _report_new_run(status: Any, answer: Any, *, was_ready: bool) -> int:
         if _is_removed(status):
             return _fail("was removed from the cluster, so it cannot become ready")
         return _fail(f"runs flip {status['version']}, but is not ready after {RETURNING:.0f} s")
-    if answer["handover"] is None and not status.get("adopted"):
+    if answer["handover"] is None and not status["adopted"]:
         return _fail(
             f"runs flip {status['version']}, but came back too late or only after a crash, so its"
             " resources may have been interrupted"
@@ -159,7 +141,7 @@ def _report_new_run(status: Any, answer: Any, *, was_ready: bool) -> int:
     print(f"{status['id']} was restarted, and runs flip {status['version']}.")
     if _is_removed(status):
         print("It was removed from the cluster; see 'flip status'.")
-    elif answer.get("in_touch") is False:  # an older node does not report its quorum
+    elif not answer["in_touch"]:
         print("It had no quorum before the restart; see 'flip status'.")
     return 0
 
@@ -170,7 +152,7 @@ def _fail(problem: str) -> int:
 
 
 def _is_removed(status: Any) -> bool:
-    return any(alarm["code"] == AlarmCode.NODE_REMOVED for alarm in status.get("active_alarms", ()))
+    return any(alarm["code"] == AlarmCode.NODE_REMOVED for alarm in status["active_alarms"])
 
 
 def _has_finished_starting(status: Any) -> bool:
@@ -227,7 +209,7 @@ def _awaited(status: Any, *, is_old_run: bool) -> str:
         return "the new process to start"
     if is_old_run:
         return "; ".join(status.get("awaited", ())) or "the old process to stop"
-    if not status.get("in_touch"):
+    if not status["in_touch"]:
         return "the new process to reach a quorum"
     if not status["settled"]:
         return "the new process to finish its initial sync"

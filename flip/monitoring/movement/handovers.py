@@ -72,13 +72,13 @@ class OwnerLoss:
         return self.began if self.began > _NEVER else None
 
 
-class HandoversMemory(Memory, frozen=True):
+class HandoversMemory(Memory, frozen=True, kw_only=True):
     """The state of `Handovers`.
 
     :ivar releases: the system, data point, owner and beginning of each release in progress.
     :ivar turned: each member, and when it last returned or its `_placement_inputs` changed.
-    :ivar gaps: the system, data point and beginning of each planned acquisition in progress;
-        None in the ticket of a release that did not have this field.
+    :ivar gaps: the system, data point and beginning of each planned acquisition in progress.
+        It has no default, so that it is written even if it is empty, as 0.4.0 expects.
     :ivar initial: the system and name of each initial data point.
     :ivar joined: when the time for those began.
     :ivar enabled: each system that was enabled, when, and its data points that have yet to start.
@@ -86,7 +86,7 @@ class HandoversMemory(Memory, frozen=True):
 
     releases: tuple[tuple[str, str, str, float], ...] = ()
     turned: tuple[tuple[str, float], ...] = ()
-    gaps: tuple[tuple[str, str, float], ...] | None = None
+    gaps: tuple[tuple[str, str, float], ...]
     initial: tuple[tuple[str, str], ...] = ()
     joined: float | None = None
     enabled: tuple[tuple[str, float, tuple[str, ...]], ...] = ()
@@ -145,7 +145,12 @@ class Handovers:
             (name, at, tuple(sorted(self._unstarted[name]))) for name, at in self._enabled.items()
         )
         return HandoversMemory(
-            tuple(releases), turned, tuple(self._gaps()), tuple(initial), self._joined, enabled
+            releases=tuple(releases),
+            turned=turned,
+            gaps=tuple(self._gaps()),
+            initial=tuple(initial),
+            joined=self._joined,
+            enabled=enabled,
         )
 
     def _gaps(self) -> Iterable[tuple[str, str, float]]:
@@ -163,9 +168,6 @@ class Handovers:
         }
         self._inputs_changed = dict(memory.turned)
         self._resumed = self._clock.seconds()
-        if memory.gaps is None:
-            self._assume_handover()
-            return
         for name, datum, since in memory.gaps:
             self._added.setdefault(name, {})[datum] = since
         self._initial = {}
@@ -175,12 +177,6 @@ class Handovers:
         for name, at, unstarted in memory.enabled:
             self._enabled[name] = self._reconfigured[name] = at
             self._unstarted[name] = set(unstarted)
-
-    def _assume_handover(self) -> None:
-        """Allow the exclusive systems time from when the previous run may have handed them over."""
-        systems = (self._config.systems[name] for name in self._config.me.systems)
-        self._initial = {system.name: set(system.data) for system in systems if system.exclusive}
-        self._joined = self._inputs_changed.get(self._config.id)
 
     def quorum_changed(self, has_quorum: bool) -> None:
         """Start the time for the initial data points with quorum, and end it with its loss."""

@@ -28,10 +28,8 @@ from flip.control.socket_discovery import directories
 from flip.errors import CannotListen, CannotRestart, StateDirectoryInUse
 from flip.node.reconfiguration.inspection import unreachable_bind
 from flip.process.predecessor import Predecessor
-from flip.process.preflight import listener, wait_until_thawed
+from flip.process.preflight import UNKNOWN_PID, listener, wait_until_thawed
 from flip.process.programs.hooks import search_hooks
-
-_UNKNOWN_PID = 0  # from `listener`, on a system that does not tell who listens
 
 
 def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
@@ -47,7 +45,7 @@ def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
         _refuse_takeover(Path(running.state_dir), config.state_dir)
     _listen(config, reactor, running)
     control = config.control
-    if running is not None and listener(control) in (running.pid, _UNKNOWN_PID):
+    if running is not None and listener(control) in (running.pid, UNKNOWN_PID):
         # The running node has the socket, so try a hidden one beside it. Its name is no longer than
         # the real one, because the length of a socket's path is limited.
         control = control.with_name(f".{os.getpid()}"[: max(2, len(control.name))])
@@ -79,7 +77,7 @@ def _find_programs(config: Config, running: Predecessor | None) -> None:
     serves = running.serves if running is not None else ()
     _, missing = search_hooks(config, os.environ.get("PATH", os.defpath))
     for name, problems in missing.items():
-        if serves is None or name in serves:  # None: an older version does not say what it serves
+        if name in serves:
             raise CannotRestart(f"It would lose the resources of {name}: {problems[0]}")
 
 
@@ -87,11 +85,6 @@ def _lock(path: Path, running: Predecessor | None) -> None:
     """Test that the state directory can be locked, unless the running node holds the lock."""
     directory = StateDirectory(path)
     moves = running is not None and must_move(Path(running.state_dir), path)
-    if running is not None and moves and not running.moves_state:
-        raise CannotRestart(
-            f"The running version cannot move its state from {running.state_dir} to {path}. Undo"
-            " the change of state_dir, restart, and then change it."
-        )
     try:
         directory.lock()
     except StateDirectoryInUse:

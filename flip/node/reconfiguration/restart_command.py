@@ -14,14 +14,16 @@ import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, NotRequired, TypedDict
+from typing import Any, TypedDict
 
 import msgspec
 from twisted.internet import defer
 from twisted.internet.defer import Deferred, DeferredLock
 
+import flip
 from flip.base.log import Logger
 from flip.base.subprocesses import run_command
+from flip.base.support import OLDEST_SUPPORTED, is_supported
 from flip.cluster.consensus.acceptor_store import AcceptorStore
 from flip.cluster.journal.disk import StateDirectory
 from flip.cluster.journal.grant_store import STUCK
@@ -60,8 +62,8 @@ class RestartAnswer(TypedDict):
     boot: str
     version: str
     handover: str | None
-    control: NotRequired[str]
-    in_touch: NotRequired[bool]
+    control: str
+    in_touch: bool
 
 
 class ProcessRestart:
@@ -122,11 +124,12 @@ class ProcessRestart:
                 os.getpid(),
                 str(config.state_dir),
                 tuple(sys.orig_argv),
-                moves_state=True,
                 serves=serves,
+                version=flip.__version__,
             )
             self._awaited_by_check = "the check that the installed version can start"
             version = await self._in_thread(check_installed, str(config.path), config.id, me)
+            _refuse_old_version(version)
             self._awaited_by_check = "the configuration file to be read"
             _, control = await self._in_thread(_next_paths, config)
             await self._refuse_witness_change(config)
@@ -139,10 +142,13 @@ class ProcessRestart:
         parts = self._node.parts
         parts.membership_log.note("restarting", f"this node restarts as flip {version}, {how}")
         self._replace()
-        boot = f"{parts.membership.own.record.boot:016x}"
-        answer = RestartAnswer(boot=boot, version=version, handover=handover, control=str(control))
-        answer["in_touch"] = parts.membership.has_quorum
-        return answer
+        return RestartAnswer(
+            boot=f"{parts.membership.own.record.boot:016x}",
+            version=version,
+            handover=handover,
+            control=str(control),
+            in_touch=parts.membership.has_quorum,
+        )
 
     async def _refuse_witness_change(self, config: Config) -> None:
         """Refuse a file with which the next run would lose the quorum that its witness gives."""
@@ -196,6 +202,15 @@ def served_systems(claims: Mapping[str, Mapping[str, Phase]]) -> tuple[str, ...]
     """Return the systems in which a node holds or is acquiring a data point."""
     serving = {Phase.HELD, Phase.TAKING}
     return tuple(name for name, phases in claims.items() if not serving.isdisjoint(phases.values()))
+
+
+def _refuse_old_version(installed: str) -> None:
+    """Refuse to become a version that the peers would not support."""
+    if not is_supported(installed):
+        raise CannotRestart(
+            f"The installed version, {installed}, is too old to replace this one. Downgrade all"
+            f" nodes to {OLDEST_SUPPORTED} first."
+        )
 
 
 def _stamps(config: Config) -> list[object]:

@@ -81,7 +81,7 @@ DryRunner = Callable[[str], Deferred[None]]  # a dry run of acquiring a data poi
 _log = Logger()
 
 
-class QuarantineMemory(Memory, frozen=True):
+class QuarantineMemory(Memory, frozen=True, kw_only=True):
     """The attributes of `Quarantine` that have these names.
 
     :ivar vanished: the data points that were given up for their losses.
@@ -93,7 +93,7 @@ class QuarantineMemory(Memory, frozen=True):
     given_up: dict[str, str] = field(default_factory=dict)
     losses: dict[str, tuple[int, float]] = field(default_factory=dict)
     tolerated: float = 0.0
-    vanished: tuple[str, ...] = ()
+    vanished: tuple[str, ...]
     recovery: AwaitedRecovery | None = None
 
 
@@ -208,7 +208,13 @@ class Quarantine:
         given_up = dict(self.given_up)
         vanished = tuple(sorted(self._given_up_for_loss & given_up.keys()))
         return QuarantineMemory(
-            self.state, self._version, given_up, losses, self._tolerated, vanished, self._recovery
+            state=self.state,
+            version=self._version,
+            given_up=given_up,
+            losses=losses,
+            tolerated=self._tolerated,
+            vanished=vanished,
+            recovery=self._recovery,
         )
 
     def resume(self, memory: QuarantineMemory) -> None:

@@ -16,14 +16,17 @@ from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.process.lineage import Lineage
 
+ANSWER = {"boot": "1", "handover": None, "control": "socket", "in_touch": True}
+NEW_RUN = {"boot": "2", "id": "a", "version": "1", "adopted": True}
+NEW_RUN |= {"in_touch": True, "active_alarms": []}
+
 
 class ProgressTests(SynchronousTestCase):
     def printed(self, *stages):
         """Return the lines of a successful restart; a stage is its end in seconds, and a status."""
         clock = Clock()
-        answers = [{"settled": True}, {"boot": "1", "handover": None}]
-        active = {"boot": "2", "id": "a", "version": "1", "adopted": True}
-        active |= {"status": "active", "settled": True}
+        answers = [{"settled": True}, ANSWER]
+        active = NEW_RUN | {"status": "active", "settled": True}
 
         def request(*arguments, **options):
             if answers:
@@ -53,7 +56,7 @@ class ProgressTests(SynchronousTestCase):
         assert_that(self.printed((0.8, None)), equal_to([]))
 
     def test_each_stage_of_the_return_is_named(self):
-        new = {"boot": "2", "status": "joining", "in_touch": True, "settled": False}
+        new = NEW_RUN | {"status": "joining", "settled": False}
         lines = self.printed(
             (3, {"boot": "1"}),
             (6, None),
@@ -74,10 +77,8 @@ class ProgressTests(SynchronousTestCase):
 class IsolationTests(SynchronousTestCase):
     def restart(self, answer):
         """Return the exit status for a node that was ready, and whose next run never is."""
-        answer |= {"boot": "1", "handover": None}
-        new = {"boot": "2", "id": "a", "version": "1", "adopted": True}
-        new |= {"status": "joining", "settled": False}
-        answers = chain([{"settled": True}, answer], repeat(new))
+        new = NEW_RUN | {"status": "joining", "settled": False}
+        answers = chain([{"settled": True}, ANSWER | answer], repeat(new))
         self.patch(client, "request", lambda *arguments, **options: next(answers))
         self.patch(restart, "control_socket", Path)
         self.patch(restart, "time", SimpleNamespace(monotonic=count().__next__, sleep=id))
@@ -85,9 +86,8 @@ class IsolationTests(SynchronousTestCase):
             return restart.run("socket")
 
     def test_readiness_is_required_unless_the_node_had_lost_quorum(self):
-        """Older versions do not report whether they had quorum."""
-        found = [*map(self.restart, ({"in_touch": False}, {"in_touch": True}, {}))]
-        assert_that(found, equal_to([0, 1, 1]))
+        found = [*map(self.restart, ({"in_touch": False}, {"in_touch": True}))]
+        assert_that(found, equal_to([0, 1]))
 
 
 class EarlyEndTests(SynchronousTestCase):
@@ -99,8 +99,8 @@ class EarlyEndTests(SynchronousTestCase):
         :param absent: the seconds after which the node has a process again, and responds again.
         """
         clock = Clock()
-        new = {"boot": "2", "id": "a", "version": "1", "adopted": True} | new
-        answers = [{"settled": was_ready}, {"boot": "1", "handover": handover}]
+        new = NEW_RUN | new
+        answers = [{"settled": was_ready}, ANSWER | {"handover": handover}]
 
         def request(*arguments, **options):
             if not answers and clock.seconds() < absent[1]:
@@ -134,4 +134,4 @@ class EarlyEndTests(SynchronousTestCase):
 
     def test_supervisor_can_complete_a_restart_with_a_handover(self):
         new = {"status": "active", "settled": True, "adopted": False}
-        assert_that(self.restart(handover="a peer is too old", absent=(15, 20), **new), equal_to(0))
+        assert_that(self.restart(handover="a peer is silent", absent=(15, 20), **new), equal_to(0))

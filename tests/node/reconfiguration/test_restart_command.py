@@ -36,8 +36,8 @@ from tests.scenarios.case import system
 
 
 class TicketTests(SynchronousTestCase):
-    def test_ticket_of_an_older_version_is_decoded(self):
-        ticket = decode_ticket('{"deadline": 12.5, "eligible": ["ip"], "muted": null}')
+    def test_ticket_with_a_field_of_a_later_version_is_decoded(self):
+        ticket = decode_ticket('{"deadline": 12.5, "eligible": ["ip"], "later": null}')
         assert_that(ticket, equal_to(RestartTicket(12.5, frozenset({"ip"}))))
 
     def test_large_ticket_encodes_to_a_short_string(self):
@@ -69,7 +69,7 @@ class CommandTests(FileTestCase):
 
     def setUp(self):
         super().setUp()
-        self.patch(restart_command, "check_installed", lambda *arguments: "1.0")
+        self.patch(restart_command, "check_installed", lambda *arguments: "1.0.0")
         self.disk = StateDirectory(self.state)
         journal = Journal(self.disk, now=lambda: 1.0)
         journal.open()
@@ -130,6 +130,10 @@ class CommandTests(FileTestCase):
         self.parts.clock.advance(STUCK)
         error = self.failureResultOf(restarting, CannotRestart).value
         assert_that(str(error), contains_string("does not complete a write"))
+
+    def test_downgrade_to_a_version_that_is_too_old_is_refused(self):
+        self.patch(restart_command, "check_installed", lambda *arguments: "0.3.0")
+        self.refused("Downgrade all nodes to 0.4.0 first")
 
     def test_writing_the_file_invalidates_the_check(self):
         self.successResultOf(self.restart())

@@ -18,8 +18,8 @@ CIRCUMSTANCES = PEER_OFFLINE | NO_SPARE | {
 # These count only if they have appeared since the role began to change a running node.
 REGRESSIONS = {
     "address-conflict", "address-unmanaged", "check-failed", "host-setting", "no-healthy-node",
-    "not-eligible", "notify-failed", "service-down", "subnet-mismatch",
-    "virtual-mac-conflict", "voter-hold-down",
+    "not-eligible", "notify-failed", "service-down", "subnet-mismatch", "virtual-mac-conflict",
+    "voter-hold-down",
 }  # fmt: skip
 # Hosts that come later in the play may end these: by starting a node, or by getting the file.
 NEEDS_PEERS = {"no-quorum", "node-rejected", "not-ready", "starting", "config-uncommitted"}
@@ -41,7 +41,6 @@ def obstacles(now: Status, before: Status, stage: str, ignored: Collection[str])
     if not now:
         return ["the node does not answer; see its journal"]
     known = {(one["code"], one["subject"]) for one in before.get("troubles", ())}
-    known |= {("service-down", name) for name in _unhealthy_systems(before)}
     excused = {*ignored, *CIRCUMSTANCES}
     if stage != "final":
         excused |= _premature(now, before)
@@ -80,16 +79,6 @@ def differences(review: Status) -> list[str]:
     if review.get("outcome") != "not asked":
         return []
     return [*review["changes"]] or ["a setting is written differently"]
-
-
-def _unhealthy_systems(status: Status) -> set[str]:
-    """Return the systems with an unhealthy owner, for which an older node raises no alarm."""
-    return {
-        name
-        for member in status.get("members", {}).values()
-        for name, system in member["systems"].items()
-        if system["held"] and system["standing"] == "unfit"
-    }
 
 
 def _premature(now: Status, before: Status) -> set[str]:

@@ -1,0 +1,88 @@
+"""A running node of a build before 0.4.0 refuses to restart into this version."""
+
+import shutil
+from signal import SIGTERM
+
+from hamcrest import assert_that, empty, equal_to, has_entries, string_contains_in_order
+
+import flip
+from flip.cli.demo.scenario import ALL_ACTIVE, IDS
+from flip.control.client import request
+from flip.errors import RequestRefused
+from tests.end_to_end.release_case import ReleaseTestCase
+from tests.end_to_end.releases import ROOT, VERSIONS, install
+
+ID = "flip1"
+
+
+class RefusalTests(ReleaseTestCase):
+    def begin(self, release):
+        """Start a cluster of a release, and install this version under it, as pip does."""
+        self.release = release
+        self.prepare(self.cluster())
+        installed = install(self.old, self.nodes.root / "installed")
+        shutil.copy(self.old / "PKG-INFO", installed)
+        self.nodes.start(path=self.path, environ={"PYTHONPATH": str(installed)})
+        self.nodes.wait(lambda: all(map(self.is_serving, IDS)), 20, "the old nodes serve")
+        self.boot = self.nodes.status(ID)["boot"]
+        self.runs = len(self.nodes.runs())
+        self.control = self.nodes.workspace.control(ID)
+        install(ROOT, installed)
+
+    def is_serving(self, id):
+        status = self.nodes.status(id)
+        return status and status["settled"] and self.nodes.served(id) == {*ALL_ACTIVE.holds[id]}
+
+    def assert_refusal(self, message):
+        ways = VERSIONS[self.release], "to 0.4.0 first", "or stop flip on all hosts"
+        assert_that(message, string_contains_in_order(*ways))
+        self.assert_nothing_moved()
+
+    def assert_nothing_moved(self):
+        assert_that(self.nodes.status(ID), has_entries(boot=self.boot, status="active"))
+        releases = [run for run in self.nodes.runs()[self.runs :] if run.event == "down"]
+        assert_that([run for run in releases if run.datum in ALL_ACTIVE.holds[run.node]], empty())
+
+    def assert_command_refuses(self):
+        ended = self.nodes.flip("restart", "--socket", str(self.control))
+        assert_that(ended.returncode, equal_to(1))
+        self.assert_refusal(ended.stderr)
+
+    def refusal_of_the_check(self):
+        """Ask the daemon as an old command does, which leaves the refusal to the startup check."""
+        return str(self.assertRaises(RequestRefused, request, self.control, "restart", timeout=90))
+
+    def assert_stopped_cluster_is_upgraded(self):
+        cluster = self.nodes
+        for id in IDS:
+            cluster.nodes[id].send(SIGTERM)
+            cluster.nodes[id].wait(10)
+        cluster.start(path=self.path)
+        cluster.await_row(ALL_ACTIVE)
+        assert_that(cluster.status(ID), has_entries(version=flip.__version__))
+
+    def test_release_before_the_last(self):
+        self.begin("e2217122")
+        self.assert_command_refuses()
+        self.assert_refusal(self.refusal_of_the_check())
+        self.assert_stopped_cluster_is_upgraded()
+
+    def test_last_development_build_before_the_last_release(self):
+        self.begin("bbec269b")
+        self.assert_command_refuses()
+        self.assert_refusal(self.refusal_of_the_check())
+
+    def test_build_that_does_not_describe_itself_to_the_check(self):
+        self.begin("7c2254b")
+        self.assert_refusal(self.refusal_of_the_check())
+
+    def test_release_without_the_command(self):
+        self.begin("d5be8e7")
+        self.assert_command_refuses()
+        self.assert_stopped_cluster_is_upgraded()
+
+    def test_daemon_that_the_check_cannot_ask_for_its_version(self):
+        self.begin("e2217122")
+        self.nodes.write(control=str(self.nodes.root / "{id}.new"))
+        assert_that(self.refusal_of_the_check(), string_contains_in_order("unknown", "'control'"))
+        self.assert_nothing_moved()
