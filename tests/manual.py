@@ -57,9 +57,9 @@ class Procedure(NamedTuple):
         return lines
 
 
-SECURITY, RECOVERY, CHANGES, MAINTENANCE = (
+SECURITY, RECOVERY, CHANGES, MAINTENANCE, UPGRADING = (
     f"operations/{name}.md"
-    for name in ("security", "disaster-recovery", "reconfiguration", "maintenance")
+    for name in ("security", "disaster-recovery", "reconfiguration", "maintenance", "upgrading")
 )
 START = "systemctl enable --now flip"
 SAVE = "flip config --save"
@@ -94,13 +94,10 @@ SHUT_DOWN = Procedure(
     ("poweroff", "flip disable service", "poweroff", "flip enable service"),
 )
 UPGRADE = Procedure(MAINTENANCE, "Upgrade flip", ("apt install", "health"))
-DOWNGRADE_TO_LAST = Procedure(
-    "operations/upgrading.md", "Downgrade to 0.3.0", ("apt install", "health")
-)
-DOWNGRADE = Procedure(
-    "operations/upgrading.md",
-    "Downgrade to 0.2.0",
-    ("flip enable service", "flip edit", SAVE, "$EDITOR", "apt install", "health"),
+PIP_UPGRADE = Procedure("start/install.md", "Upgrade with pip", ("&& flip restart", "health"))
+DOWNGRADE = Procedure(UPGRADING, "Downgrade to", ("apt install", "health"))
+UPGRADE_STOPPED = Procedure(
+    UPGRADING, "Upgrade a stopped cluster", ("disable --now", "apt install", START)
 )
 
 MIGRATION = "guides/migration.md"

@@ -21,6 +21,7 @@ from hamcrest import (
     empty,
     equal_to,
     has_item,
+    has_items,
     is_not,
     only_contains,
     starts_with,
@@ -75,6 +76,12 @@ def run(*command):
     return result.stdout
 
 
+def files_of(package):
+    """Return the paths of the files in a Python package, without bytecode."""
+    files = (path for path in package.rglob("*") if path.is_file() and path.suffix != ".pyc")
+    return {str(path.relative_to(package)) for path in files}
+
+
 class PolicyTests(SynchronousTestCase):
     """Debian's rules."""
 
@@ -96,6 +103,7 @@ class WheelTests(SynchronousTestCase):
         shutil.unpack_archive(wheel, directory, "zip")
         (manual,) = directory.glob("*.data/data/share/flip")
         assert_that(dead_links(manual, manual.rglob("*.md")), empty())
+        assert_that(files_of(directory / "flip"), has_items(*files_of(ROOT / "flip")))
         shutil.rmtree(manual)
         program = "import flip.cli; print(flip.__file__); flip.cli.main(['explain', 'node-down'])"
         text = run("env", "-C", directory, sys.executable, "-c", program)
@@ -148,6 +156,19 @@ class ContentTests(SynchronousTestCase):
         assert_that(package, starts_with(f"{NEXT}\n" if RELEASED else f"{NEXT}~dev"))
         printed = run(self.python, "-B", self.bin / "flip", "--version")
         assert_that(printed, starts_with(f"flip {NEXT}\n" if RELEASED else f"flip {NEXT}.dev"))
+
+    def test_every_file_of_the_source_is_installed(self):
+        assert_that(files_of(ROOT / "flip") - files_of(self.site / "flip"), empty())
+
+    def test_units_and_scripts_name_only_existing_programs_and_modules(self):
+        texts = [path.read_text() for path in self.root.glob("usr/lib/systemd/system/*.service")]
+        texts += [run("dpkg-deb", "--info", built_package(), "postinst")]
+        text = "".join(texts)
+        modules = re.findall(r"-IBm (flip[\w.]+)", text)
+        assert_that(modules, has_items("flip.control.stop_command", "flip.units.upgrade"))
+        run(self.python, "-IB", "-c", f"import {', '.join(modules)}")
+        programs = re.findall(rf"/({HOME}/bin/\w+)", text)
+        assert_that([name for name in programs if not (self.root / name).exists()], empty())
 
     def test_tls_works_and_no_installer_or_test_suite_is_bundled(self):
         run(self.python, "-IB", "-c", "import flip.control.web.tls")

@@ -212,10 +212,11 @@ class Scenarios:
         assert_that(result.returncode, equal_to(status), result.stdout)
         return result.stdout
 
-    def test_guard_ends_with_a_downgrade_or_removal_and_returns_with_an_upgrade(self):
+    def test_guard_outlasts_a_downgrade_and_ends_with_a_removal(self):
         first, host = self.owner(), self.standby()
         self.downgrade(host)
-        self.move("flip move to 0.3.0", host)
+        self.assert_refused(host)
+        self.move("flip move to the last release", host)
         with self.disturbance("upgrade of the owner"):
             self.upgrade(host)
         self.move("flip move away", first)
@@ -225,10 +226,8 @@ class Scenarios:
         self.downgrade(host)
         host.run("flip allow")
         self.upgrade(host)
-        self.wait_for_alarm(host, "mount-unguarded")
-        host.run("flip allow")
         self.assert_refused(host)
-        self.move("flip move after 0.3.0's flip allow", host)
+        self.move("flip move after the last release's flip allow", host)
         host.run("flip disable service --yes")
         self.remove(host)
         host.run(f"systemctl start {MOUNT}")

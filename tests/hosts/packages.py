@@ -10,7 +10,7 @@ from tests.hosts.machines import ROOT, output
 from tests.package import built_package
 from tests.versions import state_version
 
-LATER = "99.0"
+LATER = "99.0.0"
 
 # Code to append to the daemon's module. The daemon is a child of systemd; the check is not.
 FAILS_CHECK = "raise RuntimeError('this version is broken')"

@@ -22,8 +22,18 @@ DESCRIBE = "import platform; print(platform.python_version(), platform.libc_ver(
 def install(hosts, python="python3"):
     """Install flip from this checkout, and return what ``flip setup`` printed on each host.
 
-    :param python: the hosts' Python, with its `venv` module. Without git on the first host, a
-        development version names no commit.
+    :param python: the hosts' Python, with its `venv` module.
+    """
+    build_wheels(hosts, python)
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(lambda host: host.run(f"cd /mnt/checkout; {INSTALL}"), hosts))
+        return list(pool.map(lambda host: host.run(SETUP), hosts))
+
+
+def build_wheels(hosts, python="python3"):
+    """Give each host an empty environment, and build this checkout in /mnt/checkout/wheels.
+
+    Without git on the first host, a development version names no commit.
     """
     builder = hosts[0]
     shared = builder.network.shared
@@ -34,9 +44,7 @@ def install(hosts, python="python3"):
     download_libraries(shared, python_version, libc_version)
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda host: host.run(CREATE.format(python=python)), hosts))
-        builder.run(f"cd /mnt/checkout; export PIP_NO_INDEX=1 PIP_FIND_LINKS=/mnt/index; {BUILD}")
-        list(pool.map(lambda host: host.run(f"cd /mnt/checkout; {INSTALL}"), hosts))
-        return list(pool.map(lambda host: host.run(SETUP), hosts))
+    builder.run(f"cd /mnt/checkout; export PIP_NO_INDEX=1 PIP_FIND_LINKS=/mnt/index; {BUILD}")
 
 
 def copy_checkout(target):

@@ -8,6 +8,7 @@ from collections import Counter
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not, less_than
 
 from flip.config.parsing.document import parse
+from tests.end_to_end.releases import LAST_RELEASE
 from tests.hosts import packages, pip_install
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.installations import PIP_PACKAGES
@@ -193,7 +194,7 @@ class UnitTests(ClusterCase):
 
     def test_upgrade_from_the_last_release_needs_no_further_step(self):
         self.boot(2)
-        shutil.copy(packages.earlier("e2217122"), self.network.shared / "earlier.deb")
+        shutil.copy(packages.earlier(LAST_RELEASE), self.network.shared / "earlier.deb")
         self.everywhere("dpkg --install /mnt/earlier.deb")
         self.start_pair()
         self.owner.run(INSTALL)  # the peer stays on the earlier release

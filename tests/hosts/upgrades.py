@@ -6,13 +6,11 @@ import shutil
 from hamcrest import assert_that, contains_string, equal_to, is_not
 
 from flip.base.version import NEXT
-from flip.config.parsing.document import parse
 from tests import manual
-from tests.config import pins
+from tests.end_to_end.releases import LAST_RELEASE
 from tests.hosts import packages
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import NEXT_RELEASE, build_base, build_upgradable_tree
-from tests.hosts.procedures import FILE, ProcedureCase
 from tests.hosts.traffic import Pings
 from tests.waiting import wait_until
 
@@ -24,34 +22,10 @@ FULL_UPGRADE = (
 )
 FORBID = "printf '#!/bin/sh\\nexit 101\\n' | install /dev/stdin /usr/sbin/policy-rc.d"
 RUNTIMES = "find /usr/lib/flip-ha/runtimes -mindepth 1 -maxdepth 1 -type d | wc -l"
-# postinst keeps them until the next upgrade if any process still names their directory.
-FORMER_FILES = (
-    "python3 /usr/lib/flip-ha/maintainer/runtime.py prune; find /usr/lib/flip-ha/lib -type f"
-)
+FILES = "find /usr/lib/flip-ha -type f ! -name '*.pyc' -printf '%i %p\\n' | sort | sha256sum"
 # Code to append to the daemon's module: the start takes longer than `flip restart` waits.
 SLOW = "import os, time\nif os.getppid() == 1:\n    time.sleep(45)"
 IDLE = "[Service]\nExecStart=sleep infinity\n"
-
-HOOKS = {"type": "failover", "alive": "/bin/true", "down": "/bin/true"}
-MORE_SYSTEMS = {
-    "web": {**HOOKS, "provider": "address", "data": ["192.0.2.20"]},
-    "service": {**HOOKS, "exclusive": True, "data": ["job"]},
-}
-# What 0.3.0 has added: each setting's place below `cluster.system`, and a value.
-NEW_SETTINGS = {
-    "connection_draining": (("ip", "config"), 5000),
-    "vip_first": (("web",), True),
-    "disabled": (("service",), True),
-}
-SCHEMA = {"$schema": "file:///usr/share/flip-ha/flip.schema.json"}
-
-
-def section_of(file, setting):
-    """Return the object of a file into which one of the `NEW_SETTINGS` goes."""
-    section = file["cluster"]["system"]
-    for name in NEW_SETTINGS[setting][0]:
-        section = section.setdefault(name, {})
-    return section
 
 
 def python_of(host):
@@ -147,8 +121,8 @@ class DebianReleaseTests(PackageCase):
         self.wait_for_failover(self.hosts[1])
 
 
-class EarlierPackageTests(PackageCase):
-    """Upgrades from earlier packages. Those up to d1187353 were a virtual environment."""
+class EarlierPackageCase(PackageCase):
+    """Clusters that begin with the package of a commit."""
 
     def serve_with(self, commit):
         self.boot(3)
@@ -156,45 +130,29 @@ class EarlierPackageTests(PackageCase):
         self.everywhere("dpkg --install /mnt/earlier.deb")
         return self.serve()
 
-    def assert_upgrade_and_downgrade_go_unnoticed(self, commit):
-        self.serve_with(commit)
+    def assert_purge_leaves_nothing(self):
+        self.hosts[0].run("dpkg --purge flip-ha")
+        assert_that(self.hosts[0].run("find /etc /run /usr /var -name '*flip*'"), equal_to(""))
 
+
+class LastPackageTests(EarlierPackageCase):
+    """Upgrades from the last release, with the bundled hooks."""
+
+    def test_clients_notice_neither_the_upgrade_nor_a_downgrade(self):
         def upgrade():
             for host in self.hosts:
                 host.run(INSTALL)
             self.wait_until_healthy()
-            wait_until(lambda: not any(self.everywhere(FORMER_FILES)), "the old files are deleted")
-            self.everywhere(
-                "test -f /usr/lib/systemd/system/flip.service; systemctl is-enabled flip"
-            )
             self.hosts[0].run("dpkg --install /mnt/earlier.deb")
             self.wait_until_healthy()
             self.hosts[0].run(INSTALL)
 
+        self.serve_with(LAST_RELEASE)
         self.assert_undisturbed(upgrade)
-        self.hosts[0].run("dpkg --purge flip-ha")
-        assert_that(self.hosts[0].run("find /etc /run /usr /var -name '*flip*'"), equal_to(""))
-
-    def test_clients_do_not_notice_an_upgrade_from_the_first_package(self):
-        self.assert_upgrade_and_downgrade_go_unnoticed("7c2254b")
-
-    def test_clients_do_not_notice_an_upgrade_from_the_last_virtual_environment(self):
-        self.assert_upgrade_and_downgrade_go_unnoticed("d1187353")
-
-    def test_clients_do_not_notice_an_upgrade_from_the_fourth_release(self):
-        self.assert_upgrade_and_downgrade_go_unnoticed("f0a11edb")
-
-    def test_clients_do_not_notice_an_upgrade_from_the_fifth_release(self):
-        self.assert_upgrade_and_downgrade_go_unnoticed("61165770")
-
-    def test_clients_do_not_notice_an_upgrade_from_the_sixth_release(self):
-        self.assert_upgrade_and_downgrade_go_unnoticed("2358fcfe")
-
-    def test_clients_do_not_notice_an_upgrade_from_the_last_release(self):
-        self.assert_upgrade_and_downgrade_go_unnoticed("e2217122")
+        self.assert_purge_leaves_nothing()
 
     def test_old_version_starts_after_a_power_loss_until_an_upgrade_has_succeeded(self):
-        self.serve_with("7c2254b")
+        self.serve_with(LAST_RELEASE)
         unpacked, refused, _ = self.hosts
         placement, version = self.placement(), unpacked.run("flip version")
         packages.repack(self.network.shared / "later.deb", packages.FAILS_CHECK)
@@ -213,133 +171,65 @@ class EarlierPackageTests(PackageCase):
         report(str(pings))
 
     def test_daemon_that_may_not_be_restarted_keeps_its_own_modules(self):
-        systems = self.serve_with("7c2254b")
+        systems = self.serve_with(LAST_RELEASE)
         for text in self.everywhere(f"{FORBID}; {INSTALL}"):
             assert_that(text, contains_string("forbids restarting"))
         self.add_late_imports(systems)
 
 
-class RoundTripTests(ProcedureCase):
-    """From 0.2.0 to this version and back, with the commands of the manual."""
+class OlderPackageTests(EarlierPackageCase):
+    """Packages before 0.4.0, which are upgraded only while their node is stopped."""
 
-    def setUp(self):
-        added = pins.added_since("0.2.0") - pins.added_since("0.3.0")
-        assert_that({*NEW_SETTINGS}, equal_to(added))
-        self.boot(3)
-        self.first = self.hosts[0]
-        shutil.copy(packages.earlier("2358fcfe"), self.network.shared)
-        self.everywhere("cd; cp /mnt/flip-ha_* .; cp /mnt/flip-ha.deb flip-ha_VERSION_amd64.deb")
+    def assert_upgrade_needs_a_stop(self, commit):
+        def installation():
+            return self.everywhere(f"dpkg --status flip-ha; flip version; {FILES}")
 
-    def serve_with(self, package):
-        def add_systems(file):
-            file["cluster"]["system"] |= MORE_SYSTEMS
-            for server in file["servers"].values():
-                server["systems"] += MORE_SYSTEMS
+        def attempt_upgrade():
+            for host in self.hosts:
+                result = host.attempt(INSTALL)
+                assert_that(result.stdout, contains_string("Upgrade all nodes to 0.4.0 first"))
+                assert_that(result.returncode, is_not(0))
 
-        self.everywhere(f"dpkg --install {package}")
-        self.initialize()
-        for host in self.hosts:
-            self.edit(host, f"$EDITOR {FILE}", add_systems)
-        self.start()
-        wait_until(lambda: all({*VIPS} & {*host.addresses()} for host in self.hosts), "a VIP each")
+        self.serve_with(commit)
+        before = installation()
+        self.assert_undisturbed(attempt_upgrade)
+        assert_that(installation(), equal_to(before))
 
-    def committed(self):
-        return parse(self.first.run("flip config 2>/dev/null").encode())[0]
-
-    def apply_command(self, **settings):
-        """Write the committed configuration with new settings, and return how to commit it."""
-        file = self.committed()
-        for name, value in settings.items():
-            section_of(file, name)[name] = value
-        self.first.write("/root/new.json", json.dumps(file))
-        return "flip apply --yes /root/new.json"
-
-    def assert_new_settings_are_refused(self, old):
-        def assert_refused(command):
-            for line in (command, f"{command} --force"):
-                result = self.first.attempt(line)
-                assert_that(result.stdout, contains_string(f"on {old} does not support"), line)
-                assert_that(result.returncode, equal_to(1), line)
-
-        before = self.committed()
-        for name, (_, value) in NEW_SETTINGS.items():
-            assert_refused(self.apply_command(**{name: value}))
-        assert_refused("flip disable service --yes")
-        assert_that(self.committed(), equal_to(before))
-
-    def install(self, host, commands, version):
-        install, health = commands
-        text = self.type(host, install)
-        assert_that(text, contains_string(f"{host} was restarted, and runs flip {version}"))
-        self.type(host, health)
-
-    def upgrade(self):
-        for host in self.hosts:
-            if host is self.hosts[-1]:
-                self.assert_new_settings_are_refused(host)
-            self.install(host, manual.UPGRADE.commands(), NEXT)
-
-    def save_with_schema(self):
-        for host in self.hosts:
-            self.edit(host, f"$EDITOR {FILE}", lambda file: file.update(SCHEMA))
-            host.run(f"flip reload; flip config --save; grep vip_first {FILE}")
-
-    def downgrade(self):
-        enable, edit, save, edit_file, *installation = manual.DOWNGRADE.commands()
-        self.type(self.first, enable)
-        file = self.committed()
-        del file["key_file"]
-        for name in NEW_SETTINGS.keys() - {"disabled"}:
-            del section_of(file, name)[name]
-        self.first.write("/root/old.json", json.dumps(file))
-        self.type(self.first, f"EDITOR='cp /root/old.json' {edit}")
-        for host in self.hosts:
-            self.type(host, save)
-            self.edit(host, edit_file, lambda file: file.pop("$schema"))
-        for host in reversed(self.hosts):
-            self.install(host, installation, "0.2.0")
-            if host is self.hosts[-1]:
-                self.assert_new_settings_are_refused(host)
-
-    def assert_cluster_works(self):
-        """Assert that 0.2.0 can change, fail over and boot with the state that it has inherited."""
-        self.first.run("flip config --history; flip events; flip data add ip 192.0.2.13 --yes")
-        wait_until(lambda: self.holders("192.0.2.13"), "the new VIP is served")
-        self.first.cut_power()
-        self.wait_for_failover(self.first)
-        self.first.power_on()
-        self.first.wait_until_booted()
+        self.everywhere("cd; cp /mnt/flip-ha.deb flip-ha_VERSION_amd64.deb")
+        stop, install, start = manual.UPGRADE_STOPPED.commands()
+        self.everywhere(stop)
+        self.everywhere(f"cd; {install}")
+        assert_that([host.unit("MainPID") for host in self.hosts], equal_to(["0"] * 3))
+        self.everywhere(start)
         self.wait_until_healthy()
-        for journal in self.everywhere("flip reload; journalctl -u flip"):
-            assert_that(journal, is_not(contains_string("Traceback")))
+        for status in self.everywhere("flip status"):
+            assert_that(status, contains_string(f"flip {NEXT}"))
+        self.hosts[1].cut_power()
+        self.wait_for_failover(self.hosts[1])
+        self.assert_purge_leaves_nothing()
 
-    def test_clients_notice_neither_the_upgrade_nor_the_new_settings_nor_the_downgrade(self):
-        def round_trip():
-            self.upgrade()
-            for name, (_, value) in NEW_SETTINGS.items():
-                self.first.run(self.apply_command(**{name: value}))
-                assert_that(section_of(self.committed(), name)[name], equal_to(value))
-            self.first.run("flip enable service --yes; flip disable service --yes")
-            self.save_with_schema()
-            self.downgrade()
+    def test_first_package_which_was_a_virtual_environment(self):
+        self.assert_upgrade_needs_a_stop("7c2254b")
 
-        self.serve_with("/mnt/flip-ha_0.2.0_*.deb")
-        self.assert_undisturbed(round_trip)
-        self.assert_cluster_works()
+    def test_first_release_with_runtimes(self):
+        self.assert_upgrade_needs_a_stop("f0a11edb")
 
-    def test_downgrade_is_refused_until_even_false_settings_are_removed(self):
-        def downgrade_twice():
-            self.first.run(self.apply_command(**dict.fromkeys(NEW_SETTINGS, False)))
-            # Only the revision has the settings so far.
-            result = self.hosts[-1].attempt("dpkg --install /mnt/flip-ha_0.2.0_*.deb")
+    def test_release_before_the_last(self):
+        self.assert_upgrade_needs_a_stop("e2217122")
+
+    def test_downgrade_is_refused_and_can_be_taken_back(self):
+        def attempt_downgrade():
+            result = host.attempt("dpkg --install /mnt/older.deb")
+            assert_that(result.stdout, contains_string("Downgrade all nodes to 0.4.0 first"))
             assert_that(result.stdout, contains_string("keeps running, also after a reboot"))
-            assert_that(result.returncode, equal_to(1))
-            self.save_with_schema()
-            self.downgrade()
+            host.run("dpkg --install /mnt/flip-ha.deb")
 
-        self.serve_with("/mnt/flip-ha.deb")
-        self.assert_undisturbed(downgrade_twice)
-        self.assert_cluster_works()
+        self.boot(3)
+        host = self.hosts[0]
+        shutil.copy(packages.earlier("e2217122"), self.network.shared / "older.deb")
+        self.everywhere(INSTALL)
+        self.serve()
+        self.assert_undisturbed(attempt_downgrade)
 
 
 class ScriptTests(PackageCase):

@@ -1,4 +1,4 @@
-"""The manual describes today's flip, and leaves earlier builds to one page of the reference."""
+"""The manual describes today's flip, and leaves earlier builds to the list of security fixes."""
 
 import re
 from pathlib import Path
@@ -7,7 +7,7 @@ from hamcrest import assert_that, empty, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
 ROOT = Path(__file__).parents[2]
-EARLIER_BUILDS = ROOT / "docs" / "reference" / "earlier-builds.md"
+SECURITY_FIXES = ROOT / "SECURITY.md"
 # A hash has a letter and a digit, except that of one release, which looks like a number.
 COMMIT = r"\b(?=\d*[a-f])(?=[a-f]*\d)(?:[0-9a-f]{7,10}|[0-9a-f]{40})\b|\b61165770?\b"
 BUILD = re.compile(rf"dev\d{{8}}|{COMMIT}")
@@ -16,9 +16,9 @@ BUILD = re.compile(rf"dev\d{{8}}|{COMMIT}")
 class HistoryTests(SynchronousTestCase):
     """Commits and dated builds. compatibility.md is exempt, because it lists the formats."""
 
-    def test_only_the_page_of_earlier_builds_names_a_build(self):
+    def test_only_the_list_of_security_fixes_names_a_build(self):
         pages = {*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")}
-        pages -= {EARLIER_BUILDS, ROOT / "docs" / "internals" / "compatibility.md"}
+        pages -= {SECURITY_FIXES, ROOT / "docs" / "internals" / "compatibility.md"}
         named = [
             f"{page.relative_to(ROOT)}: {build}"
             for page in sorted(pages)
