@@ -467,7 +467,7 @@ class CarriedStateTests(RestartTestCase):
         world.start()
         world.run(1)
         until = world["flip2"].running_node.parts.hold_down.until
-        assert_that(self.restart("flip2").silence.until, close_to(until, 0.001))
+        assert_that(self.restart("flip2").hold_down.until, close_to(until, 0.001))
 
 
 class SingleNodeTests(RestartTestCase):
