@@ -31,7 +31,7 @@ from collections import Counter
 from typing import Any
 
 from flip.base.log import set_level
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.simulation.invariants import Invariants
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver

@@ -25,7 +25,8 @@ from flip.allocation import plan
 from flip.base.log import set_level
 from flip.cluster.consensus.revision import Revision, shared
 from flip.cluster.consensus.successors import with_file
-from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.simulation import daemon
 from flip.simulation.distributions import Uniform

@@ -44,16 +44,16 @@ from flip.cluster.consensus.active_config import ActiveConfig
 from flip.cluster.journal.disk import DirectoryLock
 from flip.cluster.wire.seal import stretch
 from flip.config import load
-from flip.errors import CannotListen, StateDirectoryInUse
+from flip.errors import BAD_CONFIGURATION, CannotListen, StateDirectoryInUse
 from flip.node.daemon import Daemon
 from flip.process import realtime
-from flip.process.programs.hooks import Hook
+from flip.process.programs.call import Hook
 from flip.process.reactor import use_monotonic_clock
 from flip.process.signals import Signals
 from flip.reconciler.checks.resolver import ThreadedResolver
 from flip.reconciler.exits.shutdown import Shutdown
 from flip.reconciler.restart_ticket import MutedVips, RestartTicket
-from flip.tap import BAD_CONFIGURATION, Options, makeService
+from flip.tap import Options, makeService
 from tests.matchers import all_of, not_
 from tests.scenarios.case import EXAMPLE_CONFIG
 

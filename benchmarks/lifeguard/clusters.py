@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, Protocol
 from benchmarks.lifeguard.member import Member
 from benchmarks.lifeguard.settings import Settings
 from benchmarks.lifeguard.view import PeerState
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.simulation.clock import Agenda, Clock
 from flip.simulation.invariants import Invariants
 from flip.simulation.machine import Machine

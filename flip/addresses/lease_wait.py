@@ -11,7 +11,8 @@ from collections.abc import Callable, Mapping
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.timers import Timers
-from flip.cluster.membership.roster import Change, Roster, State
+from flip.cluster.membership.member import Change, State
+from flip.cluster.membership.roster import Roster
 from flip.config import Config, System
 from flip.config.kernel_expiry import lateness
 from flip.config.sections.address_settings import sweep

@@ -21,8 +21,7 @@ from flip.config.values import VERIFY_NAME
 from flip.errors import CheckFailed, HookFailed
 from flip.guard.interface import Guard
 from flip.kernel.interface import Kernel
-from flip.process.programs.call import PROBE, HookCall, HookResult, no_executable
-from flip.process.programs.hooks import Hook
+from flip.process.programs.call import PROBE, Hook, HookCall, HookResult, no_executable
 from flip.process.programs.runner import HookProcesses, Provider
 from flip.process.programs.services import run_with_service
 from flip.reconciler.reconciler import Reconciler

@@ -49,13 +49,14 @@ from flip.base.observers import isolated
 from flip.base.points import Point
 from flip.base.timers import Timers
 from flip.cluster.membership.datagram import GossipProtocol
-from flip.cluster.membership.roster import Roster, State
+from flip.cluster.membership.member import State
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.cluster.wire.impairments import Defects
 from flip.config import Config, System
 from flip.kernel.interface import Address
 from flip.process.memories import Parts
-from flip.reconciler.cluster.cluster_view import SERVING
+from flip.reconciler.outdated.whole_systems import SERVING
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
 

@@ -13,7 +13,7 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import Event
+from flip.cluster.journal.store import Event
 from flip.errors import BadRequest
 from flip.monitoring.history.events import LARGEST, EventLog, plain
 

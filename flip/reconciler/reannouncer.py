@@ -13,12 +13,13 @@ from itertools import filterfalse
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.points import Point
 from flip.cluster.membership.detector import rotation
+from flip.cluster.membership.member import Change
 from flip.cluster.membership.probe import TRIES
-from flip.cluster.membership.roster import Change
 from flip.cluster.wire.claims import Phase
 from flip.config import Config
-from flip.reconciler.cluster.cluster_view import ClusterView, Point, by_system
+from flip.reconciler.cluster.cluster_view import ClusterView, by_system
 from flip.reconciler.per_system.system import SystemReconciler
 
 

@@ -16,20 +16,22 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.log import Logger
+from flip.base.points import Point
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.leases.lease_client import LeaseClient
 from flip.cluster.leases.permit import UnrestrictedPermit
 from flip.cluster.leases.voter_poll import VoterPoll
 from flip.cluster.membership.dissemination import SMALL
 from flip.cluster.membership.health import BACKOFF
-from flip.cluster.membership.roster import Change
+from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import Record, Status
 from flip.config import Config, System
 from flip.errors import CannotRelease
 from flip.process.memories import Parts
-from flip.process.programs.hooks import Hook
+from flip.process.programs.call import Hook
 from flip.process.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.candidacy.damping import record_votes
@@ -46,13 +48,7 @@ from flip.reconciler.changes.outgoing_systems import interim, outlives
 from flip.reconciler.changes.overlap import Overlap
 from flip.reconciler.changes.shared_services import SharedServices
 from flip.reconciler.changes.succession import Succession
-from flip.reconciler.cluster.cluster_view import (
-    SERVING,
-    ClusterView,
-    Point,
-    by_system,
-    decision_fields,
-)
+from flip.reconciler.cluster.cluster_view import ClusterView, by_system, decision_fields
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.cluster.mismatch import MismatchWatch
 from flip.reconciler.local import slow_releases
@@ -62,6 +58,7 @@ from flip.reconciler.local.replacements import Hooks, Replacements
 from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.outdated.config_ranks import rank
 from flip.reconciler.outdated.mismatch_states import MismatchEvent
+from flip.reconciler.outdated.whole_systems import SERVING
 from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck, Question
 from flip.reconciler.per_system.placement import SystemPlacement

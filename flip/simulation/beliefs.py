@@ -17,8 +17,8 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 
 from flip.base.points import Point
-from flip.cluster.journal.journal import EventDetails
-from flip.cluster.membership.roster import State
+from flip.cluster.journal.store import EventDetails
+from flip.cluster.membership.member import State
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import (
     ROLE_CAUSES,
@@ -30,7 +30,7 @@ from flip.cluster.wire.messages import Record
 from flip.cluster.wire.roles import RoleReport, Term, role_report
 from flip.monitoring.reports.status import status
 from flip.node.node import Node
-from flip.reconciler.local.resource_table import Holding
+from flip.reconciler.local.holding import Holding
 
 
 class Beliefs:

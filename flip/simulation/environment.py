@@ -9,7 +9,7 @@ from functools import cache
 from typing import Generic, TypeVar
 
 from flip.base.points import Point
-from flip.cluster.membership.roster import Change, State
+from flip.cluster.membership.member import Change, State
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.cluster.wire.seal import Cipher
 from flip.node.node import Node

@@ -24,8 +24,8 @@ from flip.config.values import UNLIMITED
 from flip.errors import HookFailed
 from flip.hooks.failure import HookError
 from flip.hooks.units import handle
-from flip.process.programs.call import EventCall, no_executable, not_started
-from flip.process.programs.runner import HookCall, HookResult, run_group
+from flip.process.programs.call import EventCall, HookCall, HookResult, no_executable, not_started
+from flip.process.programs.runner import run_group
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.services import Services, UnitState

@@ -22,7 +22,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 
 from flip.base.points import Point
-from flip.cluster.membership.roster import Change, State
+from flip.cluster.membership.member import Change, State
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
 from flip.config import Config
 from flip.config.resources import system_origins

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from flip.base.points import Point
-from flip.cluster.membership.roster import Change, State
+from flip.cluster.membership.member import Change, State
 from flip.cluster.wire.eligibility import EligibilityState
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.machine import Machine
 from flip.simulation.services import SimulatedUnit

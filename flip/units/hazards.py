@@ -17,7 +17,6 @@ from flip.config.sections.exclusive import hook_timeout_advice
 from flip.errors import SystemdUnavailable
 from flip.hooks.guarded_mounts import is_helper
 from flip.hooks.units import Unit
-from flip.units.dependencies import BOOT as BOOT
 from flip.units.dependencies import STARTERS, STARTS, boot_starter, related
 from flip.units.mount_guard import coverage
 from flip.units.mounts import INSTANCE_LIMIT, unlisted_mounts

@@ -14,7 +14,7 @@ from flip.addresses.host_addresses import HostAddresses
 from flip.addresses.on_demand import HookDispatcher
 from flip.addresses.service import AddressService
 from flip.base.alarms import AlarmCode
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.config import System
 from flip.reconciler.reconciler import Reconciler
 from tests.addresses.case import ADDRESS, addresses

@@ -11,7 +11,7 @@ from hamcrest import (
 )
 
 from flip.addresses.lease_wait import LeaseWait
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import Status
 from tests.addresses.case import addresses

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.addresses.assignment.repair import RECHECK
 from flip.addresses.service import RETRY
 from flip.base.alarms import AlarmCode
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.config.values import RouteOrRule
 from flip.kernel.fib.routing import Route

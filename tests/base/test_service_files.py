@@ -17,7 +17,8 @@ from flip.cluster.journal.disk import AGREEMENT, StateDirectory
 from flip.cluster.journal.relocation import move
 from flip.cluster.journal.store import Store
 from flip.control.server import ControlService
-from flip.guard.device import Arming, LinuxWatchdog
+from flip.guard.device import LinuxWatchdog
+from flip.guard.fence import Arming
 from flip.guard.lock import GuardLock
 from flip.process.programs.running_hooks import RunningHooks
 

@@ -18,7 +18,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.errors import BadSchedule
 from flip.simulation.invariants import Invariants
 from flip.simulation.invariants.detection import detection_bound

@@ -9,7 +9,7 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import EventDetails
+from flip.cluster.journal.store import EventDetails
 from flip.control.events_page import LONGEST_WAIT, MOST_DATA, read_events
 from flip.errors import BadRequest
 from flip.monitoring.history.events import EventLog

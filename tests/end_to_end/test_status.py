@@ -6,9 +6,10 @@ from signal import SIGSTOP
 
 from hamcrest import assert_that, contains_string, equal_to, starts_with
 
+from flip.base.alarms import Severity
 from flip.cli.demo.scenario import ALL_ACTIVE
 from flip.control.socket_discovery import VARIABLE
-from flip.monitoring.assessment.problems import Severity, find_problems, severity
+from flip.monitoring.assessment.problems import find_problems, severity
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.cluster import Cluster
 

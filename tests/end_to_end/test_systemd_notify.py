@@ -11,7 +11,7 @@ from hamcrest import assert_that, contains_string, equal_to, not_, starts_with
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.identity import is_local
-from flip.tap import BAD_CONFIGURATION
+from flip.errors import BAD_CONFIGURATION
 from tests.end_to_end.cluster import Cluster
 from tests.launcher import node_command
 

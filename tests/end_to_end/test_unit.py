@@ -13,8 +13,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.wire.messages import RESTART_GRACE
 from flip.config.settings import USUAL
+from flip.errors import BAD_CONFIGURATION
 from flip.monitoring.reports.systemd_reporter import INTERVAL, STARTUP_LIMIT
-from flip.tap import BAD_CONFIGURATION, Options
+from flip.tap import Options
 from tests.launcher import BIN
 from tests.required import require
 

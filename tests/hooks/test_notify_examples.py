@@ -10,7 +10,7 @@ from tempfile import TemporaryDirectory
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import Event, EventDetails
+from flip.cluster.journal.store import Event, EventDetails
 from flip.monitoring.history.notify import variables
 from flip.process.programs.hooks import find_hook
 

@@ -9,10 +9,11 @@ from hamcrest import assert_that, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.messages import Status
 from flip.config import Config
-from flip.process.programs.hooks import Hook
+from flip.process.programs.call import Hook
 from flip.reconciler.reconciler import Reconciler
 from tests.configuration import config, system
 from tests.guard.fakes import FakeGuard

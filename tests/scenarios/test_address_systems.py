@@ -11,7 +11,7 @@ from typing import Any
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.local.resource_table import Holding
+from flip.reconciler.local.holding import Holding
 from flip.reconciler.per_system.decision import Step
 from flip.reconciler.per_system.situations import Situations
 from flip.simulation.schedules.play import play

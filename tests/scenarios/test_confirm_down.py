@@ -14,8 +14,8 @@ from hamcrest import (
     string_contains_in_order,
 )
 
-from flip.cluster.membership.member import OPERATOR, OUTSIDERS
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import OUTSIDERS, State
+from flip.config.quorum import OPERATOR
 from flip.errors import BadRequest, CannotConfirm
 from flip.monitoring.reports.status import status
 from flip.simulation.world import World

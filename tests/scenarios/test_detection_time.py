@@ -4,7 +4,7 @@ from statistics import fmean
 
 from hamcrest import assert_that, close_to, greater_than_or_equal_to, less_than
 
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.simulation.world import World
 from tests.scenarios.case import ClusterTestCase, larger
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hamcrest import assert_that, equal_to, less_than
 
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.simulation.world import World
 from tests.scenarios.case import (
     ALL_ACTIVE,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hamcrest import assert_that, equal_to, greater_than, less_than, not_
 
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.simulation.distributions import Uniform
 from flip.simulation.world import World
 from tests.samples import sampled

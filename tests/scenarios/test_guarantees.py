@@ -10,7 +10,7 @@ from flip.cluster.membership.detector import rotation
 from flip.config.kernel_expiry import lateness
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants.detection import detection_bound, missed_bound
-from flip.simulation.invariants.isolation import STRETCH
+from flip.simulation.invariants.truth import STRETCH
 from tests.scenarios.case import ClusterTestCase
 from tests.scenarios.witness_pair import FOUR, OWNER, STANDBY, described
 

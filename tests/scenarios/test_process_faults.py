@@ -8,7 +8,7 @@ from dataclasses import replace
 from hamcrest import assert_that, contains_string, equal_to, greater_than, less_than, only_contains
 
 from flip.base.alarms import AlarmCode
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.machine import Machine
 from flip.simulation.world import World

@@ -17,8 +17,8 @@ from hamcrest import (
 from twisted.internet.protocol import Factory, Protocol
 
 from flip.cluster.membership.inquiry import Reaction
-from flip.cluster.membership.member import WITNESS
 from flip.cluster.membership.refusals import TEXTS
+from flip.config.quorum import WITNESS
 from flip.errors import UnknownProtocolVersion
 from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.reports.status import status

@@ -21,7 +21,7 @@ from twisted.internet.task import deferLater
 from twisted.logger import capturedLogs, formatEvent
 
 from flip.base.alarms import AlarmCode
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import RESTART_GRACE, RestartState
 from flip.errors import CannotRestart

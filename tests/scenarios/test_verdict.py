@@ -7,7 +7,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_entries,
 
 from flip.kernel.interface import Address
 from flip.monitoring.assessment import problems
-from flip.monitoring.assessment.verdict import ADD_VOTE
+from flip.monitoring.assessment.outlook import ADD_VOTE
 from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import availability, status
 from flip.simulation.distributions import Uniform

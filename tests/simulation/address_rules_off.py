@@ -16,8 +16,8 @@ from flip.cluster.leases import lease
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.process.programs.groups import GroupCall
 from flip.reconciler.candidacy.failback import Failback
-from flip.reconciler.checks.health import HealthCheck
-from flip.reconciler.cluster import cluster_view as cluster_view
+from flip.reconciler.checks.check import HealthCheck
+from flip.reconciler.cluster import cluster_view
 from tests.simulation.rule import Rule, Settings, false, nothing
 
 LONGER = 3  # seconds

@@ -30,10 +30,10 @@ from flip.cluster.membership.anti_entropy import AntiEntropy
 from flip.cluster.membership.datagram import GossipProtocol
 from flip.cluster.membership.detector import Detector
 from flip.cluster.membership.dissemination import Dissemination
-from flip.cluster.membership.member import Member
+from flip.cluster.membership.member import Change, Member
 from flip.cluster.membership.own_record import OwnRecord
 from flip.cluster.membership.quorum import QuorumTracker
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.roster import Roster
 from flip.cluster.membership.service import Membership
 from flip.cluster.membership.triggered_probes import Sweep
 from flip.cluster.wire.claims import Phase
@@ -48,7 +48,8 @@ from flip.reconciler.candidacy.readiness import Readiness
 from flip.reconciler.changes.orphaned import OrphanedResources
 from flip.reconciler.cluster.cluster_view import NO_RIVALS, ClusterView
 from flip.reconciler.exits.shutdown import Shutdown
-from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.holding import Holding
+from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.outdated.config_ranks import ConfigRanks
 from flip.reconciler.per_system.attempts import AttemptResult, Attempts
 from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck

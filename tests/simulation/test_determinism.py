@@ -12,8 +12,8 @@ from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.points import Point
-from flip.cluster.membership.roster import State
-from flip.process.programs.runner import HookCall
+from flip.cluster.membership.member import State
+from flip.process.programs.call import HookCall
 from flip.simulation.distributions import LogNormal
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants import Invariants

@@ -8,8 +8,8 @@ from functools import partial
 from hamcrest import assert_that, calling, equal_to, none, not_none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import Held, Journal
-from flip.cluster.journal.store import Store
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import Held, Store
 from flip.cluster.wire.claims import Phase
 from flip.errors import StateDirectoryInUse
 from flip.simulation.disk import MemoryDisk, Mount

@@ -7,7 +7,7 @@ from typing import Any
 from hamcrest import assert_that, equal_to, matches_regexp, none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.local.resource_table import Holding
+from flip.reconciler.local.holding import Holding
 from flip.reconciler.per_system.system import SystemReconciler
 from flip.simulation.distributions import Uniform
 from flip.simulation.playback import record_run

@@ -8,10 +8,9 @@ from typing import Any
 from hamcrest import assert_that, close_to, equal_to, greater_than, less_than, none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.errors import HookFailed
-from flip.process.programs.hooks import Hook
-from flip.process.programs.runner import HookCall, HookResult
+from flip.process.programs.call import Hook, HookCall, HookResult
 from flip.simulation.distributions import LogNormal, Uniform
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.world import World

@@ -5,8 +5,8 @@ from __future__ import annotations
 from hamcrest import assert_that, empty, equal_to, greater_than, has_length
 
 from flip.base.points import Point
-from flip.cluster.membership.roster import State
-from flip.process.programs.runner import HookCall
+from flip.cluster.membership.member import State
+from flip.process.programs.call import HookCall
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World

@@ -10,11 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.kernel_expiry import granularity, lateness
+from flip.config.kernel_expiry import ROUNDING, granularity, lateness
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress
 from flip.simulation.clock import Agenda, Clock
-from flip.simulation.lifetimes import EARLY, LATEST, QUEUED, ROUNDING
+from flip.simulation.lifetimes import EARLY, LATEST, QUEUED
 from flip.simulation.stack import Stack
 
 ONE, TWO = Address("eth0", "10.0.1.1", 32), Address("eth0", "10.0.1.2", 32)

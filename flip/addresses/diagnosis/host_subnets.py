@@ -15,7 +15,8 @@ from ipaddress import ip_network
 
 from flip.addresses.diagnosis.host_needs import HostNeeds
 from flip.addresses.vips.view import ViewHolder
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.member import Change
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.subnets import decode_subnets, encode_other_subnets, encode_subnets
 from flip.kernel.interface import Address, Kernel
 from flip.kernel.subnets import Network, attachments

@@ -12,7 +12,7 @@ from flip.base.abbreviation import few
 from flip.base.event_kinds import EventKind
 from flip.base.plurals import quantity
 from flip.base.points import Point
-from flip.cluster.journal.journal import EventDetails
+from flip.cluster.journal.store import EventDetails
 
 DRAINED: EventKind = "connections-drained"
 FAILED: EventKind = "draining-failed"

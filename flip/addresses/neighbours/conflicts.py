@@ -31,7 +31,8 @@ from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.points import Point
 from flip.base.timers import Timers
-from flip.cluster.membership.roster import NO_CLAIMS, Change, Roster, State
+from flip.cluster.membership.member import NO_CLAIMS, Change, State
+from flip.cluster.membership.roster import Roster
 from flip.config import System
 from flip.errors import HookFailed
 from flip.kernel.interface import Address

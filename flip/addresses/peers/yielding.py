@@ -30,7 +30,8 @@ from flip.addresses.vips.view import ViewHolder
 from flip.base.abbreviation import few
 from flip.base.points import Point
 from flip.base.timers import Timers
-from flip.cluster.membership.roster import Roster, State
+from flip.cluster.membership.member import State
+from flip.cluster.membership.roster import Roster
 from flip.config.kernel_expiry import lateness
 from flip.config.sections.address_settings import sweep
 from flip.process.memories import Memory

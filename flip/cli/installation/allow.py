@@ -15,13 +15,13 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from flip.base.service_files import ACCOUNT
 from flip.base.subprocesses import run_command
 from flip.base.unit_names import LONGEST_NAME, ORDERING_TARGET
 from flip.cli.arguments import add_config, invalid, or_exit
 from flip.cli.help_text import add_command
 from flip.cli.installation import guard_choice, setup
 from flip.cli.installation.guard_choice import GuardRequest
-from flip.cli.installation.private_files import ACCOUNT
 from flip.config import Config, System, paths
 from flip.config.locations import shown
 from flip.config.sections.units import NAME

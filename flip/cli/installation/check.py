@@ -35,7 +35,7 @@ from flip.process import realtime
 from flip.units.systemd import Systemd
 
 if TYPE_CHECKING:
-    from flip.process.programs.hooks import Hook
+    from flip.process.programs.call import Hook
 
 
 def add(subparsers: Any) -> None:

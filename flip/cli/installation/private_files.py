@@ -18,7 +18,7 @@ from typing import NamedTuple
 
 from flip.base.atomic_files import staged, sync
 from flip.base.container import lacks_volume
-from flip.base.service_files import ACCOUNT as ACCOUNT
+from flip.base.service_files import ACCOUNT
 
 # The modes that go with the owner root and the service's group.
 FILE_MODE = 0o640

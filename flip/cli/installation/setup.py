@@ -19,9 +19,10 @@ from typing import Any
 
 import flip
 from flip.base.atomic_files import write_atomically
+from flip.base.service_files import ACCOUNT
 from flip.base.subprocesses import run_command
 from flip.cli.help_text import add_command
-from flip.cli.installation.private_files import ACCOUNT, DIRECTORY_MODE, FILE_MODE
+from flip.cli.installation.private_files import DIRECTORY_MODE, FILE_MODE
 from flip.errors import NoExitStatus, SetupFailed
 
 ROOT = Path("/")

@@ -36,7 +36,7 @@ from flip.config.parsing.document import Document
 from flip.config.unvalidated import locate
 from flip.errors import ConfigError
 from flip.process.preflight import access_remedy
-from flip.process.programs.hooks import Hook
+from flip.process.programs.call import Hook
 
 WHERE = ("ip", "port")  # the settings that make up a server's address
 _NODE_WIDE = ""  # in place of a system's name, for the node-wide notify program

@@ -13,7 +13,8 @@ from twisted.internet.defer import Deferred
 
 from flip.base.log import Logger
 from flip.cluster.consensus.history import RevisionHistory
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.member import Change
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.messages import active_revision
 
 _log = Logger()

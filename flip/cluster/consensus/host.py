@@ -17,13 +17,8 @@ from flip.config.unvalidated import stated_id
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets, subnets_of
-from flip.process.programs.hooks import (
-    Hook,
-    alert_warnings,
-    find_hooks,
-    find_notified,
-    search_hooks,
-)
+from flip.process.programs.call import Hook
+from flip.process.programs.hooks import alert_warnings, find_hooks, find_notified, search_hooks
 from flip.units.findings import Survey
 
 if TYPE_CHECKING:

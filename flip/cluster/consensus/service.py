@@ -69,8 +69,8 @@ from flip.cluster.consensus.successors import (
 )
 from flip.cluster.consensus.transfers import FailedTransfers
 from flip.cluster.consensus.voters import awaits_leases
+from flip.cluster.membership.member import Change
 from flip.cluster.membership.repeat import repeating
-from flip.cluster.membership.roster import Change
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.messages import (
     Ballot,

@@ -32,8 +32,6 @@ from flip.cluster.journal.store import (
 )
 from flip.cluster.journal.writer import Background, Writer
 
-__all__ = ["Event", "EventDetails", "Held", "Journal", "QuarantineRecord"]
-
 
 class Journal:
     """The persistent state of one node, in storage that no other running node uses.

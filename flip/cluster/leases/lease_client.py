@@ -24,14 +24,14 @@ from twisted.internet.interfaces import IReactorTime
 from flip.base.event_kinds import EventKind
 from flip.base.observers import call_each, isolated
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import EventDetails
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.leases.claim_numbers import ClaimNumberSource
 from flip.cluster.leases.claimant import FEWEST_TRIES, Claimant, LeaseExtension
 from flip.cluster.leases.lease import LeaseTerms, claims_hash, kept, voters_hash
 from flip.cluster.leases.lease_permit import LeasePermit
 from flip.cluster.leases.renewal_batches import Claims
 from flip.cluster.leases.transport import LeaseTransport
-from flip.cluster.membership.roster import Change
+from flip.cluster.membership.member import Change
 from flip.cluster.wire.impairments import reported
 from flip.cluster.wire.messages import (
     AllGranted,

@@ -23,8 +23,9 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.cluster.membership.dissemination import SMALL
 from flip.cluster.membership.health import Health
+from flip.cluster.membership.member import Change, Member
 from flip.cluster.membership.quorum import QuorumTracker
-from flip.cluster.membership.roster import Change, Member, Roster
+from flip.cluster.membership.roster import Roster
 from flip.config.values import ConfigSource
 
 FOLLOW_UPS = 2  # peers probed after each matching digest, until the initial sync is complete

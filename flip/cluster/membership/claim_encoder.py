@@ -17,7 +17,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from flip.cluster.membership.roster import Claims, Roster
+from flip.cluster.membership.member import Claims
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.claims import DataList, Phase, encode_claims, unlisted
 
 Lists = Mapping[str, tuple[str, ...]]  # by system

@@ -12,10 +12,11 @@ from dataclasses import dataclass
 from typing import ClassVar
 
 from flip.base.log import Logger
-from flip.cluster.membership.member import OPERATOR, PREVIOUS_RUN, State
+from flip.cluster.membership.member import PREVIOUS_RUN, Change, State
 from flip.cluster.membership.quorum import QuorumTracker
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.messages import Update
+from flip.config.quorum import OPERATOR
 from flip.errors import CannotConfirm
 from flip.process.memories import Memory
 

@@ -30,18 +30,15 @@ from flip.base.log import Logger
 from flip.base.timers import Timers
 from flip.cluster.membership.dissemination import SMALL
 from flip.cluster.membership.health import Health
-from flip.cluster.membership.member import WITNESS
+from flip.cluster.membership.member import Change, State
 from flip.cluster.membership.probe import PROMPT, TRIES, Probe, Verdict
-from flip.cluster.membership.quorum import (
-    OTHERS,  # noqa: F401 - releases have offered it here
-    QuorumTracker,
-    peers_to_hear,
-)
-from flip.cluster.membership.roster import Change, Roster, State
+from flip.cluster.membership.quorum import QuorumTracker, peers_to_hear
+from flip.cluster.membership.roster import Roster
 from flip.cluster.membership.rounds import PassiveMonitor, Rotation, RoundTimer
 from flip.cluster.membership.triggered_probes import ProbeRateLimiter, Sweep
 from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState, Status
 from flip.config import Config, ConfigSource
+from flip.config.quorum import WITNESS
 
 HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
 ROUND_TRIPS = 3  # an ack is not overdue before this many times the latest round trip

@@ -21,8 +21,8 @@ from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.timers import Timers
-from flip.cluster.membership.member import OUTSIDERS
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.member import OUTSIDERS, Change
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.claims import deflated
 from flip.cluster.wire.messages import Update, encode
 

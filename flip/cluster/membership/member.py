@@ -16,9 +16,7 @@ import msgspec
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import ALERTS, Record, Update, encode
 from flip.cluster.wire.seal import OLDEST_VERSION
-from flip.config.quorum import OPERATOR as OPERATOR
-from flip.config.quorum import WITNESS as WITNESS
-from flip.config.quorum import votes_needed
+from flip.config.quorum import OPERATOR, WITNESS, votes_needed
 
 Claims = Mapping[str, Mapping[str, Phase]]  # by system, then data point
 NO_CLAIMS: Claims = {}

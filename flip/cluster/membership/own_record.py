@@ -16,8 +16,8 @@ import msgspec
 
 from flip.base.log import Logger
 from flip.cluster.membership.claim_encoder import ClaimEncoder, Lists
-from flip.cluster.membership.member import OUTSIDERS, voter_names
-from flip.cluster.membership.roster import Change, Claims, Roster, supersedes
+from flip.cluster.membership.member import OUTSIDERS, Change, Claims, supersedes, voter_names
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.claims import claims_hash
 from flip.cluster.wire.messages import INCARNATIONS, Record, Status, Update
 

@@ -18,7 +18,8 @@ from collections.abc import Callable, Iterator
 from flip.base.durations import Durations
 from flip.base.observers import call_each
 from flip.cluster.membership.dissemination import SMALL
-from flip.cluster.membership.roster import Change, Roster, State
+from flip.cluster.membership.member import Change, State
+from flip.cluster.membership.roster import Roster
 from flip.config import Config
 from flip.config.quorum import nodes_needed, votes_needed
 

@@ -19,13 +19,17 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from msgspec.structs import replace
 
 from flip.base.observers import call_each
-from flip.cluster.membership.member import NO_CLAIMS as NO_CLAIMS
-from flip.cluster.membership.member import OPERATOR, OUTSIDERS, counted, enough
-from flip.cluster.membership.member import Change as Change
-from flip.cluster.membership.member import Claims as Claims
-from flip.cluster.membership.member import Member as Member
-from flip.cluster.membership.member import State as State
-from flip.cluster.membership.member import supersedes as supersedes
+from flip.cluster.membership.member import (
+    NO_CLAIMS,
+    OUTSIDERS,
+    Change,
+    Claims,
+    Member,
+    State,
+    counted,
+    enough,
+    supersedes,
+)
 from flip.cluster.wire.claims import (
     UnreadableClaims,
     claims_hash,
@@ -35,6 +39,7 @@ from flip.cluster.wire.claims import (
     list_digests,
 )
 from flip.cluster.wire.messages import Record, Status, Update, encode
+from flip.config.quorum import OPERATOR
 from flip.errors import MalformedPacket
 
 NOBODY: frozenset[str] = frozenset()

@@ -22,10 +22,11 @@ from collections.abc import Callable, Sequence
 from twisted.internet.interfaces import IDelayedCall, IReactorTime
 
 from flip.base.timers import Timers
+from flip.cluster.membership.member import Change
 from flip.cluster.membership.probe import PROMPT, TRIES
 from flip.cluster.membership.quorum import QuorumTracker
 from flip.cluster.membership.repeat import repeating
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.roster import Roster
 
 JITTER = 0.1  # tolerated timing error, as a fraction of the distance between two nodes' rounds
 

@@ -31,13 +31,13 @@ from flip.cluster.membership.detector import Detector
 from flip.cluster.membership.dissemination import Dissemination, GossipBatcher
 from flip.cluster.membership.exchange import Exchange
 from flip.cluster.membership.health import STARTING_BACKOFF, Health, LagMonitor, lag_period
-from flip.cluster.membership.member import OPERATOR, PREVIOUS_RUN, State, voter_names
+from flip.cluster.membership.member import PREVIOUS_RUN, Change, State, voter_names
 from flip.cluster.membership.own_address import OwnAddress
 from flip.cluster.membership.own_record import OwnRecord
 from flip.cluster.membership.port import NodeSockets
 from flip.cluster.membership.quorum import QuorumTracker
 from flip.cluster.membership.refusals import Refusals
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.roster import Roster
 from flip.cluster.membership.sync import Sync
 from flip.cluster.membership.triggered_probes import PeerSearch
 from flip.cluster.membership.witness import Echo, Witnesses
@@ -52,6 +52,7 @@ from flip.cluster.wire.messages import (
 )
 from flip.cluster.wire.seal import PROTOCOL_VERSION, Seal
 from flip.config import Config
+from flip.config.quorum import OPERATOR
 from flip.config.values import ConfigHolder
 from flip.process.memories import Memory, Parts
 

@@ -26,10 +26,7 @@ from flip.config.changes.disclosure import public_address, public_program
 from flip.config.declarations import ONE_OWNER, executable
 from flip.config.hosts import INVALID_HOST, is_address, is_host_name
 from flip.config.locations import JsonPath, ValidationIssue, shown
-from flip.config.packet_size import (
-    RECORD_SIZE,  # noqa: F401 - releases have offered it here
-    needed_packet_size,
-)
+from flip.config.packet_size import needed_packet_size
 from flip.config.sections.address_settings import sweep
 from flip.config.sections.checks import host_of
 from flip.config.sections.exclusive import hook_timeout_advice

@@ -16,7 +16,7 @@ from twisted.web.http import Request
 from zope.interface import implementer
 
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import Event
+from flip.cluster.journal.store import Event
 from flip.control.events_page import read_events
 from flip.control.web.connection import CLIENT_TIMEOUT, Connection
 from flip.control.web.response import Response, in_json

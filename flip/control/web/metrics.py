@@ -22,8 +22,8 @@ from prometheus_client.core import (
 
 from flip.base.alarms import Severity
 from flip.base.durations import BOUNDS, Durations
-from flip.cluster.journal.journal import Event
-from flip.cluster.membership.roster import State
+from flip.cluster.journal.store import Event
+from flip.cluster.membership.member import State
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.control.web.draining_metrics import draining_metrics
 from flip.control.web.owner_metrics import owner_metrics

@@ -8,7 +8,7 @@ from typing import Any
 
 from prometheus_client.core import GaugeMetricFamily
 
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.monitoring.assessment.status_types import MemberStatus, NodeStatus
 
 MOST_OWNERS = 500  # series of `flip_owner` in one scrape

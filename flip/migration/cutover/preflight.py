@@ -27,7 +27,7 @@ from flip.config.values import System
 from flip.errors import CutoverFailed
 from flip.kernel.blocking import listed
 from flip.kernel.interface import Address, Link, is_copy
-from flip.process.programs.hooks import Hook
+from flip.process.programs.call import Hook
 
 GUARD = f"[ -e /sys/class/net/{CUTOVER_INTERFACE} ] && exit 0"
 LONGEST_SCRIPT = 1 << 20  # bytes that are searched for the guard

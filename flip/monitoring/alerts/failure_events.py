@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flip.base.alarms import AlarmCode, Severity
-from flip.cluster.journal.journal import Event
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.journal.store import Event
+from flip.cluster.membership.member import Change
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.alerts import decode_notice
 from flip.cluster.wire.eligibility import has_failing_check
 from flip.cluster.wire.messages import Record, Status

@@ -15,8 +15,8 @@ from twisted.internet.task import deferLater
 
 from flip.base.alarms import AlarmCode
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import Event
-from flip.cluster.membership.roster import Change, State
+from flip.cluster.journal.store import Event
+from flip.cluster.membership.member import Change, State
 from flip.cluster.wire.alerts import encode_notice
 from flip.monitoring.alerts import storage
 from flip.monitoring.alerts.channel import TIMEOUT, AlertChannel

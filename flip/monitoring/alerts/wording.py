@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from flip.base.abbreviation import LISTED, few
 from flip.base.alarms import AlarmCode, Severity, traits_of, with_remedy
 from flip.base.escaping import escape_line
-from flip.cluster.journal.journal import Event
+from flip.cluster.journal.store import Event
 from flip.monitoring.alerts.findings import Finding
 from flip.monitoring.alerts.ledger import FLAPPING_HOLD, ReportDraft
 from flip.monitoring.alerts.report import (

@@ -35,9 +35,13 @@ from flip.cluster.wire.impairments import Impairments
 from flip.config import Config, System
 from flip.config.build import Layout
 from flip.monitoring.assessment.failed_stops import failed_stops, peer_remedy
-from flip.monitoring.assessment.outlook import ADD_VOTE as ADD_VOTE
-from flip.monitoring.assessment.outlook import NAMED, ClusterOutlook, data_in, exclusion_of
-from flip.monitoring.assessment.outlook import ServerView as ServerView
+from flip.monitoring.assessment.outlook import (
+    NAMED,
+    ClusterOutlook,
+    ServerView,
+    data_in,
+    exclusion_of,
+)
 from flip.monitoring.assessment.status_types import DataStatus
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 
 from flip.base.abbreviation import few
 from flip.base.alarms import Alarm, AlarmCode
-from flip.cluster.membership.roster import NO_CLAIMS, Member, State
+from flip.cluster.membership.member import NO_CLAIMS, Member, State
 from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
 from flip.monitoring.assessment.failed_stops import stop_remedy

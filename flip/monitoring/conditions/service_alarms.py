@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from flip.base.abbreviation import few
 from flip.base.alarms import Alarm, AlarmCode
 from flip.base.points import Point
-from flip.cluster.membership.roster import Member
+from flip.cluster.membership.member import Member
 from flip.cluster.wire.eligibility import has_failing_check
 from flip.config.declarations import ONE_OWNER
 from flip.monitoring.assessment.outlook import ServerView

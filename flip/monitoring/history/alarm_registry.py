@@ -15,7 +15,8 @@ from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.plurals import quantity
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
 from flip.process.memories import Memory
 
 DELAY = 1.0  # seconds from an event to the evaluation that it triggers

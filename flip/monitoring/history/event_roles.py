@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from flip.base.alarms import AlarmCode
 from flip.base.event_kinds import EventKind
-from flip.cluster.journal.journal import EventDetails
+from flip.cluster.journal.store import EventDetails
 from flip.monitoring.history.wording import without_figures
 from flip.monitoring.movement.handovers import REQUESTED
 from flip.monitoring.movement.move_messages import RELEASED, TAKEN, UNSERVED

@@ -12,7 +12,8 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.base.log import Logger
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import Event, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import Event
 
 PAGE = 200  # events per delivery batch; probes are answered between batches
 LARGEST = 2**63 - 1  # the largest possible event ID

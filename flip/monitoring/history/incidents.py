@@ -29,7 +29,8 @@ from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.plurals import quantity
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
 from flip.config import Config
 from flip.monitoring.history import event_roles
 from flip.monitoring.history.event_roles import ATTEMPTS, CHECK, FAILED

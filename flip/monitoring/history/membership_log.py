@@ -11,10 +11,9 @@ from flip.base.abbreviation import few
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.plurals import portion
-from flip.cluster.journal.journal import EventDetails, Journal
-from flip.cluster.journal.store import NOTHING
-from flip.cluster.membership.member import OPERATOR, PREVIOUS_RUN, counted, describe_votes
-from flip.cluster.membership.roster import Change, State
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import NOTHING, EventDetails
+from flip.cluster.membership.member import PREVIOUS_RUN, Change, State, counted, describe_votes
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import (
@@ -25,6 +24,7 @@ from flip.cluster.wire.eligibility import (
 )
 from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState, Status
 from flip.config import ConfigSource
+from flip.config.quorum import OPERATOR
 
 SMALL_QUORUM = 8  # the largest quorum for which every vote and every new peer is logged
 # The words that messages use for some eligibility states.

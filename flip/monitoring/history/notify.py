@@ -25,8 +25,8 @@ from flip.base.abbreviation import few
 from flip.base.alarms import AlarmCode, ReportAlarm
 from flip.base.log import Logger
 from flip.base.plurals import quantity
-from flip.cluster.journal.journal import Event, EventDetails, Journal
-from flip.cluster.journal.store import ProgramFailure
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import Event, EventDetails, ProgramFailure
 from flip.errors import NotifyTestFailed
 from flip.monitoring.history.events import EventLog, EventSubscriber, plain
 from flip.monitoring.movement.move_messages import RELEASED, TAKEN

@@ -19,7 +19,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.cluster.journal.journal import Journal
 from flip.cluster.leases.lease import kept
-from flip.cluster.membership.roster import Change, State
+from flip.cluster.membership.member import Change, State
 from flip.cluster.wire.messages import RESTART_GRACE, Record, Status
 from flip.config import Config, System
 from flip.config.declarations import ONE_OWNER

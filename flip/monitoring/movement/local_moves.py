@@ -17,7 +17,8 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.base.event_kinds import EventKind
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.wire.claims import Phase
 from flip.monitoring.movement.move_messages import TAKEN, UNSERVED
 from flip.monitoring.movement.moves import GATHER, MoveTracker

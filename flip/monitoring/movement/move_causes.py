@@ -15,8 +15,8 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from flip.base.abbreviation import few
-from flip.cluster.membership.member import OPERATOR, describe_votes
-from flip.cluster.membership.roster import NO_CLAIMS, Change, Roster, State
+from flip.cluster.membership.member import NO_CLAIMS, Change, State, describe_votes
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.eligibility import (
     EligibilityState,
     ExclusionCause,
@@ -31,6 +31,7 @@ from flip.cluster.wire.eligibility import (
 from flip.cluster.wire.impairments import lacks_voters
 from flip.cluster.wire.messages import Record, Status
 from flip.config import ConfigSource
+from flip.config.quorum import OPERATOR
 
 RECENT = 30.0  # seconds during which a placement change counts as the cause of a move
 _ALL_SYSTEMS = ""  # in place of a system's name

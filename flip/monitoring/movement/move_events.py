@@ -16,8 +16,9 @@ from twisted.logger import LogLevel
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.observers import call_each
-from flip.cluster.journal.journal import EventDetails, Journal
-from flip.cluster.membership.roster import NO_CLAIMS
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
+from flip.cluster.membership.member import NO_CLAIMS
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.draining import decode_draining

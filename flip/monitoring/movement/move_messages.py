@@ -7,7 +7,7 @@ from twisted.logger import LogLevel
 
 from flip.base.abbreviation import few
 from flip.base.event_kinds import EventKind
-from flip.cluster.journal.journal import Event, EventDetails
+from flip.cluster.journal.store import Event, EventDetails
 from flip.monitoring.movement.handovers import PLANNED, REQUESTED
 from flip.monitoring.movement.move_causes import REANNOUNCED, VACANT
 

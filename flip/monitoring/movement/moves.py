@@ -45,8 +45,9 @@ from typing import TypeVar
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import EventDetails, Journal
-from flip.cluster.membership.roster import NO_CLAIMS, Change, Claims, State
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
+from flip.cluster.membership.member import NO_CLAIMS, Change, Claims, State
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.claims import Phase, differing
 from flip.cluster.wire.messages import Status, active_revision

@@ -12,7 +12,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from flip.cluster.membership.roster import NO_CLAIMS, Change, State
+from flip.cluster.membership.member import NO_CLAIMS, Change, State
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.eligibility import (
     EligibilityState,

@@ -12,7 +12,7 @@ from flip.base.alarm_traits import Category
 from flip.base.points import Point
 from flip.base.timers import Timers
 from flip.cluster.membership.detector import rotation
-from flip.cluster.membership.roster import Change
+from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.impairments import Defects, Impairments
 from flip.monitoring.parts import NodeParts

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import flip
 from flip.base.abbreviation import few
 from flip.base.alarms import AlarmCode
-from flip.cluster.membership.roster import Claims, Member, State
+from flip.cluster.membership.member import Claims, Member, State
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import (
@@ -35,7 +35,7 @@ from flip.cluster.wire.messages import Record, RestartState, Status, active_revi
 from flip.cluster.wire.roles import role_report
 from flip.config.build import Layout, layout
 from flip.config.validation.insecure_keys import published_key_note
-from flip.monitoring.assessment.outlook import ClusterOutlook
+from flip.monitoring.assessment.outlook import ClusterOutlook, ServerView
 from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.assessment.status_types import (
     Check,
@@ -48,15 +48,15 @@ from flip.monitoring.assessment.status_types import (
     SystemStatus,
     WitnessStatus,
 )
-from flip.monitoring.assessment.verdict import Assessment, ServerView, Transitions, service, verdict
+from flip.monitoring.assessment.verdict import Assessment, Transitions, service, verdict
 from flip.monitoring.assessment.verdict_cache import VerdictCache
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status, lease_status
 from flip.monitoring.reports.draining_status import draining_status
 from flip.monitoring.reports.impairments import impairments
 from flip.reconciler.checks.check import CheckResults
+from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_state import Activity
-from flip.reconciler.local.resource_table import Holding
 from flip.reconciler.per_system.system import SystemReconciler
 
 EVENTS = 20  # recent events in the document

@@ -11,7 +11,8 @@ import math
 from collections.abc import Container, Iterator
 
 from flip.cluster.consensus.objections import PendingLease
-from flip.cluster.membership.roster import NO_CLAIMS, Roster
+from flip.cluster.membership.member import NO_CLAIMS
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.claims import Phase
 from flip.config import Config
 from flip.config.locations import ValidationIssue

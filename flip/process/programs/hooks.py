@@ -34,21 +34,6 @@ FIRST_LINE = 256  # bytes; Linux reads no more of a `#!` line
 _SHELL_SYNTAX = re.compile(r"[|&;<>$`*?(\n]|^\w+=|^!|(^|\s)~")
 
 
-__all__ = [
-    "OWN",
-    "Hook",
-    "alert_warnings",
-    "find_hook",
-    "find_hooks",
-    "find_notified",
-    "missing_hook",
-    "script_users",
-    "search_hooks",
-    "wanted_programs",
-    "with_built_in",
-]
-
-
 def find_hook(
     hook: Program, *, base: Path, hook_dir: Path | None, path: str, user: str | None = None
 ) -> Hook:

@@ -30,8 +30,6 @@ from flip.process.programs.groups import GroupCall
 from flip.process.programs.output import HookOutput
 from flip.process.programs.running_hooks import RunningHooks
 
-__all__ = ["HookCall", "HookProcesses", "HookResult", "HookRunner", "Provider", "Runner"]
-
 _log = Logger()
 
 

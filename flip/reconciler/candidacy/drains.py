@@ -14,7 +14,8 @@ from msgspec.structs import replace
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.cluster.journal.grant_store import DrainScope
-from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import System
 from flip.config.resources import Resources, origins, resources_by_system, sources

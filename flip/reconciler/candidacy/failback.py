@@ -42,8 +42,9 @@ from twisted.internet.defer import Deferred
 
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
-from flip.cluster.journal.journal import EventDetails, Journal
-from flip.cluster.membership.roster import Change
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
+from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCause
 from flip.cluster.wire.messages import Status, active_revision
@@ -53,8 +54,9 @@ from flip.process.memories import Memory
 from flip.reconciler.candidacy.damping import Damping
 from flip.reconciler.candidacy.drains import Drains
 from flip.reconciler.candidacy.eligibility import Eligibility
-from flip.reconciler.cluster.cluster_view import SERVING, ClusterView
+from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.cluster.membership import ClusterMembership
+from flip.reconciler.outdated.whole_systems import SERVING
 
 SOON = 5.0  # seconds; a preview treats a wait that ends within this time as ended
 DAMPED = "flap damping defers the failback; fix the cause, and run 'flip retry'"

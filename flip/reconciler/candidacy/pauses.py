@@ -16,7 +16,8 @@ from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.observers import call_each
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
 from flip.config import System
 from flip.config.resources import system_origins
 from flip.process.memories import Memory

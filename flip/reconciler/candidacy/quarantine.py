@@ -41,7 +41,8 @@ from twisted.python.failure import Failure
 
 from flip.base.log import Logger
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import EventDetails, Held, Journal, QuarantineRecord
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails, Held, QuarantineRecord
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.config import Config, System

@@ -19,7 +19,8 @@ from flip.base.alarms import Alarm, AlarmCode
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import ExclusionCause, is_silent
 from flip.cluster.wire.roles import RoleReport, ServiceRole, encode_roles, role_report
@@ -29,8 +30,9 @@ from flip.process.memories import Memory
 from flip.reconciler.candidacy import role_states
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
 from flip.reconciler.candidacy.role_states import OVERLAP, RolePeer, RoleState, RoleView
-from flip.reconciler.cluster.cluster_view import SERVING, ClusterView
+from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.cluster.membership import ClusterMembership
+from flip.reconciler.outdated.whole_systems import SERVING
 
 RECHECK = 1.0  # seconds between attempts to confirm an overlap that has lasted long enough
 

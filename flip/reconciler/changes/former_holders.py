@@ -39,15 +39,16 @@ from twisted.internet.interfaces import IReactorTime
 from flip.base.abbreviation import few
 from flip.base.alarms import Alarm, AlarmCode
 from flip.base.log import Logger
+from flip.base.points import Point
 from flip.cluster.journal.journal import Journal
-from flip.cluster.membership.roster import Change, Claims
+from flip.cluster.membership.member import Change, Claims
 from flip.cluster.wire.claims import Phase, differing
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
 from flip.cluster.wire.messages import Record, Status
 from flip.config import Config
 from flip.config.resources import ResourceSlot, exclusive_slots, slots
 from flip.process.memories import Memory
-from flip.reconciler.cluster.cluster_view import Point, by_system
+from flip.reconciler.cluster.cluster_view import by_system
 from flip.reconciler.cluster.membership import ClusterMembership
 
 REACTION = 1.0  # seconds within which an active node that applies a change publishes its releases

@@ -16,14 +16,15 @@ from twisted.python.failure import Failure
 
 from flip.base.abbreviation import LISTED
 from flip.base.log import Logger
+from flip.base.points import Point
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.config.values import UNLIMITED
 from flip.process.memories import Memory
 from flip.process.programs.call import Hook, HookCall, HookResult, pause
 from flip.process.programs.runner import Runner
-from flip.reconciler.cluster.cluster_view import Point
 from flip.reconciler.local.hook_queue import SHARE, PassScheduler
 from flip.reconciler.local.replacements import Replacements
 from flip.reconciler.per_system.attempts import release

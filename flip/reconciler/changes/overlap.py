@@ -10,14 +10,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 
-from flip.cluster.journal.journal import Held
-from flip.cluster.membership.roster import Claims
+from flip.base.points import Point
+from flip.cluster.journal.store import Held
+from flip.cluster.membership.member import Claims
 from flip.cluster.wire.claims import Phase
 from flip.config.resources import resource_of, slots, unit_resource
 from flip.process.programs.call import Hook
 from flip.reconciler.changes.orphaned import OrphanedResources
 from flip.reconciler.changes.waiting_points import WaitingPoints
-from flip.reconciler.cluster.cluster_view import Point
 from flip.reconciler.local.replacements import Hooks
 from flip.reconciler.per_system.system import SystemReconciler
 

@@ -15,16 +15,17 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from flip.cluster.journal.journal import Held
+from flip.base.points import Point
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.config import System
 from flip.config.resources import slots
 from flip.process.memories import Memory
 from flip.reconciler.changes.orphaned import OrphanedResources
-from flip.reconciler.cluster.cluster_view import SERVING, Point
 from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.local.service_state import ServiceRepair
+from flip.reconciler.outdated.whole_systems import SERVING
 from flip.reconciler.per_system.system import SystemReconciler
 
 

@@ -15,12 +15,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import repeat
 
+from flip.base.points import Point
 from flip.cluster.wire.claims import Phase
 from flip.config import Config
 from flip.config.declarations import ONE_OWNER
 from flip.config.resources import ResourceSlot, changed_slots, resource_of, slots, unit_resource
 from flip.reconciler.changes.waiting_points import WaitingPoints
-from flip.reconciler.cluster.cluster_view import ClusterView, Point
+from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.per_system.system import SystemReconciler
 
 

@@ -11,7 +11,7 @@ from collections.abc import Collection, Hashable, Iterable, Iterator
 from itertools import count
 from typing import Generic, TypeVar
 
-from flip.reconciler.cluster.cluster_view import Point
+from flip.base.points import Point
 
 Former = TypeVar("Former", bound=Hashable)
 

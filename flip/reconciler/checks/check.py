@@ -45,14 +45,13 @@ from flip.base.durations import PLANNED_WORK
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import EventDetails
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import Check
 from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
 from flip.process.memories import Memory
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
 from flip.reconciler.checks.prober import Prober, is_unanswered
-from flip.reconciler.checks.schedule import STUCK_AFTER as STUCK_AFTER
 from flip.reconciler.checks.schedule import ProbeResult, ProbeSchedule, ProbeSchedules
 
 UNPROVEN = "it has not passed for long enough since this node started (rise_on_start)"

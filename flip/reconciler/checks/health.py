@@ -15,7 +15,7 @@ from types import MappingProxyType
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.event_kinds import EventKind
-from flip.cluster.journal.journal import EventDetails
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.membership.health import LagMonitor
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins

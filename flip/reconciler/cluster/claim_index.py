@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping, Set
 from itertools import repeat
 
 from flip.base.points import Point
-from flip.cluster.membership.roster import NO_CLAIMS, Change
+from flip.cluster.membership.member import NO_CLAIMS, Change
 from flip.cluster.wire.claims import Phase, differing
 from flip.config import Config
 

@@ -16,7 +16,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.member import Change
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
 from flip.cluster.wire.messages import Record, Status
 from flip.cluster.wire.roles import ServiceRole, role_report

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.member import Change
+from flip.cluster.membership.roster import Roster
 from flip.reconciler.outdated.config_ranks import ConfigRanks, rank_if_known
 
 

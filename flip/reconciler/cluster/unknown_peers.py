@@ -17,7 +17,8 @@ from __future__ import annotations
 
 from collections.abc import Set
 
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.member import Change
+from flip.cluster.membership.roster import Roster
 
 
 class UnknownPeers:

@@ -34,9 +34,9 @@ from flip.reconciler.candidacy.lifecycle import Departure
 from flip.reconciler.changes import orphaned
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.exits.voter_exit import VoterExit
+from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_queue import STUCK
 from flip.reconciler.local.hook_state import Activity, HookState
-from flip.reconciler.local.resource_table import Holding
 from flip.reconciler.reconciler import Reconciler
 
 HANDOVER_LIMIT = 1.0  # seconds for peers to take over

@@ -35,7 +35,7 @@ import enum
 from collections.abc import Collection
 from dataclasses import dataclass, field
 
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.reconciler.local.claim_state import ClaimState, Progress
 from flip.reconciler.local.evidence import LiveEvidence, Recorded

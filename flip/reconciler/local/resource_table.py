@@ -28,7 +28,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
 
-from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase, Phases
 from flip.config import System
 from flip.config.values import UNLIMITED
@@ -42,8 +43,7 @@ from flip.reconciler.local.acquisitions import (
 )
 from flip.reconciler.local.claim_state import ClaimState, Inheritance, Progress
 from flip.reconciler.local.evidence import LiveEvidence, Recorded
-from flip.reconciler.local.holding import Cleanup
-from flip.reconciler.local.holding import Holding as Holding
+from flip.reconciler.local.holding import Cleanup, Holding
 from flip.reconciler.local.local_ownership import LocalOwnership
 from flip.reconciler.local.point_changes import (
     ChangeEffect,

@@ -17,8 +17,8 @@ from collections.abc import Iterable, Mapping
 
 from msgspec.structs import replace
 
-from flip.cluster.membership.member import State
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.member import Change, State
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
 from flip.cluster.wire.files import file_report
 from flip.cluster.wire.messages import Record, active_revision

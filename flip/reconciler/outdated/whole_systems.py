@@ -13,7 +13,8 @@ Neither rule applies to other types of systems.
 
 from __future__ import annotations
 
-from flip.cluster.membership.roster import NO_CLAIMS, Roster
+from flip.cluster.membership.member import NO_CLAIMS
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.claims import Phase
 from flip.config import ConfigSource
 from flip.reconciler.outdated.caretaking import Ability, Caretaking

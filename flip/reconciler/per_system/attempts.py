@@ -23,7 +23,8 @@ from flip.base.log import Logger, debugging
 from flip.base.plurals import quantity
 from flip.base.timers import Timers
 from flip.base.unit_names import RESTART
-from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.leases.permit import Permit, UnrestrictedPermit
 from flip.cluster.wire.claims import Phase
 from flip.errors import HookFailed
@@ -32,10 +33,11 @@ from flip.process.programs.hooks import is_own
 from flip.process.programs.runner import Provider, Runner
 from flip.reconciler.candidacy.quarantine import Quarantine
 from flip.reconciler.local.claim_state import Progress
+from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_queue import HookQueue
 from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.local.replacements import Replacements
-from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.local.slow_releases import note_release
 

@@ -15,7 +15,8 @@ from collections.abc import Mapping
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.reconciler.cluster.cluster_view import ClusterView, Point
+from flip.base.points import Point
+from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.per_system.placement import SystemPlacement
 
 MANY = 8  # up to this many peers are all consulted; beyond it, only owners in recent placements

@@ -17,8 +17,9 @@ from twisted.internet.defer import Deferred
 
 from flip.base.log import Logger
 from flip.cluster.journal.journal import Journal
+from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_queue import HookQueue, ResultBacklog
-from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.per_system.attempts import AttemptResult, Attempts, Job
 from flip.reconciler.per_system.situations import Situations
 from flip.reconciler.per_system.verification import Verification

@@ -17,7 +17,8 @@ from dataclasses import dataclass
 from flip.cluster.wire.claims import Phase
 from flip.process.programs.call import pause
 from flip.reconciler.candidacy.quarantine import Quarantine
-from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.holding import Holding
+from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.per_system.attempts import AttemptResult, Job
 from flip.reconciler.per_system.release_pacing import ReleasePacing

@@ -31,9 +31,11 @@ from flip.cluster.leases.voter_poll import VoterPoll
 from flip.cluster.wire.claims import Phase
 from flip.config import System
 from flip.config.declarations import ONE_OWNER
-from flip.reconciler.cluster.cluster_view import SERVING, ClusterView, RivalClaims
-from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.cluster.cluster_view import ClusterView, RivalClaims
+from flip.reconciler.local.holding import Holding
+from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.outdated.precedence import HiddenRival
+from flip.reconciler.outdated.whole_systems import SERVING
 from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.per_system.decision import Situation, Step, decide
 from flip.reconciler.per_system.placement import SystemPlacement

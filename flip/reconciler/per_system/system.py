@@ -31,7 +31,8 @@ from itertools import groupby
 from twisted.internet.interfaces import IReactorTime
 
 from flip.allocation.topology import TOPOLOGIES
-from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import Held
 from flip.cluster.leases.permit import Permit
 from flip.cluster.leases.voter_poll import VoterPoll
 from flip.cluster.wire.claims import Phase
@@ -43,6 +44,7 @@ from flip.reconciler.candidacy.quarantine import Quarantine
 from flip.reconciler.candidacy.readiness import Readiness
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.cluster.cohosts import ADDRESS_HOOK
+from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_queue import (
     HookPriority,
     HookQueue,
@@ -54,7 +56,7 @@ from flip.reconciler.local.hook_queue import (
 )
 from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.local.point_changes import ended_by_barrier
-from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.per_system.attempts import Attempts, RunTimes

@@ -25,7 +25,8 @@ import enum
 
 from flip.base.abbreviation import few
 from flip.base.log import Logger
-from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.config import System

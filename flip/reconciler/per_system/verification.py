@@ -20,7 +20,8 @@ from twisted.internet.interfaces import IReactorTime
 from flip.base.abbreviation import LISTED
 from flip.base.log import Logger
 from flip.base.unit_names import BETWEEN_RUNS
-from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.membership.repeat import repeating
 from flip.cluster.wire.claims import Phase
 from flip.config import System
@@ -28,6 +29,7 @@ from flip.errors import HookFailed
 from flip.process.programs.call import VERIFY_SERVICE, HookCall, HookResult
 from flip.process.programs.runner import Provider, Runner
 from flip.reconciler.candidacy.quarantine import Quarantine
+from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_queue import (
     STUCK,
     HookPriority,
@@ -36,11 +38,7 @@ from flip.reconciler.local.hook_queue import (
     UniqueQueue,
     stuck_after,
 )
-from flip.reconciler.local.resource_table import (
-    SYSTEMD_TIMEOUT,
-    Holding,
-    ResourceTable,
-)
+from flip.reconciler.local.resource_table import SYSTEMD_TIMEOUT, ResourceTable
 from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.per_system.active_units import ActiveUnits, UnitQuery
 from flip.reconciler.per_system.attempts import AttemptResult, attempt

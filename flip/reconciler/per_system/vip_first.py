@@ -24,8 +24,9 @@ from flip.cluster.wire.claims import Phase
 from flip.errors import HookFailed
 from flip.process.programs.call import CONTINUITY, HookCall, HookResult
 from flip.process.programs.runner import Runner
+from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_state import Activity
-from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.per_system.attempts import StartService, VipsLost, attempt, restarting
 
 MOUNT_TYPES = (".mount", ".automount")

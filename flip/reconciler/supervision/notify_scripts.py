@@ -35,7 +35,7 @@ from flip.base.plurals import quantity
 from flip.base.timers import Timers
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import ProgramFailure
-from flip.cluster.membership.roster import Change
+from flip.cluster.membership.member import Change
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.config import Config
 from flip.config.sections.keepalived_notify import DEFAULT_PRIORITY, hook_key

@@ -29,9 +29,7 @@ from flip.config import Config
 from flip.process.memories import Memory
 from flip.process.programs.call import EventCall, Hook
 from flip.process.programs.listing import NO_SYSTEMS, ResourceListing, identity
-from flip.process.programs.queue import DELAY as DELAY
-from flip.process.programs.queue import TIMEOUT as TIMEOUT
-from flip.process.programs.queue import Job, ProgramQueue, QueueRules
+from flip.process.programs.queue import TIMEOUT, Job, ProgramQueue, QueueRules
 from flip.process.programs.resources import LONGEST, as_variables, describe
 from flip.process.programs.runner import HookProcesses
 from flip.reconciler.local.local_ownership import LocalOwnership, Resource

@@ -23,7 +23,8 @@ from twisted.internet.interfaces import IReactorTime
 from flip.base.abbreviation import few
 from flip.base.log import Logger
 from flip.base.timers import Timers
-from flip.cluster.journal.journal import EventDetails, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.leases.lease import majority
 from flip.cluster.leases.lease_client import LeaseClient
 from flip.cluster.leases.voter_poll import VoterPoll

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 from flip.base.points import Point
 from flip.cluster.membership.detector import rotation
-from flip.cluster.membership.roster import Change
+from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import Status
 from flip.node.node import Node
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import STRETCH, GroundTruth
 from flip.simulation.machine import Machine

@@ -9,7 +9,7 @@ from flip.allocation.plan import Plan
 from flip.allocation.topology import TOPOLOGIES
 from flip.cluster.candidates import candidates
 from flip.cluster.leases.lease import kept
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.cluster.wire.claims import Phase
 from flip.config import System
 from flip.simulation.health import advertised_penalty, misjudged_penalty, misjudged_role

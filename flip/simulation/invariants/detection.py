@@ -14,7 +14,7 @@ from __future__ import annotations
 import math
 
 from flip.cluster.membership.detector import rotation
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.config import Config
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth

@@ -11,13 +11,13 @@ from functools import partial
 from itertools import pairwise
 
 from flip.base.points import Point
-from flip.cluster.membership.roster import Change
+from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.config import Config
 from flip.config.resources import slots
 from flip.config.values import Check
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import (
     is_pausable,

@@ -13,7 +13,7 @@ from flip.base.points import Point
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.config import Config, System
 from flip.node.node import Node
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import advertised_penalty, unimpaired
 from flip.simulation.invariants.eligibility import SLACK, begins, releases_alone

@@ -11,7 +11,7 @@ import math
 
 from flip.base.points import Point
 from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.reconciler.exits.voter_exit import LIMIT
 from flip.simulation.faults.facts import ALL_FAULTS, FaultFacts
 from flip.simulation.invariants.invariant import Invariant

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from flip.base.points import Point
-from flip.cluster.membership.roster import Change
+from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import differing
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.reconciler.local.holding import broken_rules
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth

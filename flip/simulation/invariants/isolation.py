@@ -8,7 +8,7 @@ from flip.base.points import Point
 from flip.cluster.membership.detector import rotation
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import Status
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.simulation.invariants.detection import SLACK, detection_bound
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import STRETCH, GroundTruth, queueing

@@ -16,7 +16,7 @@ from flip.cluster.leases.lease import DRIFT
 from flip.cluster.membership.probe import TRIES
 from flip.config import System
 from flip.guard.takeover import EVICTION
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.fencing import is_fenced

@@ -8,11 +8,11 @@ from functools import partial
 from typing import NamedTuple
 
 from flip.base.points import Point
-from flip.cluster.journal.journal import EventDetails
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.membership.detector import rotation
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.monitoring.movement.move_messages import TAKEN
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import true_health
 from flip.simulation.invariants.invariant import Invariant

@@ -16,12 +16,12 @@ from collections import Counter
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 
-from flip.cluster.membership.roster import Change, State
+from flip.cluster.membership.member import Change, State
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.cluster.wire.roles import ServiceRole, role_report
 from flip.config import System
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.reconciler.candidacy.role_states import OVERLAP
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import role_may_deny, role_passes

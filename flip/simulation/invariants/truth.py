@@ -18,12 +18,12 @@ from flip.allocation.topology import TOPOLOGIES
 from flip.base.points import Point
 from flip.cluster.membership.detector import rotation
 from flip.cluster.membership.health import WORST
+from flip.cluster.membership.member import Change, State
 from flip.cluster.membership.probe import TRIES
-from flip.cluster.membership.roster import Change, State
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState
 from flip.config.values import System
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import Configurations, resources
 from flip.simulation.invariants.former_leases import FormerLeases

@@ -14,7 +14,7 @@ from heapq import merge
 from operator import attrgetter
 from typing import NamedTuple
 
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.simulation.report.answers import NodeFailure
 from flip.simulation.report.recording import ProcessState, Recording, View
 from flip.simulation.report.series import Series

@@ -33,12 +33,12 @@ from typing import NamedTuple, TypeVar
 from flip.allocation.topology import TOPOLOGIES
 from flip.base.points import Point
 from flip.cluster.candidates import candidates
-from flip.cluster.membership.roster import Change, State
+from flip.cluster.membership.member import Change, State
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.cluster.wire.roles import ServiceRole, role_report
 from flip.config import Config, System
 from flip.errors import BadFault
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.simulation.faults import Fault, read
 from flip.simulation.health import advertised_penalty, service_fails
 from flip.simulation.machine import Machine

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 
 from flip.base.points import Point
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.cluster.wire.roles import ServiceRole
 from flip.simulation.report.recording import ProcessState, Recording, Sharing, View

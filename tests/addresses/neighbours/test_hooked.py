@@ -15,7 +15,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.addresses.neighbours.hooked import HookedAddresses
 from flip.hooks import handover
-from flip.process.programs.hooks import OWN, Hook
+from flip.process.programs.call import Hook
+from flip.process.programs.hooks import OWN
 from flip.reconciler.restart_ticket import MutedVips
 from tests.configuration import config, system
 from tests.kernel.fake import FakeKernel, on

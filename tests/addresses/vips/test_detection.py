@@ -6,7 +6,7 @@ from hamcrest import all_of, assert_that, contains_string, empty, equal_to, has_
 
 from flip.addresses.vips.detection import GRACE
 from flip.base.alarms import AlarmCode
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config.sections.routes import routes_and_rules

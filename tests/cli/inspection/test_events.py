@@ -10,7 +10,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, equal_to
 from twisted.internet.task import Clock
 
-from flip.cluster.journal.journal import EventDetails
+from flip.cluster.journal.store import EventDetails
 from flip.control import client
 from flip.control.events_page import read_events
 from flip.errors import ControlUnavailable

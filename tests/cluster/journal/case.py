@@ -6,7 +6,8 @@ from shutil import copytree
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.journal.disk import StateDirectory
-from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.journal.journal import Journal
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 
 ONE = Held(

@@ -32,12 +32,14 @@ from msgspec.structs import replace
 from twisted.logger import capturedLogs
 
 from flip.cluster.journal.disk import StateDirectory
-from flip.cluster.journal.journal import EventDetails, Held, Journal
+from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import (
     AT_ONCE,
     DOWNS_KEPT,
     EVENTS_KEPT,
     REPEATS_KEPT,
+    EventDetails,
+    Held,
     ProgramFailure,
     Store,
 )

@@ -10,7 +10,8 @@ from hamcrest import assert_that, empty
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.membership.roster import Change, Roster
+from flip.cluster.membership.member import Change
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.claims import claims_hash, data_digest, encode_claims
 from flip.cluster.wire.messages import Record, Status, Update
 

@@ -7,10 +7,10 @@ from typing import Any
 from hamcrest import assert_that, calling, equal_to, raises
 
 from flip.cluster.membership.confirmations import REPEATS, Confirmations
-from flip.cluster.membership.member import OPERATOR
+from flip.cluster.membership.member import State
 from flip.cluster.membership.quorum import QuorumTracker
-from flip.cluster.membership.roster import State
 from flip.cluster.wire.messages import Status, Update
+from flip.config.quorum import OPERATOR
 from flip.errors import CannotConfirm
 from tests.cluster.membership.samples import ClockTestCase, record, roster, votes
 

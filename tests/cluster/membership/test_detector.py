@@ -20,10 +20,10 @@ from hamcrest import (
 
 from flip.cluster.membership.detector import Detector
 from flip.cluster.membership.health import WORST, Health
-from flip.cluster.membership.member import WITNESS
+from flip.cluster.membership.member import State
 from flip.cluster.membership.quorum import QuorumTracker
-from flip.cluster.membership.roster import State
 from flip.cluster.wire.messages import Status, Update
+from flip.config.quorum import WITNESS
 from tests.cluster.membership.detector_case import (
     INTERVAL,
     LATENCY,

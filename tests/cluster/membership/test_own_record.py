@@ -8,11 +8,12 @@ from hamcrest import assert_that, empty, equal_to, greater_than, has_length, is_
 from twisted.logger import LogEvent, LogLevel, capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.membership.member import OPERATOR, WITNESS
+from flip.cluster.membership.member import State
 from flip.cluster.membership.own_record import LEAP, OwnRecord
-from flip.cluster.membership.roster import Roster, State
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.claims import Phase, claims_hash
 from flip.cluster.wire.messages import INCARNATIONS, Record, Status, Update
+from flip.config.quorum import OPERATOR, WITNESS
 from tests.cluster.membership.samples import DATA, record, roster, votes
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from hamcrest import assert_that, contains_inanyorder, empty, equal_to, is_
 
-from flip.cluster.membership.member import OPERATOR
 from flip.cluster.membership.quorum import QuorumTracker
 from flip.cluster.wire.messages import Status, Update
+from flip.config.quorum import OPERATOR
 from tests.cluster.membership.samples import FIVE, ClockTestCase, record, roster
 
 THREE = ("a", "b", "c")

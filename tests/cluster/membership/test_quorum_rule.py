@@ -6,9 +6,10 @@ from types import SimpleNamespace
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.membership.member import OPERATOR, WITNESS, State
+from flip.cluster.membership.member import State
 from flip.cluster.membership.quorum import QuorumTracker, can_vote_down, has_quorum
 from flip.cluster.membership.roster import Roster
+from flip.config.quorum import OPERATOR, WITNESS
 
 CLUSTERS = [(servers, quorum) for servers in range(1, 9) for quorum in range(1, servers + 1)]
 BOTH = (False, True)

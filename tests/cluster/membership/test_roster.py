@@ -9,10 +9,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.membership.member import OPERATOR, WITNESS, voter_names
-from flip.cluster.membership.roster import Change, Roster, State, supersedes
+from flip.cluster.membership.member import Change, State, supersedes, voter_names
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.claims import Phase, claims_hash, data_digest, encode_claims
 from flip.cluster.wire.messages import Record, Status, Update
+from flip.config.quorum import OPERATOR, WITNESS
 from tests.cluster.membership.samples import (
     FIVE,
     record,

@@ -24,8 +24,8 @@ from twisted.internet.interfaces import IDelayedCall
 
 from flip.cluster.membership import dissemination as push
 from flip.cluster.membership.dissemination import SMALL
+from flip.cluster.membership.member import State
 from flip.cluster.membership.own_record import LEAP
-from flip.cluster.membership.roster import State
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.claims import Phase, claims_hash
 from flip.cluster.wire.messages import Ack, Datagram, Ping, Status, Update, decode_datagram

@@ -10,7 +10,7 @@ from unittest import mock
 from hamcrest import assert_that, close_to, contains_string, equal_to, greater_than
 
 from flip.base.durations import BOUNDS, Durations
-from flip.cluster.journal.journal import EventDetails
+from flip.cluster.journal.store import EventDetails
 from flip.monitoring.assessment.problems import find_problems, severity
 from flip.monitoring.movement import move_causes, moves
 from flip.monitoring.reports.status import status

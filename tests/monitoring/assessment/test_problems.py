@@ -17,8 +17,8 @@ from hamcrest import (
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.base.alarms import Alarm, AlarmCode
-from flip.monitoring.assessment.problems import Severity, find_problems, headline, severity
+from flip.base.alarms import Alarm, AlarmCode, Severity
+from flip.monitoring.assessment.problems import find_problems, headline, severity
 from tests.cli.statuses import MEMBER, STATUS, alarm_fields, failing_check, served
 from tests.matchers import all_of, contains_exactly, is_not
 from tests.monitoring.statuses import ask

@@ -8,8 +8,9 @@ from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.cluster.wire.impairments import Impairments
 from flip.cluster.wire.messages import Record, Status
 from flip.config.build import Layout
+from flip.monitoring.assessment.outlook import ServerView
 from flip.monitoring.assessment.problems import _unserved
-from flip.monitoring.assessment.verdict import ServerView, Transitions, verdict
+from flip.monitoring.assessment.verdict import Transitions, verdict
 from flip.simulation.host import validated
 from tests.scenarios.case import larger
 

@@ -8,7 +8,7 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import Event, EventDetails
+from flip.cluster.journal.store import Event, EventDetails
 from flip.monitoring.history.events import PAGE, EventLog, plain
 from tests.reconciler.fakes import open_journal
 

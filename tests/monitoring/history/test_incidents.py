@@ -6,7 +6,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_length, 
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import EventDetails
+from flip.cluster.journal.store import EventDetails
 from flip.monitoring.history.events import plain
 from flip.monitoring.history.incidents import CRITICAL_PATIENCE, QUIET, REMEMBERED, Incidents
 from flip.process import memories

@@ -9,11 +9,11 @@ from twisted.internet.task import Clock
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import EventDetails
-from flip.cluster.membership.member import OPERATOR, WITNESS
+from flip.cluster.journal.store import EventDetails
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.cluster.wire.messages import Status
+from flip.config.quorum import OPERATOR, WITNESS
 from flip.monitoring.history.membership_log import MembershipLogger
 from tests.configuration import config
 from tests.reconciler.fakes import FakeMembership, FakePeers, open_journal

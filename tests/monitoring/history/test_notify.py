@@ -11,8 +11,7 @@ from twisted.internet.task import Clock
 from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import EventDetails
-from flip.cluster.journal.store import NOTHING
+from flip.cluster.journal.store import NOTHING, EventDetails
 from flip.errors import NotifyTestFailed
 from flip.monitoring.history.alarm_registry import AlarmRegistry
 from flip.monitoring.history.events import EventLog

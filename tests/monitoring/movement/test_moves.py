@@ -10,8 +10,8 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import Event, Held
-from flip.cluster.membership.roster import Claims
+from flip.cluster.journal.store import Event, Held
+from flip.cluster.membership.member import Claims
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.cluster.wire.messages import Status

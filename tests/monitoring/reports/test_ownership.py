@@ -7,7 +7,7 @@ from typing import Any
 
 from hamcrest import assert_that, contains_string, empty, equal_to
 
-from flip.cluster.journal.journal import EventDetails
+from flip.cluster.journal.store import EventDetails
 from flip.monitoring.reports.ownership import where
 from flip.simulation.world import World
 from tests.matchers import has_entries

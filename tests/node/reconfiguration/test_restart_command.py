@@ -22,8 +22,9 @@ from flip.cluster.consensus.acceptor_store import AGREEMENT, AcceptorState, Acce
 from flip.cluster.consensus.active_config import start, stored
 from flip.cluster.journal.disk import StateDirectory
 from flip.cluster.journal.grant_store import STUCK
-from flip.cluster.journal.journal import Held, Journal
+from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.relocation import move, must_move
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.errors import CannotRestart, StateDirectoryInUse
 from flip.node.reconfiguration import rehearsal, restart_command

@@ -14,14 +14,8 @@ from hamcrest import assert_that, contains_string, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import ConfigError, HookNotFound
-from flip.process.programs.hooks import (
-    OWN,
-    Hook,
-    find_hook,
-    find_hooks,
-    find_notified,
-    missing_hook,
-)
+from flip.process.programs.call import Hook
+from flip.process.programs.hooks import OWN, find_hook, find_hooks, find_notified, missing_hook
 from tests.configuration import config, system
 from tests.matchers import all_of, not_
 

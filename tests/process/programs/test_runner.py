@@ -37,11 +37,10 @@ from zope.interface import provider
 from flip.errors import HookFailed
 from flip.process.programs import escalation
 from flip.process.programs import runner as module
-from flip.process.programs.call import DEFAULT_PATH, EventCall
+from flip.process.programs.call import DEFAULT_PATH, EventCall, Hook, HookCall, HookResult
 from flip.process.programs.child import Ended, Received
-from flip.process.programs.hooks import Hook
 from flip.process.programs.output import LINES
-from flip.process.programs.runner import HookCall, HookResult, HookRunner
+from flip.process.programs.runner import HookRunner
 from flip.process.programs.running_hooks import RunningHooks
 from tests.matchers import all_of, has_entries, has_item, is_not, not_
 from tests.process.programs.protection import protect

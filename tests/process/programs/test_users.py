@@ -14,7 +14,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.values import Check, NotifyScripts
 from flip.errors import ConfigError, HookNotFound
-from flip.process.programs.hooks import Hook, find_hook, find_hooks
+from flip.process.programs.call import Hook
+from flip.process.programs.hooks import find_hook, find_hooks
 from tests.configuration import config, system
 from tests.required import require
 

@@ -7,7 +7,7 @@ import math
 from hamcrest import assert_that, contains_string, empty, equal_to, has_key
 from twisted.internet.task import Clock
 
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import (
     SETTING_PENALTY,

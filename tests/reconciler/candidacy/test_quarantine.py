@@ -7,12 +7,12 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to, has_key
 from twisted.internet.defer import Deferred, fail, succeed
 
-from flip.cluster.journal.journal import Held, QuarantineRecord
+from flip.cluster.journal.store import Held, QuarantineRecord
 from flip.cluster.wire.claims import Phase
 from flip.errors import HookFailed
-from flip.process.programs.hooks import Hook
-from flip.reconciler.candidacy.quarantine import CALM, LOSSES
-from flip.reconciler.candidacy.quarantine_states import PROVEN
+from flip.process.programs.call import Hook
+from flip.reconciler.candidacy.quarantine import LOSSES
+from flip.reconciler.candidacy.quarantine_states import CALM, PROVEN
 from tests.reconciler.case import DELAY, ReconcilerTestCase
 from tests.reconciler.exclusions import admit, exclude
 

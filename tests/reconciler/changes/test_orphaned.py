@@ -11,10 +11,9 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
-from flip.process.programs.call import Hook
-from flip.process.programs.runner import HookCall, HookResult
+from flip.process.programs.call import Hook, HookCall, HookResult
 from flip.reconciler.changes.orphaned import OrphanedResources
 from flip.reconciler.local.hook_queue import SHARE, PassScheduler
 from tests.reconciler.fakes import Hooks, open_journal, phases

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.reconciler.changes.overlap import Overlap
-from flip.reconciler.local.resource_table import Holding
+from flip.reconciler.local.holding import Holding
 from tests.addresses.case import ADDRESS
 from tests.configuration import system
 from tests.reconciler.fakes import HOOKS

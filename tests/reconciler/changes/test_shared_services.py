@@ -5,7 +5,7 @@ from types import SimpleNamespace
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.process.programs.call import Hook
 from flip.reconciler.changes.shared_services import SharedServices

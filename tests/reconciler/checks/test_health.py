@@ -16,13 +16,13 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.membership.roster import Change
+from flip.cluster.membership.member import Change
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
 from flip.config import Check
 from flip.errors import CheckFailed
 from flip.reconciler.candidacy.eligibility import Eligibility
-from flip.reconciler.checks.check import STUCK_AFTER
 from flip.reconciler.checks.health import HealthChecks
+from flip.reconciler.checks.schedule import STUCK_AFTER
 from flip.reconciler.local.hook_queue import PassScheduler
 from tests.configuration import config, system
 from tests.reconciler.checks.fakes import Prober

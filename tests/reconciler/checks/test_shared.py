@@ -12,9 +12,9 @@ from flip.errors import CheckFailed
 from flip.node.service_check import failed_checks
 from flip.process.programs.call import Hook
 from flip.reconciler.candidacy.eligibility import Eligibility
-from flip.reconciler.checks.check import STUCK_AFTER
 from flip.reconciler.checks.health import HealthChecks
 from flip.reconciler.checks.probes import RunProbe
+from flip.reconciler.checks.schedule import STUCK_AFTER
 from flip.reconciler.local.hook_queue import PassScheduler
 from tests.configuration import config, system
 from tests.reconciler.fakes import FakeMembership

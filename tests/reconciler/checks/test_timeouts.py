@@ -8,7 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.errors import CheckFailed, CheckTimedOut, NoAnswer
 from flip.reconciler.candidacy.eligibility import Eligibility
-from flip.reconciler.checks.check import STUCK_AFTER, HealthCheck
+from flip.reconciler.checks.check import HealthCheck
+from flip.reconciler.checks.schedule import STUCK_AFTER
 from flip.reconciler.local.hook_queue import PassScheduler
 from tests.configuration import config, system
 from tests.reconciler.checks.case import TIMEOUT, check

@@ -6,10 +6,10 @@ from typing import Any
 
 from hamcrest import assert_that, contains_inanyorder, empty, equal_to
 
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.config.values import Point
-from flip.process.programs.runner import HookCall
+from flip.process.programs.call import HookCall
 from flip.reconciler.cluster.cohosts import Cohosts
 from tests.configuration import config, system
 from tests.reconciler.case import ReconcilerTestCase

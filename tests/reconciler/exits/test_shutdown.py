@@ -8,7 +8,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, less_than
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs, formatEvent
 
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import Status
 from flip.reconciler.exits.shutdown import LEAVE_MESSAGES, Shutdown

@@ -13,7 +13,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.reconciler.local.claim_state import ClaimState, Inheritance, Progress
 from flip.reconciler.local.evidence import LiveEvidence, Recorded

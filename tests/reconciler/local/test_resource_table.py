@@ -13,14 +13,15 @@ from hamcrest import assert_that, empty, equal_to, only_contains
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.config import System
 from flip.config.values import Point
-from flip.process.programs.hooks import Hook
+from flip.process.programs.call import Hook
 from flip.reconciler.local.acquisitions import outdated
 from flip.reconciler.local.claim_state import ClaimState
-from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.holding import Holding
+from flip.reconciler.local.resource_table import ResourceTable
 from tests.addresses.case import ADDRESS, addresses
 from tests.configuration import system
 from tests.reconciler.fakes import HOOKS, open_journal

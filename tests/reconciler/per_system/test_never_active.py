@@ -6,10 +6,11 @@ from pathlib import Path
 
 from hamcrest import assert_that, empty, equal_to, has_entries, has_item
 
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.errors import HookFailed
-from flip.process.programs.hooks import Hook, find_hook
+from flip.process.programs.call import Hook
+from flip.process.programs.hooks import find_hook
 from flip.reconciler.per_system.attempts import NEVER_LIVE_FAILURES
 from tests.reconciler.fakes import HOOKS, phases
 from tests.reconciler.system_case import SystemTestCase

@@ -10,13 +10,14 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.membership.roster import Change
+from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.cluster.wire.messages import Status
 from flip.reconciler.cluster.cluster_view import ClusterView
+from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_queue import PassScheduler
-from flip.reconciler.local.resource_table import Holding, ResourceTable
+from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.per_system.placement import SystemPlacement
 from tests.configuration import config, system
 from tests.reconciler.fakes import HOOKS, FakePeers, open_journal, roster_of

@@ -16,11 +16,11 @@ from hamcrest import (
 from twisted.internet.defer import Deferred
 from twisted.logger import capturedLogs
 
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import Status
 from flip.errors import HookFailed
-from flip.process.programs.runner import HookCall, HookResult
+from flip.process.programs.call import HookCall, HookResult
 from flip.reconciler.local.hook_queue import BACKLOG, FEWEST, LINGER, MOST, PATIENCE, SHARE
 from flip.reconciler.per_system.attempts import Attempts
 from tests.addresses.case import addresses

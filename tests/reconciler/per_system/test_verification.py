@@ -9,12 +9,11 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 
-from flip.cluster.journal.journal import Held
+from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.config import Config
 from flip.config.values import Check
-from flip.process.programs.call import UNITS_PROGRAM, VERIFY_SERVICE
-from flip.process.programs.hooks import Hook
+from flip.process.programs.call import UNITS_PROGRAM, VERIFY_SERVICE, Hook
 from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.per_system.verification import CONCURRENCY
 from tests.configuration import config, system

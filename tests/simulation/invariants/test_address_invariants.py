@@ -10,7 +10,7 @@ from hamcrest.core.matcher import Matcher
 from flip.addresses.assignment.maintainer import AddressMaintainer
 from flip.addresses.assignment.repair import Repair
 from flip.cluster.leases.lease import LeaseTerms
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.kernel.interface import AddAddress

@@ -20,8 +20,8 @@ from flip.cluster.membership.detector import rotation
 from flip.cluster.membership.health import WORST
 from flip.cluster.wire.claims import Phase
 from flip.process.programs.call import Hook, HookCall
+from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_state import Activity, HookState
-from flip.reconciler.local.resource_table import Holding
 from flip.reconciler.per_system.decision import Step
 from flip.simulation.distributions import Uniform
 from flip.simulation.invariants.claims import BreakBeforeMake

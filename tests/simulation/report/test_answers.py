@@ -6,7 +6,7 @@ import json
 
 from hamcrest import assert_that, close_to, empty, equal_to, none
 
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.simulation.playback import answer
 from flip.simulation.report.answers import Answers, NodeFailure, Ownership
 from flip.simulation.report.failures import Opinion, detect

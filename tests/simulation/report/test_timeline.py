@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hamcrest import assert_that, equal_to
 
-from flip.cluster.membership.roster import State
+from flip.cluster.membership.member import State
 from flip.simulation.faults.language import read
 from flip.simulation.report.recording import (
     FaultMark,
