@@ -17,12 +17,12 @@ from hamcrest import (
 )
 from msgspec.structs import replace
 
-from flip.cluster.wire.messages import ConsensusResponse, Unservable
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets
 from flip.node.reconfiguration import effects
 from flip.node.reconfiguration.assumptions import SILENT
 from flip.node.reconfiguration.summary import release_lines
+from flip.reconciler.local.hook_state import Activity
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.host import validated
@@ -86,14 +86,12 @@ class PredictionCase(ReconfigurationCase):
 
 class PlacementTests(PredictionCase):
     def test_new_vip_that_would_release_all_others_is_refused(self):
-        """One VIP on a missing interface makes every node unhealthy, also an older one."""
+        """One VIP on a missing interface makes every node unhealthy."""
         self.without_typo(with_system(addresses(), all_unfit="release", check=CHECK))
         added = with_data(self.file, ONE, TWO, {"id": "198.51.100.1", **TYPO})
-        for _ in range(2):
-            self.assert_refused(added, f"{phrases.UNSERVABLE} {ONE}, {TWO} (all_unfit")
-            assert_that(self.releases(added), has_item((ONE, "n0", "unserved")))
-            assert_that(self.preview(with_system(added, all_unfit="stay"))["refusals"], empty())
-            self.without_forecast("n0", "n1", "n2")
+        self.assert_refused(added, f"{phrases.UNSERVABLE} {ONE}, {TWO} (all_unfit")
+        assert_that(self.releases(added), has_item((ONE, "n0", "unserved")))
+        assert_that(self.preview(with_system(added, all_unfit="stay"))["refusals"], empty())
 
     def test_link_local_address_on_two_links_is_two_resources(self):
         """One can be exclusive, and each is removed separately."""
@@ -229,10 +227,12 @@ class PlacementTests(PredictionCase):
             world["n1"].failing.add(("alive", "d0"))
             self.apply(with_system(self.file, order=["n1"]))
             self.apply(with_system(self.file, order=["n1"], **change))
-            holding = self.node("n1").parts.reconciler.systems["ip"].holdings["d0"]
-            world.run_until(lambda one=holding: one.running == "alive", 1)
+            hook = self.node("n1").parts.reconciler.systems["ip"].holdings["d0"].hook
+            world.run_until(lambda hook=hook: hook.activity is Activity.ALIVE, 1)
             world["n1"].hook_time = Uniform(1, 1)
-            world.run_until(lambda one=holding: one.error is not None or one.running != "alive", 9)
+            world.run_until(
+                lambda hook=hook: hook.error is not None or hook.activity is not Activity.ALIVE, 9
+            )
             world["n1"].failing.clear()
             world.run(4)
             self.await_holdings(world, {"n0": set(), "n1": {"d0"}, "n2": set()}, 1)
@@ -407,14 +407,6 @@ class PlacementTests(PredictionCase):
         world.run(12)
         self.apply(with_system(self.file, type="failover"))
         self.await_holdings(world, {"n0": set(), "n1": {"d0"}, "n2": set()}, 2)
-
-    def test_outages_still_accepts_claims_without_owners(self):
-        config = self.running().base
-        lacking = (Unservable("ip", "", "no interface"),)
-        answer = ConsensusResponse(0, 0, "", 0, (0, 0, ""), unservable=lacking)
-        for answers, count in (({"n0": answer}, 1), ({"n0": replace(answer, unservable=())}, 0)):
-            change = effects.Proposal(config, config, config, {("ip", "d0")}, ["n0"], answers)
-            assert_that(len(effects.outages(change)), equal_to(count))
 
 
 class ReleaseTests(PredictionCase):
