@@ -35,3 +35,8 @@ NO_DEADLINE = "no lease deadline is set"
 def too_slow(hook: str) -> str:
     """Return the words that refuse a timeout below a hook's run time, which follows them."""
     return f"the {hook} hook took"
+
+
+def awaits_leases(refusal):
+    """Return whether the text of a refusal says that earlier leases have to end first."""
+    return "cannot change yet; try again" in refusal or "still be valid; try again" in refusal

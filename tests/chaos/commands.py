@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from copy import deepcopy
 
-from flip.cluster.consensus.voters import awaits_leases
 from tests.chaos import edits
 from tests.chaos.clusters import NODE_LOCAL, Json, Kind
 from tests.chaos.faults import neighbours
@@ -19,6 +18,7 @@ from tests.chaos.lab import Lab
 from tests.chaos.observers import NoVerdict
 from tests.chaos.timeline import Verb
 from tests.launcher import Process, tail
+from tests.phrases import awaits_leases
 
 INVALID = 2  # the exit status for wrong arguments or a wrong file
 

@@ -9,6 +9,7 @@ from hamcrest import assert_that, contains_string, equal_to, has_key, less_than
 
 from flip.allocation import plan
 from flip.config import Config
+from flip.simulation.distributions import Uniform
 from flip.simulation.world import World
 from tests.matchers import has_item, not_
 from tests.samples import sampled
@@ -214,6 +215,8 @@ class AddingTests(ClusterTestCase):
         data = [f"d{number}" for number in range(2 * count)]
         world = self.cluster(larger(count + 1, len(data), config_version=1))
         former = world.configure(larger(count, len(data)))
+        for machine in world.machines.values():
+            machine.hook_time = Uniform(0.025, 0.025)  # so that only a wait can exceed the bound
         *others, new = world.machines
         for id in others:
             world[id].start(world.configuration_of(id, former))

@@ -257,10 +257,10 @@ class MemberTests(ConsensusCase):
         self.expect_committed_everywhere(world, self.apply(world, "n1", larger(3, 9)))
         world["n3"].start()
         world.run(70)
-        assert_that(self.consensus(world, "n3").trouble, contains_string("'flip invite n3'"))
+        assert_that(self.consensus(world, "n3").problem, contains_string("'flip invite n3'"))
         self.expect_committed(world, self.apply(world, "n1", larger(4, 9)))
         world.run(30)
-        assert_that(self.consensus(world, "n3").trouble, equal_to(""))
+        assert_that(self.consensus(world, "n3").problem, equal_to(""))
         assert_that(len(holdings(world)["n3"]), equal_to(2))
 
     def test_removed_server_hands_over_before_it_is_dropped(self) -> None:

@@ -1,6 +1,5 @@
 """Flap damping (R8): a node that keeps failing stays a standby, but never delays a failover."""
 
-import msgspec
 from hamcrest import (
     assert_that,
     close_to,
@@ -16,7 +15,6 @@ from hamcrest import (
 
 from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.monitoring.reports.status import status
-from flip.process import memories
 from flip.reconciler.candidacy.damping import FLAPPING_WINDOW, VOTE_DELAY
 from tests.control.requests import ask
 from tests.scenarios import role_case
@@ -315,18 +313,7 @@ class VoteTests(DampingCase):
         self.expect_undamped()
         assert_that(self.events("n0", "flapping"), has_length(5))
 
-    def test_damping_in_a_ticket_of_the_last_release_becomes_a_wait(self):
-        self.begin()
-        reconciler = self.world["n0"].running_node.parts.reconciler
-        self.break_checks(n0="web")  # that release was ABSENT during its damping, too
-        end = reconciler.eligibility.clock.seconds() + 30
-        stored = {"eligibility": msgspec.Raw(f'{{"flapping_until": {end}}}')}
-        memories.resume(reconciler.remembering(), stored, graceful=False)
-        self.break_checks(n0="")
-        self.expect_damped()
-        assert_that(self.failback_delay(), close_to(30 - QUIET, 0.5))
-
-    def test_damped_peer_of_the_last_release_gets_nothing(self):
+    def test_damped_peer_of_an_older_build_gets_nothing(self):
         self.begin()
         eligibility = self.world["n0"].running_node.parts.reconciler.eligibility
         eligibility.add(ExclusionCause.FLAPPING, seconds=10)

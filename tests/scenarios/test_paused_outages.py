@@ -59,7 +59,7 @@ class PausedOutageTests(LogCase):
         self.pause(check=CHECK)
         parts = self.node("n0").parts
         self.inject("hang-check n0")
-        self.patch(parts.health._prober, "probe", lambda system: Deferred())
+        self.patch(parts.health._prober, "probe", lambda *_: Deferred())
         self.world.run(PLANNED_WORK + MARGIN)
         self.inject("pause n0", 0.1)
         self.world.run_until(lambda: parts.health.condition("ip").failures == 1, MARGIN)

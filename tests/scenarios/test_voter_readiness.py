@@ -5,11 +5,11 @@ from copy import deepcopy
 from hamcrest import assert_that, empty, has_item, has_length, not_
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.consensus.voters import awaits_leases
 from flip.simulation.observer import WorldObserver
 from flip.simulation.schedules import Schedule, play
 from tests.campaign.fenced_changes import fenced_cluster
 from tests.campaign.generator import generate
+from tests.phrases import awaits_leases
 
 CHANGE = 21  # seconds; shortly after a voter has returned
 

@@ -364,8 +364,8 @@ class ConfigCommands:
         doubled = await in_thread(_double_owners, change, vanished)
         awaited = blocking_voters(wanted, consensus.acceptor_set)
         doubled += effects.replaced_voters(change, roster.absent - roster.confirmed, awaited)
-        outages: list[str] = [Objection(reason) for reason in (*prediction.outages, *doubled)]
-        outages += map(Objection, await self._flag_refusals(now, file, final, sets_flag))
+        outages = [*prediction.outages, *doubled]
+        outages += await self._flag_refusals(now, file, final, sets_flag)
         refusals = review_refusals(parts, consensus, change, now, wanted, outages)
         warnings = review_warnings(change, prediction)
         warnings += key_warnings(now, wanted)

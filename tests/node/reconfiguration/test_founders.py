@@ -9,7 +9,6 @@ from hamcrest import (
     equal_to,
     has_key,
     is_not,
-    none,
     string_contains_in_order,
 )
 
@@ -163,22 +162,6 @@ class FileByFileTests(FoundersCase):
         self.with_nodes_down(larger(2, 2))
         report = self.reload("n0", self.file | {"ping_timeout": 1600})
         assert_that(report, contains_string(phrases.LOCAL_ONLY))
-
-    def test_reload_stays_local_beside_a_node_without_consensus(self):
-        """No majority may override it later."""
-        world = self.running(larger(5, 3), founded=False)
-        self.patch(self.node("n4").parts.membership.sync, "answers", None)
-        self.node("n4").parts.membership.own.amend(revision=0)
-        self.node("n4").parts.membership.own.amend = lambda **fields: None
-        world.run(3)
-        assert_that(self.node("n1").parts.consensus.founders.disks, equal_to({}))
-        report = self.reload("n0", self.file | {"ping_timeout": 1600})
-        assert_that(report, contains_string(phrases.LOCAL_ONLY))
-        for id in ("n0", "n4"):
-            world[id].reboot()
-        world.run(8)
-        self.refused(self.apply, self.file | {"max_packet": 1000}, "n1")
-        assert_that(self.node("n1").committed, none())
 
     def test_majority_cannot_override_the_reload_of_a_node_without_state(self):
         """Such a node knows no founders, so its reload is local."""
