@@ -133,6 +133,7 @@ class Daemon(MultiService):
         self._alert_runner = HookRunner(reactor, os.environ, running_hooks=running_hooks)
         disk = StateDirectory(config.state_dir)
         history = RevisionHistory(config.state_dir / REVISIONS, self._in_thread)
+        host_parts.import_unit_parts(config)
         environment = NodeEnvironment(
             reactor=reactor,
             rng=random.SystemRandom(),
@@ -345,6 +346,7 @@ class Daemon(MultiService):
             yield
         self.notifier.switch(loaded.notified, ResourceListing.of(config))
         self._hooked.switch(config)
+        host_parts.import_unit_parts(config)
         size_collector(_data_points(config))
         log.set_level(config.log_level)
         self._output.json = config.log_format == "json"

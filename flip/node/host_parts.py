@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import os
 import random
+from contextlib import suppress
 from functools import cache, partial
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 from flip.base import log, volatile
@@ -89,6 +91,17 @@ def make_echo(reactor: Any) -> Echo:
     from flip.cluster.membership.ping import Pinger
 
     return Pinger(reactor, random.SystemRandom())
+
+
+def import_unit_parts(config: Config) -> None:
+    """Import what a node with units would otherwise first need after a failover.
+
+    pip may have replaced the files by then. An import that fails is reported at its use.
+    """
+    if any(config.systems[name].units for name in config.me.systems):
+        with suppress(ImportError):
+            import_module("flip.units.crashes")
+            import_module("flip.units.query")
 
 
 def make_crash_source(reactor: Any, crashed: CrashObserver) -> CrashSource:

@@ -22,14 +22,18 @@ class Installation:
         self.environ = {"PYTHONPATH": str(directory)}
         shutil.copy(late_imports.__file__, directory / "sitecustomize.py")
 
-    def replace(self, source):
-        """Install different code. Every import from now on is late."""
+    def record(self):
+        """Count every import from now on as late."""
         self._record.touch()
+
+    def replace(self, source):
+        """Install different code, and `record`."""
+        self.record()
         install(source, self._directory)
 
     def remove(self):
-        """Delete the code, as pip does first. Every import from now on is late."""
-        self._record.touch()
+        """Delete the code, as pip does first, and `record`."""
+        self.record()
         shutil.rmtree(self._directory / "flip")
 
     def late_imports(self):

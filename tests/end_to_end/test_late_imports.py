@@ -1,6 +1,6 @@
 """A failover, a drain and a stop import nothing, so pip can replace the files of a running node."""
 
-from hamcrest import assert_that, empty, has_item
+from hamcrest import assert_that, empty, has_item, has_items
 
 from tests.end_to_end.case import DaemonTestCase
 from tests.end_to_end.exclusive import ExclusiveCluster, overlaps
@@ -30,3 +30,19 @@ class LateImportTests(DaemonTestCase):
         self.nodes.flip("move", "a", "flip2", "--socket", str(self.nodes.workspace.control("flip")))
         moves = "flip.node.reconfiguration.move_command"
         assert_that(self.installation.late_imports(), has_item(moves))
+
+
+class UnitTests(DaemonTestCase):
+    def test_standby_has_the_code_with_which_an_owner_watches_its_units(self):
+        cluster = self.cluster()
+        cluster.configuration["cluster"]["system"]["ip"] = {
+            "type": "failover",
+            "data": ["job"],
+            "units": ["flip-test-job.service"],
+        }
+        installation = Installation(ROOT, cluster.root / "installed")
+        installation.record()
+        cluster.start("flip", environ=installation.environ)  # alone, it acquires nothing
+        cluster.wait(lambda: cluster.status("flip"), 20, "the node has started")
+        watching = "flip.units.crashes", "flip.units.query"
+        assert_that(installation.late_imports(), has_items(*watching))

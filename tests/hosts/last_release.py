@@ -153,4 +153,13 @@ class PackageMountTests(GuardedMountScenarios, FromPackage, GuardedCase):
 
 
 class PipMountTests(GuardedMountScenarios, FromPip, GuardedCase):
-    pass
+    def test_old_daemons_move_the_database_after_their_files_are_replaced(self):
+        self.everywhere(f"cd; /opt/flip/bin/pip install ./flip-{NEXT}*.whl")
+        with self.disturbance("drain, with replaced files") as owner:
+            owner.run("flip drain --wait")
+            self.wait_for_move(owner)
+            owner.run("flip undrain")
+        self.assert_guarded()
+        self.kill_flip()  # the old watchdog stops the database, and this version starts
+        self.power_off()
+        self.assert_no_traceback()

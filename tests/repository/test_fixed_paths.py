@@ -26,6 +26,7 @@ FIXED_PATHS = {
     "flip/startup_check.py": "flip restart",
     "flip/tap.py": "twistd's plugin cache, and programs that embed a node",
     "flip/units/mount_guard/evictor.py": "flip-unmount@.service",
+    "flip/units/query.py": "a daemon of 0.4.0 that takes units over after pip has run",
 }
 
 
