@@ -82,16 +82,14 @@ def _defects(node: NodeParts) -> Defects:
     claimants = node.reconciler.cluster_view.present_claimants
     for name, system in node.reconciler.systems.items():
         for datum, holding in system.holdings.items():
-            if holding.hook.error is not None:
+            if holding.hook.failures is not None:
                 failing.add((name, datum))
-            # A *relapse* is a resource that is still missing after a repair.
-            gone = (
-                holding.verification.missing
-                or holding.verification.relapse is not None
-                or (name, datum) in addresses.missing
-            )
-            if holding.phase is Phase.HELD and gone:
-                missing.add((name, datum))
+            if holding.claim.phase is Phase.HELD:
+                # A *relapse* is a resource that is still missing after a repair.
+                gone = holding.verification.missing or holding.verification.relapse is not None
+                if gone or (name, datum) in addresses.missing:
+                    missing.add((name, datum))
+                continue
             may_be_leftover = _is_unreleased(holding) and system.single_owner
             if may_be_leftover and Phase.HELD in claimants(name, datum).values():
                 leftover.add((name, datum))

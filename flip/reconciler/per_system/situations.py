@@ -81,23 +81,24 @@ class Situations:
         checked = self.conflict_check.is_complete(name, datum)
         if not self._uniform:
             return decide(self._situation(datum, holding, self._rivals(datum), permitted, checked))
-        if permitted and holding.phase is Phase.UNSURE and self._awaits_readiness(datum, holding):
+        phase = holding.claim.phase
+        if permitted and phase is Phase.UNSURE and self._awaits_readiness(datum, holding):
             return Step.REST
         claimants = self.cluster_view.claimants(name, datum)
         may_acquire = self.cluster_view.caretaking.may_acquire(name, datum)
         # In a uniform system, data points with the same claimants and phases have the same rivals.
         claims_key = may_acquire, *claimants, *claimants.values()
         key = (
-            holding.phase,
+            phase,
             holding.claim.progress,
             holding.evidence.recorded,
-            holding.hook.error is None,
+            holding.hook.failures is None,
             holding.outdated is None,
             datum in placement.wanted,
             datum in placement.provisional,
             placement.next_owner(datum),
             claims_key,
-            self.cluster_view.precedence.hidden_rival(name, datum, holding.phase),
+            self.cluster_view.precedence.hidden_rival(name, datum, phase),
             permitted,
             checked,
         )
