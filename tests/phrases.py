@@ -16,7 +16,6 @@ MAY_BE_STRANDED = "may stay on"  # followed by a node
 SERVER_ADDRESS = "address of the server"  # followed by a node
 SERVER_CUT_OFF = "from reaching the server"  # followed by a node
 UNSERVABLE = "no node could serve"
-UNSUPPORTED = "does not support"
 WITNESS_NEEDED = "only through its witness"
 
 # Alarms
