@@ -62,3 +62,8 @@ class OldNodeTests(CommandCase):
             self.status = error
             assert_that(self.flip("undrain", "--socket", "x"), equal_to(0))
             assert_that(self.commands[-1], equal_to("undrain"))
+
+    def test_internal_error_points_to_the_restart_that_pip_needs(self):
+        self.status = RequestRefused("internal error; see the node's log")
+        assert_that(self.flip("status", "--socket", "x"), equal_to(1))
+        assert_that(self.err.getvalue(), contains_string("run 'flip restart'"))

@@ -29,6 +29,6 @@ def refusals(roster: Roster) -> Iterator[ValidationIssue]:
 
 def _condition(id: str) -> str:
     return (
-        f"{id} runs a flip version before 0.4.0, so resources may be unavailable, and the"
-        " configuration cannot change"
+        f"{id} runs a flip version before 0.4.0, so resources may be unavailable, and this"
+        " node proposes no change of the configuration"
     )

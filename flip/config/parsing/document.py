@@ -130,7 +130,9 @@ def _fail_at(error: json.JSONDecodeError, text: str) -> NoReturn:
     position = min(error.pos, len(error.doc.rstrip()))
     line = text.count("\n", 0, position) + 1
     column = position - text.rfind("\n", 0, position)
-    message = error.msg[0].lower() + error.msg[1:].removesuffix(" at")
+    message = error.msg[0].lower() + error.msg[1:]
+    if message.endswith(" at"):  # json would continue with the position
+        message = f"{message.removesuffix(' at')} here"
     _fail(f"{message}\n{excerpt(text, error.doc, position)}", f"line {line}, column {column}")
 
 

@@ -41,8 +41,15 @@ def excerpt(text: str, plain: str, position: int) -> str:
     for token in (*names, *_public_tokens(plain, start, position)):
         for index in range(max(start, token.start()), min(end, token.end())):
             line[index - start] = text[index]
-    shown = "".join(char if char.isprintable() else " " for char in line)
+    shown = "".join(map(_visible, line))
     return f"    {shown}\n    {' ' * (position - start)}^"
+
+
+def _visible(char: str) -> str:
+    """Return a character as one column, which is blank only if JSON accepts it as a blank."""
+    if char in "\t\r":
+        return " "
+    return char if char.isprintable() else "?"
 
 
 def _public_tokens(plain: str, start: int, position: int) -> Iterator[re.Match[str]]:

@@ -109,7 +109,7 @@ class ParseTests(SynchronousTestCase):
         for text, expected in (
             ("# mine\nid: a", "line 2, column 1: expecting value"),
             ('{"a": 1\n "b": 2}', "line 2, column 2: expecting ',' delimiter"),
-            ('{"a": "b\n}', "line 1, column 9: invalid control character"),
+            ('{"a": "b\n}', "line 1, column 9: invalid control character here"),
             ('{"a": 1 /* b}', "line 1, column 9: expecting ',' delimiter"),
             ('{"a": 1}}', "line 1, column 9: extra data"),
             ('{\n"a": [1]\n\n', "line 2, column 9: expecting ',' delimiter"),
