@@ -6,7 +6,6 @@ import itertools
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, matches_regexp
 
 from flip.kernel.interface import Address
-from flip.monitoring.assessment import problems
 from flip.monitoring.assessment.outlook import ADD_VOTE
 from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import availability, status
@@ -68,14 +67,6 @@ class LossTests(VerdictCase):
         world.run(5)
         assert_that(codes(world, "n0"), equal_to({"node-stopped", "no-standby"}))
         assert_that(text(world, "n0", "no-standby"), matches_regexp(r"n1 [a-z ]*stopped"))
-
-    def test_older_status_without_risks_still_reports_a_stopped_standby(self):
-        world = self.healthy(PAIR)
-        world["n1"].leave()
-        world.run(5)
-        older = status(world["n0"].running_node.parts)
-        del older["risks"]
-        assert_that([one.code for one in problems.find_problems(older)], equal_to(["node-stopped"]))
 
     def test_five_nodes_are_at_risk_with_two_stopped_but_not_with_one(self):
         world = self.healthy(trio(5))

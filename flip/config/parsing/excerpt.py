@@ -47,7 +47,7 @@ def excerpt(text: str, plain: str, position: int) -> str:
 
 def _visible(char: str) -> str:
     """Return a character as one column, which is blank only if JSON accepts it as a blank."""
-    if char in "\t\r":
+    if char == "\t":
         return " "
     return char if char.isprintable() else "?"
 

@@ -31,7 +31,7 @@ class ExcerptTests(SynchronousTestCase):
 
     def test_blank_that_json_does_not_accept_is_made_visible(self) -> None:
         shown = problem_in('{\n\t\u00a0"id": 1}\r\n').splitlines()[1:]
-        assert_that(shown, equal_to(['     ?"id": *} ', "     ^"]))
+        assert_that(shown, equal_to(['     ?"id": *}', "     ^"]))
 
     def test_only_public_names_and_values_up_to_the_error_are_shown(self) -> None:
         for text, expected in (
