@@ -102,7 +102,7 @@ def ended(code):
     reactor.stop()
 
 def start():
-    child = Child(reactor, [b"/bin/sh", b"-c", script], {b"PATH": b"/usr/bin:/bin"})
+    child = Child(reactor, [b"/bin/sh", b"-c", script], {b"PATH": b"/usr/bin:/bin"}, b"")
     child.watch(lambda stream, data: received.append((stream, data)), ended)
 
 reactor.callWhenRunning(start)
