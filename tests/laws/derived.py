@@ -11,7 +11,7 @@ PLAIN = (str, bytes, int, float, bool, type(None), Enum, frozenset)
 MISSING = "(missing)"
 # Attributes that record the past, so that they differ between a changed node and a new one.
 HISTORY = {
-    "_previous",
+    "previous",
     "_former",
     "loaded",  # includes the file as it was last read
     "page",  # the stored consensus state

@@ -29,7 +29,7 @@ DRAINED, RETURNED = ExclusionCause.DRAINED, ExclusionCause.RETURNED
 QUARANTINED = ExclusionCause.ALIVE_FAILED
 # The history names these, or a simulated host cannot start with a different value.
 FIXED = ("servers", "cluster", "systems", "system", "check", "name", "ip", "bind")
-LINK_USERS = ("_addresses", "service", "_links", "_users")
+LINK_USERS = ("parts", "addresses", "_links", "_users")
 # Quarantine ends early if one of these changes, because the next attempt may then succeed.
 ATTEMPT = (
     "alive",
