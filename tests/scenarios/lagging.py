@@ -8,6 +8,7 @@ from flip.cluster.membership.sync import TIME_LIMIT, Sync
 from flip.errors import SyncFailed
 from flip.reconciler.cluster.summary_exchange import SummarySender
 from flip.simulation.faults import read, schedule_faults
+from flip.simulation.invariants.outdated import QuorumSide
 from tests.scenarios.case import holdings, larger
 from tests.scenarios.command_line_case import CommandLineCase
 
@@ -16,7 +17,18 @@ CHECK = {"name": "a", "run": "a", "interval": 200, "fall": 1, "rise": 1}
 
 class LaggingCase(CommandLineCase):
     def without_summaries(self):
-        """Lose every request for a summary; return the patch."""
+        """Lose every request for a summary; return the patch.
+
+        An outdated node then acquires nothing. `Served` knows no such fault, so it has to be told.
+        """
+        is_obstructed = QuorumSide.is_obstructed
+        self.patch(
+            QuorumSide,
+            "is_obstructed",
+            lambda side, machine, point: (
+                machine in side.outdated or is_obstructed(side, machine, point)
+            ),
+        )
         return self.patch(SummarySender, "_requested", lambda *_: None)
 
     def black_hole(self, id="n2", *, total=False):

@@ -16,7 +16,6 @@ from flip.monitoring.assessment.problems import find_problems
 from flip.reconciler.cluster.mismatch import ROLLOUT
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
-from flip.simulation.invariants.outdated import QuorumSide
 from tests.monitoring.statuses import ask
 from tests.node.reconfiguration.case import with_data
 from tests.samples import sampled
@@ -123,8 +122,6 @@ class LaggingNodeTests(LaggingCase):
 
     def test_leftovers_stay_only_if_no_peer_serves(self):
         self.without_summaries()
-        # n2 can acquire nothing without the summaries, whose loss is no fault that `Served` knows.
-        self.patch(QuorumSide, "is_obstructed", lambda _, machine, point: machine.id == "n2")
         for all_unfit in ("stay", "release"):
             self.found(check=[CHECK], all_unfit=all_unfit)
             self.restart_n2_without_tcp("fail-check n0,n1")
