@@ -113,14 +113,14 @@ class SealTests(SynchronousTestCase):
         assert_that(calling(self.b.unseal).with_args(packet, Transport.UDP), raises(WireError))
 
     def test_wrong_transport_is_refused_without_using_up_the_counter(self) -> None:
-        packet = self.a.seal(b"", Transport.UDP, "b")
+        packet = self.a.seal(b"x", Transport.UDP, "b")
         assert_that(
             calling(self.b.unseal).with_args(packet, Transport.TCP), raises(MalformedPacket)
         )
         self.b.unseal(packet, Transport.UDP)
 
     def test_transport_label_is_authenticated(self) -> None:
-        packet = bytearray(self.a.seal(b"", Transport.UDP, "b"))
+        packet = bytearray(self.a.seal(b"x", Transport.UDP, "b"))
         packet[1] = Transport.TCP
         assert_that(
             calling(self.b.unseal).with_args(bytes(packet), Transport.TCP),
@@ -128,35 +128,35 @@ class SealTests(SynchronousTestCase):
         )
 
     def test_replayed_packet_is_refused(self) -> None:
-        packet = self.a.seal(b"", Transport.UDP, "b")
+        packet = self.a.seal(b"x", Transport.UDP, "b")
         self.b.unseal(packet, Transport.UDP)
         self.assert_refused(packet, ReplayedPacket)
 
     def test_forged_high_counter_does_not_block_genuine_packets(self) -> None:
-        packet = self.a.seal(b"", Transport.UDP, "b")
+        packet = self.a.seal(b"x", Transport.UDP, "b")
         forged = bytearray(packet)
         forged[12:20] = b"\xff" * 8
         self.assert_refused(bytes(forged), UnauthenticPacket)
         self.b.unseal(packet, Transport.UDP)
 
     def test_packet_with_the_wrong_key_is_refused(self) -> None:
-        self.assert_refused(seal("a", 1, OTHER).seal(b"", Transport.UDP, "b"), UnauthenticPacket)
+        self.assert_refused(seal("a", 1, OTHER).seal(b"x", Transport.UDP, "b"), UnauthenticPacket)
 
     def test_first_key_encrypts_and_all_keys_decrypt(self) -> None:
         """This allows rotating a key one node at a time."""
         before, between, after = seal("a", 1, OLD), seal("a", 2, OLD, NEW), seal("a", 3, NEW, OLD)
         for sender in (before, between, after):
             for keys in ((OLD, NEW), (NEW, OLD)):
-                seal("b", 9, *keys).unseal(sender.seal(b"", Transport.UDP, "b"), Transport.UDP)
+                seal("b", 9, *keys).unseal(sender.seal(b"x", Transport.UDP, "b"), Transport.UDP)
         self.assert_refused(
-            after.seal(b"", Transport.UDP, "b"), UnauthenticPacket, by=seal("b", 9, OLD)
+            after.seal(b"x", Transport.UDP, "b"), UnauthenticPacket, by=seal("b", 9, OLD)
         )
         self.assert_refused(
-            between.seal(b"", Transport.UDP, "b"), UnauthenticPacket, by=seal("b", 9, NEW)
+            between.seal(b"x", Transport.UDP, "b"), UnauthenticPacket, by=seal("b", 9, NEW)
         )
 
     def test_counters_are_unique_across_transports(self) -> None:
-        packets = [self.a.seal(b"", channel, "b") for channel in [*Transport] * 50]
+        packets = [self.a.seal(b"x", channel, "b") for channel in [*Transport] * 50]
         assert_that({packet[12:20] for packet in packets}, has_length(100))
 
     def test_each_member_and_run_has_its_own_key(self) -> None:
@@ -168,7 +168,7 @@ class SealTests(SynchronousTestCase):
         assert_that(sealed, has_length(4))
 
     def test_unknown_sender_is_refused_before_key_derivation(self) -> None:
-        packet = Seal((OLD,), "unknown", 1, ["unknown"]).seal(b"", Transport.UDP, "b")
+        packet = Seal((OLD,), "unknown", 1, ["unknown"]).seal(b"x", Transport.UDP, "b")
         derived: list[str] = []
 
         def ciphers(key: bytes, sender: str, boot: int) -> Cipher:
@@ -189,7 +189,7 @@ class SealTests(SynchronousTestCase):
 
     def test_unsupported_version_error_names_both_versions(self) -> None:
         for version in (0, PROTOCOL_VERSION + 1, 255):
-            packet = bytes((version,)) + self.a.seal(b"", Transport.UDP, "b")[1:]
+            packet = bytes((version,)) + self.a.seal(b"x", Transport.UDP, "b")[1:]
             self.assert_refused(packet, UnknownProtocolVersion)
             with self.assertRaises(UnknownProtocolVersion) as caught:
                 self.b.unseal(packet, Transport.UDP)
@@ -197,7 +197,7 @@ class SealTests(SynchronousTestCase):
             assert_that(str(caught.exception), contains_string(f"supports 1 to {PROTOCOL_VERSION}"))
 
     def test_own_packet_is_refused_but_another_run_with_the_same_id_is_not(self) -> None:
-        self.assert_refused(self.a.seal(b"", Transport.UDP, "b"), ReplayedPacket, by=self.a)
+        self.assert_refused(self.a.seal(b"x", Transport.UDP, "b"), ReplayedPacket, by=self.a)
         duplicate = seal("a", 3).seal(b"twin", Transport.UDP, "b")
         assert_that(self.a.unseal(duplicate, Transport.UDP), equal_to(Opened("a", 3, b"twin", OLD)))
 
@@ -205,13 +205,13 @@ class SealTests(SynchronousTestCase):
         wall = [1_700_000_000.0]
         reverted = Seal((OLD,), "a", 1, MEMBERS, wall=lambda: wall[0])
         for _ in range(9):
-            self.b.unseal(self.a.seal(b"", Transport.UDP, "b"), Transport.UDP)
-        self.assert_refused(reverted.seal(b"", Transport.UDP, "b"), ReplayedPacket)
+            self.b.unseal(self.a.seal(b"x", Transport.UDP, "b"), Transport.UDP)
+        self.assert_refused(reverted.seal(b"x", Transport.UDP, "b"), ReplayedPacket)
         reverted.renumber()
-        self.b.unseal(reverted.seal(b"", Transport.UDP, "b"), Transport.UDP)
+        self.b.unseal(reverted.seal(b"x", Transport.UDP, "b"), Transport.UDP)
         wall[0] -= 3600
         reverted.renumber()
-        self.b.unseal(reverted.seal(b"", Transport.UDP, "b"), Transport.UDP)
+        self.b.unseal(reverted.seal(b"x", Transport.UDP, "b"), Transport.UDP)
 
     def test_reused_counter_does_not_leak_the_xor_of_the_payloads(self) -> None:
         """Reverting to a snapshot reuses counters. Under GCM the ciphertexts would differ in the
@@ -231,22 +231,22 @@ class SealTests(SynchronousTestCase):
     def test_forged_runs_are_not_stored(self) -> None:
         for boot in range(100):
             self.assert_refused(
-                seal("a", boot, OTHER).seal(b"", Transport.UDP, "b"), UnauthenticPacket
+                seal("a", boot, OTHER).seal(b"x", Transport.UDP, "b"), UnauthenticPacket
             )
         assert_that(self.b._runs.get("a", {}), has_length(0))
 
     def test_only_the_latest_runs_are_stored(self) -> None:
         for boot in range(100):
-            self.b.unseal(seal("a", boot).seal(b"", Transport.UDP, "b"), Transport.UDP)
+            self.b.unseal(seal("a", boot).seal(b"x", Transport.UDP, "b"), Transport.UDP)
             assert_that(len(self.b._runs["a"]), less_than_or_equal_to(KEPT_RUNS))
         assert_that(list(self.b._runs["a"]), equal_to(list(range(100 - KEPT_RUNS, 100))))
 
     def test_replaying_old_runs_does_not_evict_the_current_run(self) -> None:
-        present = self.a.seal(b"", Transport.UDP, "b")
+        present = self.a.seal(b"x", Transport.UDP, "b")
         self.b.unseal(present, Transport.UDP)
         self.b.keep("a", 1)
         for boot in range(10, 30):
-            self.b.unseal(seal("a", boot).seal(b"", Transport.UDP, "b"), Transport.UDP)
+            self.b.unseal(seal("a", boot).seal(b"x", Transport.UDP, "b"), Transport.UDP)
         self.assert_refused(present, ReplayedPacket)
         assert_that(self.b._runs["a"], has_length(KEPT_RUNS))
 
