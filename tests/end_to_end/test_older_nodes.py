@@ -122,6 +122,7 @@ class Scenarios:
         changed = self.nodes.write("changed.json", ping_timeout=2000)
         refusal = self.nodes.flip("apply", str(changed), "--yes", "--force", *control)
         assert_that(refusal.returncode, is_not(0))
+        self.nodes.wait(lambda: "node-outdated" in self.nodes.logged(FIRST), 10, "the alarm's line")
         for text in (health.stdout, refusal.stdout + refusal.stderr, self.nodes.logged(FIRST)):
             assert_that(text, contains_string(f"{THIRD} runs a flip version before 0.4.0"))
             assert_that(text, contains_string("to 0.4.0 first"))
