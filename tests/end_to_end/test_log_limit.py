@@ -6,7 +6,7 @@ from tests.end_to_end.case import DaemonTestCase
 
 # Runs in the node's interpreter, so that the test need not last for minutes.
 NO_GRACE = """\
-from flip.monitoring import log_limit
+from flip.monitoring.history import log_limit
 log_limit.GRACE = log_limit.LIFTED = 0
 """
 

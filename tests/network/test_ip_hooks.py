@@ -157,9 +157,9 @@ class IpHooksTests(SynchronousTestCase):
     def test_kernel_built_header_matches_ethernet(self) -> None:
         capture = self.capture()
         script = (
-            "import socket; from flip.kernel import headless\n"
+            "import socket; from flip.kernel import cooked_socket\n"
             "sock = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, 0)\n"
-            "headless.send(sock.fileno(), 'eth0', b'\\xff' * 6, 0x0806, b'\\2' * 28)"
+            "cooked_socket.send(sock.fileno(), 'eth0', b'\\xff' * 6, 0x0806, b'\\2' * 28)"
         )
         self.one.run(sys.executable, "-c", script, cwd=OWN.parent.parent)
         frame = "ff" * 6 + self.one.mac().replace(":", "") + "0806" + "02" * 28
