@@ -36,6 +36,9 @@ class SampleTests(SynchronousTestCase):
     def test_isolated_owner_may_finish_a_stop_that_outlasts_its_fault(self):
         play(generate(9100647))
 
+    def test_fenced_system_need_not_start_while_one_of_its_two_voters_is_exiting(self):
+        play(generate(9731019))
+
     def test_generator_covers_every_edit_and_size_with_valid_files(self):
         schedules = [generate(FENCED_CHANGES + number) for number in range(60)]
         edits = set()
