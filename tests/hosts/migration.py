@@ -125,7 +125,7 @@ class MigrationTests(ClusterCase):
             host.run("systemctl disable haproxy")
         self.backup.run("systemctl stop haproxy")
         self.master.run("systemctl restart haproxy")
-        self.import_file("--units --vip-first")
+        self.import_file("--units")
         show = "systemctl show --property=MainPID haproxy"
         before = self.master.run(show)
         self.succeed(manual.CUT_OVER)

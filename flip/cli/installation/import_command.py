@@ -68,11 +68,7 @@ def add(subparsers: Any) -> None:
         action="store_true",
         help="replace notify scripts that only start and stop systemd units, and allow these units",
     )
-    option(
-        "--vip-first",
-        action="store_true",
-        help="with --units: start the units after the VIPs, as keepalived does (recommended)",
-    )
+    option("--vip-first", action="store_true", help=argparse.SUPPRESS)  # --units implies it
     option(
         "--script-users",
         action="store_true",

@@ -84,12 +84,11 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
         raise ImportRefused.at(None, problem)
     has_units = any("units" in system.settings for system in conversion.systems.values())
     if options.units and not has_units:
-        remedy = "omit it and --vip-first" if options.vip_first else "omit it"
         raise ImportRefused.at(
             None,
             "--units converts nothing: it needs notify scripts that this host can read, that start"
             " the same units on every master, stop them on every backup and do nothing else, in an"
-            f" instance or group whose VIPs share one interface and label; {remedy}",
+            " instance or group whose VIPs share one interface and label; omit it",
         )
     port = PORT if args.port is None else args.port
     settings = _settings(conversion, options, port)
@@ -148,11 +147,6 @@ def _raise_max_packet(conversion: Conversion, needed: int) -> None:
 
 
 def _options(args: argparse.Namespace) -> ImportOptions:
-    if args.vip_first and not args.units:
-        raise UnusableOption(
-            "--vip-first applies only to the units of --units; add that, or omit --vip-first."
-            " Notify scripts always run after the VIPs are added"
-        )
     nodes = read_nodes(args.node or ())
     arbiters = read_nodes(args.arbiter or (), "--arbiter")
     witness = tuple(args.witness or ())
@@ -163,7 +157,6 @@ def _options(args: argparse.Namespace) -> ImportOptions:
         here=_this_host(nodes),
         script_users=args.script_users,
         units=args.units,
-        vip_first=args.vip_first,
     )
 
 

@@ -28,7 +28,6 @@ class ImportOptions:
     :ivar here: the ID of the ``--node`` that is this host.
     :ivar script_users: whether scripts keep the user that they had.
     :ivar units: whether scripts that start and stop units become `units`.
-    :ivar vip_first: whether those units start after the VIPs.
     """
 
     nodes: Mapping[str, str] = field(default_factory=dict)
@@ -37,7 +36,6 @@ class ImportOptions:
     here: str | None = None
     script_users: bool = False
     units: bool = False
-    vip_first: bool = False
 
     def witness_problem(self, nodes: int) -> str | None:
         """Return what is wrong with the tiebreaker for this many nodes, not counting arbiters."""

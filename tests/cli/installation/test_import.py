@@ -218,15 +218,13 @@ class ImportTests(ImportCase):
         assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
         assert_that(load(self.file).systems["web"].units, equal_to(("web.service",)))
 
-    def test_vip_first_requires_converted_units(self):
-        self.assert_refused(f"{PAIR} --vip-first", "only to the units of --units")
-        self.assert_refused(f"{PAIR} --units --vip-first", "omit it and --vip-first")
-
-    def test_vip_first_reaches_every_host_and_is_no_longer_recommended(self):
+    def test_units_start_after_the_vips_on_every_host(self):
         scripts = 'notify_master "service web start"\nnotify_backup "service web stop"'
         self.path.write_text(self.path.read_text().replace("smtp_alert", scripts))
+        assert_that(self.convert(f"{PAIR} --units"), equal_to(0), self.err.getvalue())
+        written = self.file.read_text()
         assert_that(self.convert(f"{PAIR} --units --vip-first"), equal_to(0), self.err.getvalue())
-        assert "--vip-first" not in self.err.getvalue()
+        assert_that(self.file.read_text(), equal_to(written))
         line = self.out.getvalue()
         self.move_to("192.0.2.2", "ens3")
         assert_that(self.run_line(line), equal_to(0), self.err.getvalue())

@@ -85,7 +85,7 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     services = units.exclusive(map(units.service, plans.values()))
     for plan, service in zip(plans.values(), services, strict=True):
         managed_service = service if options.units else None
-        system, tracked = _system(ledger, plan, lease, managed_service, options.vip_first)
+        system, tracked = _system(ledger, plan, lease, managed_service)
         conversion.systems[plan.name] = system
         conversion.programs += scripts.add(plan, system, tracked, service)
     ledger.stop_if_refused()
@@ -215,7 +215,7 @@ def _plan(routers: Sequence[Router], nodes: Nodes, taken: Mapping[str, SystemPla
 
 
 def _system(
-    ledger: Ledger, plan: SystemPlan, lease: int, service: Service | None, vip_first: bool
+    ledger: Ledger, plan: SystemPlan, lease: int, service: Service | None
 ) -> tuple[ImportedSystem, dict[str, health.Tracked]]:
     """Return a system without its notify scripts, and the trackers of each of its checks.
 
@@ -243,7 +243,7 @@ def _system(
     add_addresses(ledger, plan, system)
     settings["config"]["kernel_lease"] = lease
     if service:
-        _add_units(system, service, vip_first)
+        _add_units(system, service)
     _add_failback(system, ranking)
     checks = health.checks(ledger, plan, tracked, ranking)
     _add_checks(ledger, plan, system, checks, tracked)
@@ -254,16 +254,12 @@ def _system(
     return system, {name: tracked[name] for name in checks}
 
 
-def _add_units(system: ImportedSystem, service: Service, vip_first: bool) -> None:
+def _add_units(system: ImportedSystem, service: Service) -> None:
     """Add the units, and make the addresses one group, so that they stay with the units."""
     settings = system.settings
     settings["units"] = [*service.units]
-    if vip_first:
-        settings["vip_first"] = True
-    when = "after" if vip_first else "before"
-    system.comments[("units",)] = (
-        f"Started {when} the VIPs. After an edit, run 'flip allow' as root."
-    )
+    settings["vip_first"] = True  # keepalived notifies after it has added the VIPs
+    system.comments[("units",)] = "Started after the VIPs. After an edit, run 'flip allow' as root."
     if len(settings["data"]) > 1:
         settings["data"] = [settings["data"]]
 

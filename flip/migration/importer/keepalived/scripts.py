@@ -22,7 +22,6 @@ from flip.migration.importer.keepalived.trackers import Command, Tracker
 from flip.migration.importer.keepalived.units import Service
 from flip.migration.importer.model import ImportedSystem, ImportOptions, Program
 from flip.migration.importer.script_effects import Effects
-from flip.migration.importer.syntax import Directive
 
 COST = (
     "flip then runs without its sandbox and can become any user, so anyone who has the cluster key"
@@ -251,8 +250,7 @@ class ScriptConversion:
         if not self._options.units:
             self._ledger.action(
                 "scripts that only start and stop units",
-                f"Import with --units --vip-first, and flip runs {names} on the owner, in its"
-                " sandbox. As under keepalived, units then start after the VIPs are added."
+                f"Import with --units, and flip runs {names} on the owner, in its sandbox."
                 " Otherwise these scripts need --script-users.",
                 *lines,
             )
@@ -264,7 +262,12 @@ class ScriptConversion:
             f"On every node, keep {names} from starting at boot. The cutover can restart units.",
             *lines,
         )
-        self._review_order(names, lines)
+        self._ledger.difference(
+            "order of units and VIPs",
+            "In a planned move, flip stops the units before it removes the VIPs. keepalived removed"
+            " the VIPs first.",
+            *lines,
+        )
         script_files = [
             command.directive for command in service.commands if self._effects(command.argv).files
         ]
@@ -289,25 +292,6 @@ class ScriptConversion:
                     ' "verify"; see docs/guides/services.md.',
                     (tracker.command or tracker).directive,
                 )
-
-    def _review_order(self, units: str, lines: Sequence[Directive]) -> None:
-        """Compare the order of units and VIPs with keepalived's, which notifies last."""
-        if self._options.vip_first:
-            self._ledger.difference(
-                "order of units and VIPs",
-                "In a planned move, flip stops the units before it removes the VIPs. keepalived"
-                " removed the VIPs first.",
-                *lines,
-            )
-            return
-        self._ledger.action(
-            "order of units and VIPs",
-            f"keepalived started {units} after adding the VIPs, but flip starts units first. A"
-            " service that binds a VIP, or the addresses that it finds at its start, then fails or"
-            " never answers there. To keep keepalived's order, import with --units --vip-first, or"
-            ' set "vip_first": true in this system on every node.',
-            *lines,
-        )
 
 
 def _first_and_count(items: Sequence[str]) -> str:

@@ -230,15 +230,11 @@ class UnitTests(ScriptCase):
 
     def test_flag_is_recommended_but_not_the_default(self):
         assert_that(self.system(*halves(START_STOP)), not_(has_key("units")))
-        self.assert_reported("Import with --units --vip-first, and flip runs web.service")
-
-    def test_order_of_keepalived_is_recommended_but_not_the_default(self):
-        assert_that(self.system(*halves(START_STOP), options=UNITS), not_(has_key("vip_first")))
-        self.assert_reported("import with --units --vip-first")
+        self.assert_reported("Import with --units, and flip runs web.service")
 
     def test_only_systems_with_units_get_their_vips_first(self):
         file = instance(START_STOP) + instance("", **SECOND)
-        conversion = self.convert(file, options=replace(UNITS, vip_first=True))
+        conversion = self.convert(file, options=UNITS)
         orders = [system.settings.get("vip_first") for system in conversion.systems.values()]
         assert_that(orders, equal_to([True, None]))
 
