@@ -5,13 +5,12 @@ The hooks use this module, so it depends only on the standard library.
 
 from __future__ import annotations
 
-import os
 import shlex
-import signal
 import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
+from flip.base.sessions import kill_session
 from flip.errors import NoExitStatus
 
 REAP_TIMEOUT = 5.0  # seconds; a process in uninterruptible sleep outlasts SIGKILL
@@ -33,7 +32,7 @@ def run_command(
     :param input: its standard input, which is otherwise empty.
     :param env: replaces the environment of this process.
     :param own_session: keeps the terminal's signals, such as Ctrl-C, from the command. Its whole
-        process group is then killed at the timeout.
+        session is then killed at the timeout.
     :param merge_stderr: returns standard error as part of standard output.
     :param user: the name of the user to run it as; only root can choose one.
     :raises NoExitStatus: the command could not be started, or timed out.
@@ -65,11 +64,11 @@ def run_command(
     return subprocess.CompletedProcess(command, process.returncode, output, errors or "")
 
 
-def _kill(process: subprocess.Popen[str], group: bool) -> None:
+def _kill(process: subprocess.Popen[str], own_session: bool) -> None:
     """Kill and reap a process. Do not drain its pipes, which a descendant may keep open."""
     with suppress(OSError):  # it has exited, or runs as a different user
-        if group:
-            os.killpg(process.pid, signal.SIGKILL)
+        if own_session:
+            kill_session(process.pid)
         else:
             process.kill()
     for pipe in filter(None, (process.stdin, process.stdout, process.stderr)):

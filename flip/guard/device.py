@@ -201,7 +201,7 @@ class LinuxWatchdog:
 
 def _write_record(path: str, arming: Arming) -> None:
     """Write a record atomically. It need not survive a power loss, so it is not synced."""
-    record = json.dumps([_boot_id(), arming.path, sorted(arming.points)])
+    record = json.dumps([boot_id(), arming.path, sorted(arming.points)])
     write_atomically(path, record.encode(), opener=open_file)
 
 
@@ -209,12 +209,13 @@ def _read_record(path: str) -> Arming | None:
     """Return the record in a file; None if it is missing, damaged or from an earlier boot."""
     with suppress(OSError, ValueError, TypeError), open(path, "rb") as file:
         boot, device, points = json.load(file)
-        if boot == _boot_id():
+        if boot == boot_id():
             return Arming(device, frozenset((system, datum) for system, datum in points))
     return None
 
 
-def _boot_id() -> str:
+def boot_id() -> str:
+    """Return the kernel's ID of this boot."""
     return _attribute(*os.path.split(BOOT_ID))
 
 

@@ -16,9 +16,9 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import NoReturn
 
+from flip.base.sessions import kill_session, signal_session
 from flip.guard.messages import OutputLine
 from flip.process.programs.call import HookCall, arguments, environment, verdict, why_not
-from flip.process.programs.escalation import kill_group
 from flip.process.programs.output import (
     CHUNK,
     FREE_BYTES,
@@ -137,7 +137,7 @@ class ForkedHooks:
             os._exit(CANNOT_EXEC)
 
     def signal(self, number: int, signal: signal.Signals) -> None:
-        """Signal a hook's process group. The rest of the group is killed when the hook exits."""
+        """Signal a hook's session. The rest of it is killed when the hook exits."""
         child = self._by_number.get(number)
         if child is not None:
             child.signal(signal)
@@ -198,7 +198,7 @@ class _Child:
     def signal(self, signum: signal.Signals) -> None:
         self._signalled = True
         try:
-            os.killpg(self._pid, signum)
+            signal_session(self._pid, signum)
         except ProcessLookupError:
             # The child has no process group yet. It has not been reaped, so its PID is valid.
             os.kill(self._pid, signum)
@@ -238,8 +238,8 @@ class _Child:
 
     def close(self, code: int) -> tuple[str | None, str]:
         """Clean up after the exit; return the error, if any, and the last line of output."""
-        if self._signalled:
-            kill_group(self._pid)
+        if self._signalled or code == -signal.SIGALRM:  # its own timer, if the guard was stalled
+            kill_session(self._pid)
         registered = self._selector.get_map()
         for fd in self._streams:
             self._read(fd)  # only once, because background processes may keep writing

@@ -32,8 +32,8 @@ class GuardLink(Protocol):
     def kill(self) -> None:
         """Send SIGKILL to the guard. Reports that it has already sent are still delivered."""
 
-    def kill_group(self, pid: int) -> None:
-        """Send SIGKILL to the process group of a hook whose guard has died."""
+    def kill_session(self, pid: int) -> None:
+        """Send SIGKILL to the session of a hook whose guard has died."""
 
 
 class GuardHandle:

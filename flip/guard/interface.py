@@ -144,7 +144,7 @@ class Guard(Protocol):
         """
 
     def kill(self, point: Point) -> None:
-        """Kill a running or queued `alive` and its process group, which fails its `run`."""
+        """Kill a running or queued `alive` and its session, which fails its `run`."""
 
     def on_let_go(self, observer: Callable[[ForcedRelease], None]) -> None:
         """Call `observer` at each stage of a forced release."""

@@ -17,9 +17,9 @@ from twisted.internet.protocol import Factory, connectionDone
 from twisted.protocols.basic import LineOnlyReceiver
 from twisted.python.failure import Failure
 
+from flip.base.sessions import kill_session
 from flip.guard.messages import Order, Report, decode_report, encode
 from flip.process import realtime
-from flip.process.programs.escalation import kill_group
 from flip.process.programs.spawning import above_standard_streams, spawn
 
 PROGRAM = Path(__file__).parent  # Python runs this directory's __main__.py
@@ -100,9 +100,9 @@ class ProcessLink(LineOnlyReceiver):
         if not self._reaped:
             os.kill(self.pid, signal.SIGKILL)
 
-    def kill_group(self, pid: int) -> None:
-        """Send SIGKILL to a hook's process group."""
-        kill_group(pid)
+    def kill_session(self, pid: int) -> None:
+        """Send SIGKILL to a hook's session."""
+        kill_session(pid)
 
     def lineReceived(self, line: bytes) -> None:
         self._received(decode_report(line))

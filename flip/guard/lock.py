@@ -2,10 +2,11 @@
 
 The holder of the lock also keeps a *record* for the next holder. Its first line is the holder's
 PID, or 0 if there is none that may be killed. Each further line is a JSON list for one hook: the
-time by which it ends (0 once it has exited), the system, the data point, and its PID if known:
+time by which it ends (0 once it has exited), the system, the data point and, if known, its PID
+with the kernel's boot ID:
 
     4711
-    [812.5, "db", "primary", 4790]
+    [812.5, "db", "primary", 4790, "8c1f0a52-6f0e-4d0b-9a53-0d7e1c2b3a41"]
     [0.0, "db", "primary"]
 
 The record is normally a separate file in memory (`VolatileFile`), so that a hanging disk cannot
@@ -24,11 +25,18 @@ from contextlib import suppress
 
 from flip.base.points import Point
 from flip.base.service_files import open_file
+from flip.base.sessions import kill_session, session_predates, session_remains
 from flip.base.volatile import VolatileFile
+from flip.guard.device import boot_id
 from flip.guard.takeover import OrphanedHook
 
 LARGEST = 1 << 24  # the most bytes read from a record of running hooks
 MOST_LINES = 1000  # obsolete lines allowed before the file is compacted
+
+try:
+    _BOOT = boot_id()
+except OSError:  # without /proc, no hook of an earlier guard is killed either
+    _BOOT = ""
 
 
 class GuardLock:
@@ -145,14 +153,13 @@ class GuardLock:
             self._append(_record_line(point, OrphanedHook(until, pid)))
 
     def remains(self, pid: int) -> bool:
-        """Return whether a process group still exists; see `TakeoverLock.remains`."""
-        try:
-            os.killpg(pid, 0)
-        except ProcessLookupError:
-            return False
-        except PermissionError:  # the hook has switched to a different user
-            return True
-        return True
+        """Return whether a hook's session still exists; see `TakeoverLock.remains`."""
+        return session_remains(pid)
+
+    def kill(self, pid: int, until: float) -> None:
+        """Kill an overdue hook's session, unless a later one has reused its ID."""
+        if session_predates(pid, until):
+            kill_session(pid)
 
     def evict(self) -> None:
         """Kill the lock's holder; see `TakeoverLock.evict`.
@@ -209,7 +216,7 @@ def _open_lock(path: str) -> int:
 
 def _record_line(point: Point, hook: OrphanedHook) -> str:
     until, pid = hook
-    return json.dumps([until, *point] if pid is None else [until, *point, pid]) + "\n"
+    return json.dumps([until, *point] if pid is None else [until, *point, pid, _BOOT]) + "\n"
 
 
 def _parse_record(content: bytes) -> dict[Point, OrphanedHook]:
@@ -217,6 +224,8 @@ def _parse_record(content: bytes) -> dict[Point, OrphanedHook]:
     hooks: dict[Point, OrphanedHook] = {}
     for line in content.splitlines()[1:]:
         with suppress(ValueError, TypeError):  # a line truncated by a full disk
-            until, system, datum, *pid = json.loads(line)
-            hooks[system, datum] = OrphanedHook(float(until), int(pid[0]) if pid else None)
+            until, system, datum, *process = json.loads(line)
+            pid = int(process[0]) if process else None
+            is_from_earlier_boot = process[1:] not in ([], [_BOOT])  # a record on disk survives one
+            hooks[system, datum] = OrphanedHook(0.0 if is_from_earlier_boot else float(until), pid)
     return {point: hook for point, hook in hooks.items() if hook.until}

@@ -95,7 +95,7 @@ class GuardPing(NamedTuple):
 
 
 class Started(NamedTuple):
-    """A report that a requested hook has started. `pid` is also its process group ID."""
+    """A report that a requested hook has started. `pid` is also its session ID."""
 
     number: int
     pid: int

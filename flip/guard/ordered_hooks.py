@@ -86,11 +86,11 @@ class OrderedHooks:
         del self._open[ordered.number]
         ordered.done.errback(HookFailed(f"{ordered.call.hook.name}: {reason}", refused=True))
 
-    def guard_died(self, kill_group: Callable[[int], None]) -> None:
+    def guard_died(self, kill_session: Callable[[int], None]) -> None:
         """Kill the `alive` hooks of a dead guard, and fail the orders that it was to kill."""
         for ordered in self.all():
             if ordered.pid is not None and ordered.call.event == "alive":
-                kill_group(ordered.pid)  # only a `down` may outlive its guard
+                kill_session(ordered.pid)  # only a `down` may outlive its guard
             ordered.pid = None
             if ordered.killed:
                 self.refuse(ordered, "cancelled")

@@ -415,7 +415,7 @@ class RemoteGuard:
 
     def _guard_died(self, dead: GuardHandle) -> None:
         self._deadlines.guard_died()
-        self._ordered.guard_died(dead.link.kill_group)
+        self._ordered.guard_died(dead.link.kill_session)
 
     def _resend_orders(self) -> None:
         """Send the open orders to a new active guard, if there is one."""

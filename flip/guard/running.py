@@ -34,7 +34,7 @@ class HookStarter(Protocol):
         """
 
     def signal(self, number: int, signal: Signal, /) -> None:
-        """Signal a hook's process group."""
+        """Signal a hook's session."""
 
 
 def extended(timeout: float, late: int) -> float:

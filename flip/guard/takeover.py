@@ -3,7 +3,8 @@
 A restarted daemon starts a new guard while the old one may still be releasing, and an old `down`
 must never undo a new `alive`. The new guard therefore waits for the old one to exit, and kills it
 after `longest` + `EVICTION` seconds. A `down` survives its guard, as can an `alive` that has
-switched users; no hook starts for that data point until the orphaned hook has exited.
+switched users; no hook starts for that data point until the orphaned hook has exited, or
+has been killed with its session at its time limit.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ class OrphanedHook(NamedTuple):
     """A hook that was running when its guard died.
 
     :ivar until: the time by which the hook will have exited, in seconds on the node's clock.
-    :ivar pid: the process and process group ID; None if the guard died before recording it.
+    :ivar pid: the process and session ID; None if the guard died before recording it.
     """
 
     until: float
@@ -49,7 +50,10 @@ class TakeoverLock(Protocol):
         """Record that a hook may run until `until` if this guard dies; 0 means it has exited."""
 
     def remains(self, pid: int) -> bool:
-        """Return whether a hook's process group still has members."""
+        """Return whether a hook's session still has members."""
+
+    def kill(self, pid: int, until: float) -> None:
+        """Kill what is left of the session of a hook whose time ran out at `until`."""
 
     def evict(self) -> None:
         """Kill the guard that holds the lock."""
@@ -106,6 +110,8 @@ class LockWaiter:
         for point, hook in self._orphans.items():
             if hook.until > now:
                 self._lock.extend(point, hook.until, hook.pid)
+            elif hook.pid is not None:
+                self._lock.kill(hook.pid, hook.until)
 
     def _wait_or_evict(self, now: float, note: Callable[[str], None]) -> None:
         """Handle a refusal: begin to wait, or kill a holder that has had its time."""
@@ -128,6 +134,8 @@ class LockWaiter:
             return None
         if now < orphan.until and (orphan.pid is None or self._lock.remains(orphan.pid)):
             return min(orphan.until, now + POLL)
+        if now >= orphan.until and orphan.pid is not None:
+            self._lock.kill(orphan.pid, orphan.until)  # its own timer has ended only the leader
         del self._orphans[point]
         self.ended(point)
         return None

@@ -44,7 +44,7 @@ def announce_again(address: Address, announce: Announce) -> None:
 
 
 def _spawn(name: str, message: bytes, announce: Announce) -> None:
-    """Start the background process in a new session: the hook's process group is killed on exit."""
+    """Start the background process in a new session: that of the hook dies at its timeout."""
     child = os.fork()  # it only forks again and exits, so nobody waits for the background process
     if child:
         os.waitpid(child, 0)

@@ -105,7 +105,7 @@ class GuardProcess:
         if not self.reactor.dead:
             self._machine.end(self.name)
 
-    def kill_group(self, pid: int) -> None:
+    def kill_session(self, pid: int) -> None:
         """Do nothing, because an `alive` hook has already died with its guard."""
 
     def deliver(self, happens: Callable[[], None]) -> None:
@@ -182,6 +182,9 @@ class SimulatedGuardLock:
     def remains(self, pid: int) -> bool:
         """Return whether the hook with this process ID is still running."""
         return pid in self._machine.guarded_hooks
+
+    def kill(self, pid: int, until: float) -> None:
+        """Do nothing: a simulated hook has no children, and its own timer has ended it."""
 
     def evict(self) -> None:
         """Kill the guard that holds the lock, if any."""

@@ -98,5 +98,5 @@ class FakeLink:
     def flush(self) -> None:
         """Do nothing, because orders are not buffered."""
 
-    def kill_group(self, pid: int) -> None:
+    def kill_session(self, pid: int) -> None:
         self.groups.append(pid)

@@ -76,6 +76,9 @@ class FakeLock:
     def remains(self, pid: int) -> bool:
         return pid in self.remaining
 
+    def kill(self, pid: int, until: float) -> None:
+        self.remaining.discard(pid)
+
     def evict(self) -> None:
         self.evictions += 1
 

@@ -165,7 +165,7 @@ class ProcessLinkTests(SynchronousTestCase):
         self.link.kill()
         wait_until(self.ended, "the process ends")
         self.link.kill()
-        self.link.kill_group(self.link.pid)
+        self.link.kill_session(self.link.pid)
 
     def test_spawn_error_propagates_and_leaks_no_descriptor(self) -> None:
         self.patch(sys, "executable", "/nowhere/python")

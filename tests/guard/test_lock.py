@@ -8,6 +8,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -16,6 +17,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.journal.disk import DirectoryLock
 from flip.guard.lock import MOST_LINES, GuardLock
+from flip.guard.takeover import LockWaiter
+from tests.waiting import LIMIT
 
 POINT = ("ip", "a\nb")
 
@@ -55,6 +58,35 @@ class GuardLockTests(SynchronousTestCase):
     def test_hook_of_a_different_user_is_still_awaited(self) -> None:
         self.patch(os, "killpg", Mock(side_effect=PermissionError))
         assert_that(self.lock().remains(1234), equal_to(True))
+
+    def take_over_from_a_hook(self, until: float) -> subprocess.Popen[bytes]:
+        """Start a session, record it as a dead guard's hook, and take the lock after `until`."""
+        process = subprocess.Popen(["sleep", "600"], start_new_session=True)
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        former = self.lock()
+        former.take()
+        former.extend(POINT, until, process.pid)
+        former.give_up()
+        waiter = LockWaiter(self.lock())
+        self.addCleanup(waiter.give_up)
+        waiter.take(until + 1, self.notes.append)
+        return process
+
+    def test_overdue_hook_is_killed_at_the_takeover(self) -> None:
+        process = self.take_over_from_a_hook(time.clock_gettime(time.CLOCK_BOOTTIME) + LIMIT)
+        assert_that(process.wait(LIMIT), equal_to(-signal.SIGKILL))
+
+    def test_session_that_has_reused_the_id_of_a_hook_is_spared(self) -> None:
+        process = self.take_over_from_a_hook(time.clock_gettime(time.CLOCK_BOOTTIME) - 1)
+        process.terminate()
+        assert_that(process.wait(LIMIT), equal_to(-signal.SIGTERM))
+
+    def test_hooks_of_an_earlier_boot_are_ignored(self) -> None:
+        self.path.write_text('0\n[5.0, "ip", "a", 1234, "earlier"]\n[6.0, "ip", "b", 1235]\n')
+        lock = self.lock()
+        self.addCleanup(lock.give_up)
+        assert_that(lock.take(), equal_to({("ip", "b"): (6.0, 1235)}))
 
     def test_successor_of_a_dead_guard_finds_its_hooks_in_a_compacted_record(self) -> None:
         one, two = self.lock(), self.lock()

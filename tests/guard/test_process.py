@@ -215,6 +215,48 @@ class HookTests(GuardTestCase):
         assert_that(took, greater_than(3.99))
         self.wait(lambda: not _runs(pid))
 
+    def detached_child(self) -> str:
+        """Return a script that starts a child in a new process group, and records its PID."""
+        return f"timeout 600 sh -c 'trap \"\" TERM; echo $$ >> {self.record}; exec sleep 600' &"
+
+    def await_child(self) -> int:
+        self.wait(lambda: len(self.ran()) > 1)
+        return int(self.ran()[1])
+
+    def test_killed_alive_takes_the_other_groups_of_its_session_along(self) -> None:
+        self.hold(f"{self.detached_child()} wait", DONE)
+        child = self.await_child()
+        self.lose()
+        self.wait(lambda: not _runs(child))
+
+    def test_session_ends_with_a_hook_that_its_own_timer_has_ended(self) -> None:
+        """That happens while the guard is stalled."""
+        self.send(Run(1, self.call("down", f"{self.detached_child()} wait")))
+        child = self.await_child()
+        os.kill(os.getsid(child), signal.SIGALRM)
+        self.wait(lambda: not _runs(child))
+
+    def test_successful_hook_keeps_the_rest_of_its_session(self) -> None:
+        self.hold(self.detached_child(), DONE)
+        child = self.await_child()
+        self.addCleanup(os.kill, child, signal.SIGKILL)
+        self.until(Ended)
+        self.lose()
+        self.process.wait()
+        assert_that(_runs(child), equal_to(True))
+
+    def test_next_guard_kills_the_session_of_an_orphaned_hook_at_its_limit(self) -> None:
+        self.send(Run(1, self.call("down", f"{self.detached_child()} wait", timeout=3)))
+        child = self.await_child()
+        self.process.kill()
+        self.process.wait()
+        self.lose()
+        self.process, self.connection = self.spawn()
+        self.lines = self.connection.makefile("rb")
+        self.send(Begin(LIMIT), Run(2, self.call("down", DONE)))
+        self.until(Ended)
+        self.wait(lambda: not _runs(child))
+
     def test_background_child_does_not_delay_the_result(self) -> None:
         self.send(Run(1, self.call("down", "sleep 60 & exit 0")))
         began = now()

@@ -7,19 +7,18 @@ calling `wait`, and run anything that blocks through `meanwhile`.
 
 from __future__ import annotations
 
-import os
 import select
 import shlex
-import signal
 import socket
 import subprocess
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from ipaddress import ip_address
 from tempfile import TemporaryFile
 from typing import Protocol, TypeVar
 
+from flip.base.sessions import kill_session
 from flip.kernel.blocking import listed
 from flip.kernel.interface import Address
 from flip.migration.cutover.firewall import may_masquerade, mute
@@ -142,8 +141,7 @@ class LinuxHost:
                 if process.wait(timeout) == 0:
                     return None
             except subprocess.TimeoutExpired:
-                with suppress(ProcessLookupError):
-                    os.killpg(process.pid, signal.SIGKILL)
+                kill_session(process.pid)
                 process.wait()
                 return f"'{shown}' did not exit within {timeout:g} s."
             output.seek(max(0, output.tell() - SHOWN))

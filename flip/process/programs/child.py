@@ -24,8 +24,8 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from flip.base.descriptors import free
+from flip.base.sessions import kill_session, signal_session
 from flip.base.timers import Timers
-from flip.process.programs.escalation import kill_group
 from flip.process.programs.output import CHUNK, FREE_BYTES, STDERR, STDOUT, THROTTLE_INTERVAL
 from flip.process.programs.protection import expose
 from flip.process.programs.spawning import above_standard_streams, discard_output, spawn
@@ -95,17 +95,17 @@ class Child:
             pipe.start(received)
         registerReapProcessHandler(self.pid, self)
 
-    def signal_group(self, number: int) -> None:
-        """Signal the process group.
+    def signal_session(self, number: int) -> None:
+        """Signal the process and the rest of its session.
 
-        Once signalled, the whole group must end: any remaining members are killed when the leader
+        Once signalled, the whole session must end: any remaining members are killed when the leader
         exits.
 
-        :raises PermissionError: no process in the group may be signalled.
+        :raises PermissionError: no process in the leader's group may be signalled.
         """
         if self._alive:
             self._signalled = True
-            os.killpg(self.pid, number)
+            signal_session(self.pid, number)
 
     def reapProcess(self) -> None:
         """Reap the process if it has exited; the reactor calls this on SIGCHLD."""
@@ -127,7 +127,7 @@ class Child:
         """Collect the remaining output and report the exit."""
         self._alive = False
         if self._signalled:
-            kill_group(self.pid)
+            kill_session(self.pid)
         for pipe in self._pipes:
             pipe.drain()
             pipe.abandon()

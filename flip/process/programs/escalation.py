@@ -6,9 +6,7 @@ The guard also imports this module, so it uses only the standard library.
 from __future__ import annotations
 
 import math
-import os
 import signal
-from contextlib import suppress
 
 GRACE = 1.0  # seconds from SIGTERM to SIGKILL, and from SIGKILL until a hook counts as stuck
 
@@ -55,12 +53,3 @@ class Escalation:
         self.due = now + GRACE
         self.verdict = verdict
         return self._sent
-
-
-def kill_group(pid: int) -> None:
-    """Kill the process group of a hook that has just exited, or whose guard has died.
-
-    The kernel does not reuse a group ID this quickly, and never while the group has members.
-    """
-    with suppress(ProcessLookupError, PermissionError):
-        os.killpg(pid, signal.SIGKILL)

@@ -68,7 +68,7 @@ class _Process(Protocol):
 
     def watch(self, received: Received, ended: Ended) -> None: ...
 
-    def signal_group(self, number: int) -> None: ...
+    def signal_session(self, number: int) -> None: ...
 
     def reapProcess(self) -> None: ...
 
@@ -246,7 +246,7 @@ class _Run:
     def _send(self, number: signal.Signals, now: float) -> None:
         self._timers.start(self._escalation.due - now, self._escalate)
         try:
-            self._process.signal_group(number)
+            self._process.signal_session(number)
         except OSError as error:
             _log.error(
                 "{system}: {event} {datum}: cannot send {name} to process {pid}: {error}",

@@ -17,6 +17,7 @@ from pathlib import Path
 from flip.base.log import Logger
 from flip.base.process_stat import read_stat
 from flip.base.service_files import open_file
+from flip.base.sessions import signal_session
 from flip.base.volatile import VolatileFile
 
 PROC = Path("/proc")
@@ -62,11 +63,11 @@ class RunningHooks:
     is recorded or killed.
 
     :param path: names the `VolatileFile`; its directory must be created elsewhere.
-    :param kill: sends a signal to a process group.
+    :param kill: sends a signal to a session.
     """
 
     def __init__(
-        self, path: Path, *, proc: Path = PROC, kill: Callable[[int, int], None] = os.killpg
+        self, path: Path, *, proc: Path = PROC, kill: Callable[[int, int], None] = signal_session
     ) -> None:
         self._file = VolatileFile(path)
         self._proc = proc
@@ -78,7 +79,7 @@ class RunningHooks:
         self._reported = False  # whether the current write error has been logged
 
     def add(self, pid: int) -> None:
-        """Record a hook that has started as the leader of its own process group."""
+        """Record a hook that has started as the leader of its own session."""
         entry = self._entry(pid)
         if entry is not None:
             self._running[pid] = entry
@@ -96,7 +97,7 @@ class RunningHooks:
             self._rewrite()
 
     def end_former(self) -> None:
-        """Kill the process groups of the hooks that the previous run left behind.
+        """Kill the sessions of the hooks that the previous run left behind.
 
         Call this with the state directory locked, before the first hook runs.
         """

@@ -81,6 +81,10 @@ def open_descriptors() -> int:
     return len(os.listdir("/dev/fd"))
 
 
+# Starts a child that ignores SIGTERM in a new process group, and writes its PID to a file.
+OWN_GROUP = """timeout 600 sh -c 'trap "" TERM; echo $$ > pid; exec sleep 600' &"""
+
+
 class ProcessTests(TestCase):
     """`HookRunner.run` with the real reactor and shell scripts."""
 
@@ -287,6 +291,20 @@ class ProcessTests(TestCase):
         failure = self.timed_out(text, "while :; do sleep 1; done")
         assert_that(await failure, contains_string("terminated, then killed"))
         await self.assert_ends(int(await self.exists("child")))
+
+    async def test_child_in_its_own_process_group_is_killed_at_the_timeout(self) -> None:
+        text = f"{OWN_GROUP}\nuntil [ -s pid ]; do sleep 0.02; done"
+        await self.timed_out(text, "wait")
+        await self.assert_ends(int(await self.exists("pid")))
+
+    async def test_next_run_kills_the_session_of_a_leftover_hook(self) -> None:
+        path = self.directory / "hooks"
+        self.runner = HookRunner(reactor, os.environ, running_hooks=RunningHooks(path))
+        run = self.run_hook(f"cd {self.directory}\n{OWN_GROUP}\nwait")
+        pid = int(await self.exists("pid"))
+        RunningHooks(path).end_former()
+        await self.assertFailure(run, HookFailed)
+        await self.assert_ends(pid)
 
     async def test_exit_status_zero_after_the_timeout_is_a_failure(self) -> None:
         message = await self.timed_out("trap 'exit 0' TERM", "sleep 77 & wait")
@@ -560,7 +578,7 @@ class FakeProcess:
         """Exit with status 0, or by the given signal."""
         self.ended(-number)
 
-    def signal_group(self, number: int) -> None:
+    def signal_session(self, number: int) -> None:
         self.signals.append(number)
 
     def reapProcess(self) -> None:
@@ -635,7 +653,7 @@ class ClockTests(SynchronousTestCase):
         def refuse(number: int) -> None:
             raise PermissionError(errno.EPERM, "Operation not permitted")
 
-        self.patch(self.process, "signal_group", refuse)
+        self.patch(self.process, "signal_session", refuse)
         self.clock.advance(10)
         assert_that(self.events, has_item(has_entries(name="SIGTERM", log_level=LogLevel.error)))
         self.process.end()
