@@ -31,9 +31,10 @@ HEADER = "Written by 'flip allow', which replaces this file."
 _ORDERING = f"Before={ORDERING_TARGET}"
 DEVICE = re.compile(r"/dev/[\w/.-]+", re.ASCII)
 
-# polkit's verbs. "ref" changes nothing, and lets a node test its permission.
-CONTROL = ("ref", "reset-failed", "start", "stop")
-STOP = ("stop",)
+# polkit's verbs. "ref" changes nothing, and lets a node test its permission. "kill" ends a stop
+# that would outlast a lease.
+CONTROL = ("kill", "ref", "reset-failed", "start", "stop")
+STOP = ("kill", "stop")
 
 RULE = """\
 // {header}
@@ -243,11 +244,17 @@ def rewrite(root: Path) -> bool:
     user = re.search(r'var user = (".*");', rule)
     if user is None or not permissions.units:
         raise ValueError("the polkit rule names no user or no units")
-    texts = _common_files(permissions, json.loads(user[1]))
+    units = {name: _current(verbs) for name, verbs in permissions.units.items()}
+    texts = _common_files(permissions._replace(units=units), json.loads(user[1]))
     for path in map(_drop_in_of, permissions.guarded):  # each names a file of the installation
         is_ordered = _ORDERING in _text(root / path).splitlines()
         texts[path] = _unit_drop_in(ordered=is_ordered, guarded=True)
     return _write(root, texts)
+
+
+def _current(verbs: tuple[str, ...]) -> tuple[str, ...]:
+    """Complete an earlier version's verbs: a unit that flip may stop gets all of `STOP`."""
+    return tuple(sorted({*verbs, *STOP})) if "stop" in verbs else verbs
 
 
 def _write(root: Path, wanted: Mapping[Path, str]) -> bool:

@@ -41,9 +41,9 @@ class UnitsCase(CommandCase):
 
 
 def install_earlier_files(root):
-    """Write `ALLOWED` without the refusal of transient units, and without the starter service."""
+    """Write `ALLOWED` without the verb "kill", the refusal of transient units and the starter."""
     files = dict(CURRENT)
     del files[SYSTEMD / STARTER_SERVICE]
     files[SYSTEMD / ORDERING_TARGET] = "[Unit]\nRefuseManualStop=yes\n"
-    files[POLKIT_RULE] = files[POLKIT_RULE].replace("transient", "nothing")
+    files[POLKIT_RULE] = files[POLKIT_RULE].replace("transient", "nothing").replace('"kill", ', "")
     permissions.install(root, files)

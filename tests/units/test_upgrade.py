@@ -33,6 +33,12 @@ class UpgradeTests(SynchronousTestCase):
             assert_that(self.files(), equal_to(CURRENT))
             assert_that(self.systemd.jobs(), equal_to(jobs))
 
+    def test_units_that_flip_may_stop_may_also_be_killed(self):
+        upgrade(self.root)
+        units = permissions.read(self.root).units
+        assert_that(units["job@.service"], equal_to(("kill", "stop")))
+        assert_that(units["job@.timer"], equal_to(("kill", "ref", "reset-failed", "start", "stop")))
+
     def test_image_is_updated_without_systemd(self):
         (self.root / BOOTED).rmdir()
         assert_that(upgrade(self.root), none())

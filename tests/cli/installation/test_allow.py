@@ -185,12 +185,12 @@ class AllowTests(UnitsCase):
         self.systemd.install("pg@15.service")
         self.allow(MOUNT, "alias.service", "t@.timer", "pg@15.service")
         granted = [
-            *([MOUNT, verb] for verb in ("start", "stop", "reset-failed", "ref")),
+            *([MOUNT, verb] for verb in ("start", "stop", "reset-failed", "ref", "kill")),
             *(["real.service", "start"], ["pg@15.service", "start"]),
-            *(["t@x.y.timer", "start"], ["job@x.service", "stop"]),
+            *(["t@x.y.timer", "start"], ["job@x.service", "stop"], ["job@x.service", "kill"]),
         ]
         refused = [
-            *([MOUNT, "kill"], [MOUNT, "set-property"], [MOUNT, None], [None, None]),
+            *(["pg@16.service", "kill"], [MOUNT, "set-property"], [MOUNT, None], [None, None]),
             *(["srv-my-db.mount", "start"], ["pg@16.service", "start"], ["t@x.service", "start"]),
             *(["job@x.service", "start"], ["xreal.service", "start"], ["constructor", "start"]),
         ]
