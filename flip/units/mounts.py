@@ -60,7 +60,7 @@ def _kept_mounts(
     """
     mounts = sorted(name for name in started_by.keys() - released if name.endswith(".mount"))
     for name, mount in systemd.show(mounts, MOUNT_PROPERTIES).items():
-        if _may_be_shared_disk(systemd, mount, released):
+        if may_be_shared_disk(systemd, mount, released):
             yield (
                 f'{started_by[name]} starts {name}, which is not in "units", so a former owner'
                 f" keeps it mounted, which can corrupt a shared disk; list it first in {place}, or"
@@ -84,7 +84,7 @@ def _lacking_mounts(
             )
 
 
-def _may_be_shared_disk(systemd: Systemd, mount: Unit, released: set[str]) -> bool:
+def may_be_shared_disk(systemd: Systemd, mount: Unit, released: set[str]) -> bool:
     """Return whether a disk is mounted on demand. One that every boot mounts counts as local."""
     startable = mount["LoadState"] == "loaded" and mount["FragmentPath"]
     if not startable or mount["Type"] in HARMLESS_TYPES:

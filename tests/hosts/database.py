@@ -148,7 +148,8 @@ class DatabaseCase(ClusterCase):
         first, *others = self.hosts
         first.run(*guide("Copy the database"))
         init, start, _ = (block.replace(" db", " web") for block in guide("Create the cluster"))
-        printed = first.run(init if fenced else init.replace("--fence watchdog", ""))
+        is_bind = BIND_MOUNT in self.preparation  # `flip init` fences only a real disk by itself
+        printed = first.run(f"{init.rstrip()} --fence watchdog" if fenced and is_bind else init)
         (line,) = re.findall(r"^\s*(flip init .*)$", printed, re.M)
         for host in others:
             host.run(line)

@@ -74,6 +74,9 @@ def findings(config: Config, programs: ProgramTrial) -> Iterator[str]:
 
 
 def _about_system(system: System) -> Iterator[str]:
+    if system.units:
+        fence = "; fenced by the watchdog device" if system.fence else ""
+        yield f"  units {', '.join(system.units)}{fence}"
     if draining := system.config.get("connection_draining"):
         yield (
             f"  connections drain for up to {draining / 1000:g} s; that harms some networks, so"

@@ -115,13 +115,15 @@ class InitTests(InitCommandCase):
         self.assert_refused(f"{without_vip} --unit a.service --vip-first", "there is no --vip")
         self.assert_refused(f"{self.line()} --vip-first", "--vip-first cannot be used with --from")
 
-    def test_only_the_mount_of_a_pair_is_unsafe(self):
-        for nodes in (PAIR, THREE):
-            for units in ("", "--unit a.service", "--unit srv.mount"):
-                self.move_to("192.0.2.1")
-                assert_that(self.init(f"{nodes} {units}"), equal_to(0))
-                warnings = unsafe_settings(*load_cluster(self.file))
-                assert_that(len(warnings), equal_to(int(nodes == PAIR and "mount" in units)))
+    def test_no_file_has_unsafe_settings(self):
+        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=SOFTDOG))
+        choices = (
+            f"{nodes} {units}" for nodes in (PAIR, THREE) for units in ("", "--unit a.service")
+        )
+        for options in (*choices, f"{THREE} --unit srv.mount"):
+            self.move_to("192.0.2.1")
+            assert_that(self.init(options), equal_to(0))
+            assert_that(unsafe_settings(*load_cluster(self.file)), empty())
 
     def test_file_has_comments_and_a_kernel_lease_but_no_key_or_witness(self):
         self.line()

@@ -10,6 +10,9 @@ from hamcrest import assert_that, contains_string, equal_to, none
 
 from flip.cli.installation import init, init_trials, invitation, private_files
 from flip.config import paths
+from flip.guard import device
+from flip.guard.drivers import SOFTDOG
+from flip.guard.fence import Inspection
 from flip.hooks import units
 from flip.units.mount_guard import guard_files
 from tests.cli.invite_case import InviteCase
@@ -28,6 +31,7 @@ class NewHostTests(GuardCase):
         self.patch(private_files, "service_group", os.getegid)
         self.patch(paths.Paths, "_state_dir", lambda _: self.root / "state")
         self.patch(init, "identify", lambda servers: "a")
+        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=SOFTDOG))
         self.choice = paths.SYSTEM_FILE.with_name(guard_files.CHOICE)
 
     def init(self, *words):
