@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from flip.config.declarations import TYPES, program, value_of
 from flip.config.paths import Paths
+from flip.config.quorum import can_be_replaced
 from flip.config.sections import (
     address_provider,
     alert,
@@ -44,7 +45,7 @@ def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
     """Build the `Config` of node `id` from a validated document, with no warnings attached."""
     servers = _servers(parts)
     systems = _systems(parts, id)
-    quorum = int(parts.top.get("quorum", len(servers) // 2 + 1))
+    quorum = _quorum(parts)
     bind = parts.top.get("bind")
     key = parts.top["key"]
     key_path = parts.top.get("key_file")
@@ -91,6 +92,10 @@ def layout(file: Section) -> Layout:
     """Interpret the servers and systems of a valid configuration."""
     parts = PartialDocument(file)
     return Layout(_servers(parts), _systems(parts))
+
+
+def _quorum(parts: PartialDocument) -> int:
+    return int(parts.top.get("quorum", len(parts.servers) // 2 + 1))
 
 
 def _servers(parts: PartialDocument) -> dict[str, Server]:
@@ -142,7 +147,7 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
         hook_timeout=exclusive.hook_timeout(system) / 1000,
         hook_concurrency=int(value("hook_concurrency")),
         remove_on_start=value("remove_on_start"),
-        on_isolation=system.get("on_isolation", "release" if is_exclusive else "hold"),
+        on_isolation=system.get("on_isolation", _default_on_isolation(system, parts)),
         alive_attempts=int(value("alive_attempts")),
         retry_after=value("retry_after") / 1000,
         exclusive=is_exclusive,
@@ -168,6 +173,23 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
         disabled=value("disabled"),
         vip_first=value("vip_first"),
     )
+
+
+def _default_on_isolation(system: Section, parts: PartialDocument) -> str:
+    """Return "release" if a second owner would do damage, and the peers could start one.
+
+    Where they have no quorum without this node, a release would prevent nothing, and the reboot of
+    a standby would stop the service.
+    """
+    if value_of(SYSTEM, system, "exclusive"):
+        return "release"
+    check = checks.check(system)
+    all_checks = check if isinstance(check, tuple) else (check,)
+    follows_primary = any(check is not None and check.role for check in all_checks)
+    runs_units_once = "units" in system and TYPES[system["type"]] != "replicate"
+    has_witness = "witness" in parts.top
+    replaceable = can_be_replaced(len(parts.servers), _quorum(parts), has_witness=has_witness)
+    return "release" if replaceable and (runs_units_once or follows_primary) else "hold"
 
 
 def seen_by(config: Config, id: str) -> Config:

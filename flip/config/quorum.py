@@ -31,6 +31,17 @@ def nodes_needed(servers: int, quorum: int, *, witnessed: bool | None) -> int:
     return max(quorum, servers // 2 + 1)
 
 
+def smallest_quorum(servers: int, quorum: int, *, has_witness: bool) -> int:
+    """Return how many nodes have quorum together, if any witness responds."""
+    return nodes_needed(servers, quorum, witnessed=True if has_witness else None)
+
+
+def can_be_replaced(servers: int, quorum: int, *, has_witness: bool) -> bool:
+    """Return whether a node can be without quorum while the other servers have one."""
+    needed_alone = nodes_needed(servers, quorum, witnessed=False if has_witness else None)
+    return needed_alone > 1 and smallest_quorum(servers, quorum, has_witness=has_witness) < servers
+
+
 def votes_needed(servers: int, quorum: int, *, witnessed: bool) -> int:
     """Return how many nodes must vote against a member to mark it down.
 

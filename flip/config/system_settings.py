@@ -191,7 +191,9 @@ SYSTEM = (
         "Whether a node that loses quorum keeps its resources or releases them. With `hold`,"
         " both sides of a network partition can serve a resource (split brain), unless the system"
         " is exclusive: its owner then serves only as long as its lease allows.",
-        "`hold`; `release` in an exclusive system",
+        "`release` in an exclusive system, and"
+        " [usually](../guides/split-brain.md#quorum-and-on_isolation) with `units` or a role check;"
+        " otherwise `hold`",
     ),
     Setting(
         "alive_attempts",

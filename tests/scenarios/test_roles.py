@@ -39,7 +39,7 @@ class PromotionTests(RoleCase):
             assert_that(self.problems("n2"), has_entries(unserved="critical"))
 
     def test_demoted_owner_releases_even_without_quorum(self):
-        self.begin()
+        self.begin(on_isolation="hold")
         self.do("cut n0/n1,n2")
         self.expect_owners("n0")
         self.do("demote n0")
@@ -106,7 +106,7 @@ class PromotionTests(RoleCase):
 
 class StalePrimaryTests(RoleCase):
     def test_primary_that_returns_from_a_partition_yields(self):
-        for settings in ({}, {"exclusive": True}):
+        for settings in ({}, {"on_isolation": "hold"}, {"exclusive": True}):
             self.begin(**settings)
             self.do("cut n0/n1,n2", "promote n1", seconds=15)
             began = self.world.now

@@ -59,7 +59,7 @@ class SilentOwnerTests(SilenceCase):
         self.expect_owners()
 
     def test_owner_releases_without_quorum_and_acquires_only_after_an_answer(self):
-        self.begin()
+        self.begin(on_isolation="hold")
         self.do("hang-check n0", "cut n0/n1,n2")
         self.expect_owners()
         self.world.heal()

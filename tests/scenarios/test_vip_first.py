@@ -234,7 +234,7 @@ class UnplannedTests(VipFirstCase):
 
     def test_vip_goes_first_if_a_peer_has_taken_it(self):
         for start in (1, 40):  # the peer holds it, or is still starting
-            self.agreed(PLAIN | {"failback": "manual"})
+            self.agreed(PLAIN | {"failback": "manual", "on_isolation": "hold"})
             self.fault(f"slow-stop n0/{DB}:40s", f"slow-start n1/{DB}:{start}s", "cut n0")
             self.expect("n0", 8)
             self.fault("drain n0")
@@ -369,7 +369,7 @@ class StartTests(VipFirstCase):
 
     def test_isolation_removes_the_vip_until_quorum_returns(self):
         for settings in (PLAIN, HOOKS):
-            self.starting(settings, 9)
+            self.starting(settings | {"on_isolation": "hold"}, 9)
             self.fault("cut n1")
             self.expect("n1", 6, "-VIP")
             self.expect("n1", 6, f"+{DB if 'units' in settings else VIP}")

@@ -36,7 +36,8 @@ def ineffective(config: Config, parts: PartialDocument) -> Iterator[ValidationIs
 
 def _of_system(config: Config, system: System, written: Section) -> Iterator[tuple[str, str]]:
     """Yield the name of each ineffective setting of a system, with its warning."""
-    if system.on_isolation == "release" and config.quorum == 1 and len(config.servers) > 1:
+    never_loses_quorum = config.quorum == 1 and config.witness is None
+    if system.on_isolation == "release" and never_loses_quorum and len(config.servers) > 1:
         message = (
             "has no effect, because a node never loses a quorum of 1; remove"
             ' "quorum", and give a pair an arbiter or a witness'
