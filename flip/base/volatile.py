@@ -51,6 +51,11 @@ class VolatileFile:
             return [self._on_disk]
         return [os.path.join(directory, self._name), self._on_disk]
 
+    def in_memory(self) -> str | None:
+        """Return the path at which to write the record, unless that is on the disk."""
+        path = self.for_writing()
+        return None if path == self._on_disk else path
+
     def _locate(self) -> str | None:
         """Return the directory in memory, or None. Search only if the last one is not usable."""
         if self._directory is not None and _is_private(self._directory, self._owner):

@@ -134,6 +134,7 @@ class Assembly:
             voter_poll=self.voter_poll,
             is_local=env.host.has_address,
             unit_query=env.unit_query,
+            primary_passes=env.primary_passes,
         )
         shutdown = Shutdown(reactor, membership, reconciler)
         view = reconciler.cluster_view

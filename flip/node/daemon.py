@@ -35,6 +35,7 @@ from flip.addresses.diagnosis.witness_routes import host_route
 from flip.addresses.neighbours.hooked import HookedAddresses
 from flip.base import log, volatile
 from flip.base.alarms import AlarmCode
+from flip.base.boot_records import TmpfsRecord
 from flip.base.service_files import make_directory, open_file
 from flip.cluster.consensus.acceptor_store import AcceptorState
 from flip.cluster.consensus.active_config import ActiveConfig
@@ -155,6 +156,7 @@ class Daemon(MultiService):
             before_switch=self._before_switch,
             crash_source=partial(host_parts.make_crash_source, reactor),
             unit_query=host_parts.make_unit_query(reactor),
+            primary_passes=TmpfsRecord(config.state_dir / "primary"),
             route_lookup=host_route,
             destinations=partial(host_parts.make_destinations, reactor, self._alert_runner),
         )

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from twisted.internet.defer import Deferred, maybeDeferred
 
+from flip.base.boot_records import BootRecord
 from flip.cluster.consensus.active_config import ActiveConfig
 from flip.cluster.consensus.history import RevisionHistory
 from flip.cluster.consensus.host import HostAccess
@@ -45,6 +46,7 @@ class NodeEnvironment:
     :ivar ciphers: makes the cipher for a cluster key.
     :ivar crash_source: makes the listener for units that systemd restarts after a failure.
     :ivar unit_query: asks systemd which units are active.
+    :ivar primary_passes: tells the next run whether this one has just served as a primary.
     :ivar guard: makes the lease watchdog, given the configuration and its longest hook timeout.
     :ivar left_armed: returns whether an earlier run has left the watchdog device armed.
     :ivar history: keeps the committed revisions, if they are kept.
@@ -75,6 +77,7 @@ class NodeEnvironment:
     switching: Callable[[ActiveConfig], AbstractContextManager[object]] = nullcontext
     crash_source: CrashSourceFactory | None = None
     unit_query: UnitQuery | None = None
+    primary_passes: BootRecord | None = None
     before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None
     write: Callable[..., Deferred[Any]] = maybeDeferred
     route_lookup: RouteLookup | None = None

@@ -15,6 +15,7 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.boot_records import BootRecord, MemoryRecord
 from flip.base.log import Logger
 from flip.base.points import Point
 from flip.base.timers import Timers
@@ -81,6 +82,7 @@ class Reconciler:
     :param is_local: returns whether this host has an IP address.
     :param voter_poll: without it, an exclusive handover does not wait for the voters.
     :param unit_query: queries systemd for the verification of units.
+    :param primary_passes: without it, a pair's primary waits for a silent peer after every start.
     """
 
     def __init__(
@@ -96,6 +98,7 @@ class Reconciler:
         is_local: Callable[[str], bool] = lambda ip: False,
         voter_poll: VoterPoll | None = None,
         unit_query: UnitQuery | None = None,
+        primary_passes: BootRecord | None = None,
     ) -> None:
         self.voter_poll = voter_poll
         self._config = config
@@ -142,6 +145,7 @@ class Reconciler:
             membership,
             self._claims_in,
             isolated=lambda: self.readiness.isolated,
+            passes=primary_passes or MemoryRecord(),
         )
         self._conflict_check = ClaimConflictCheck(
             self.cluster_view, clock, propagation_time(config, listed)

@@ -168,6 +168,10 @@ class Beliefs:
         """Return whether the node excludes itself, because a different one is or was primary."""
         return self._parts.reconciler.eligibility.has(ExclusionCause.BARRED, system)
 
+    def awaits_peers(self, system: str) -> bool:
+        """Return whether the node waits for silent peers, which may have replaced it as primary."""
+        return system in self._parts.reconciler.roles.waits.awaited
+
     def holds(self, system: str) -> bool:
         """Return whether the node holds a part of a system now; its published claims may lag."""
         return Phase.HELD in self._parts.reconciler.claims().get(system, {}).values()

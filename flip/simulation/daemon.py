@@ -96,6 +96,7 @@ class SimulatedNode(Node):
             history=SimulatedHistory(machine.disk, machine.wall),
             crash_source=partial(SimulatedCrashSource, machine.services, reactor),
             unit_query=lambda names: succeed(machine.services.active(names)),
+            primary_passes=machine.primary_passes,
             destinations=lambda config: [
                 SimulatedDestination(name, world.inbox, reactor, lambda: world.now)
                 for name in destination_names(config)

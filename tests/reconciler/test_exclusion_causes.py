@@ -53,7 +53,7 @@ EXPECTED = {
     "UNDETECTED": (15, "UNFIT", "link", "the interface of a VIP cannot be detected"),
     "NO_WATCHDOG": (16, "EXCLUDED", "unguarded", "no watchdog device can be armed"),
     "STANDBY": (17, "EXCLUDED", "role", "not the primary"),
-    "BARRED": (18, "EXCLUDED", "role", "the role check passes, but a different node is primary"),
+    "BARRED": (18, "EXCLUDED", "role", "the role check passes, but a peer is or may be primary"),
     "UNITS": (19, "EXCLUDED", "unfit", "a unit is missing or not permitted"),
     "NO_ANSWER": (20, "UNKNOWN", "role", "the role check gets no answer"),
     "UNPROVEN": (21, "UNFIT", "check", "the health check does not count as passing yet"),

@@ -120,7 +120,7 @@ class ExclusionCause(enum.IntEnum):
     UNDETECTED = 15, _State.UNFIT, "link", "the interface of a VIP cannot be detected"
     NO_WATCHDOG = 16, _State.EXCLUDED, "unguarded", "no watchdog device can be armed"
     STANDBY = 17, _State.EXCLUDED, "role", "not the primary"
-    BARRED = 18, _State.EXCLUDED, "role", "the role check passes, but a different node is primary"
+    BARRED = 18, _State.EXCLUDED, "role", "the role check passes, but a peer is or may be primary"
     UNITS = 19, _State.EXCLUDED, "unfit", "a unit is missing or not permitted"
     NO_ANSWER = 20, _State.UNKNOWN, "role", "the role check gets no answer"
     # Only advertised, in place of CHECK: the check counts as failed, but no probe shows a failure.

@@ -71,6 +71,7 @@ class RoleView(NamedTuple):
     :ivar conclusive: whether a check that does not pass proves a standby. Otherwise the service may
         be a primary that is stopped or starting.
     :ivar isolated: whether it has been without quorum for longer than a stall or restart explains.
+    :ivar awaited: the peers that may have replaced it; see `flip.reconciler.candidacy.peer_waits`.
     """
 
     me: str
@@ -82,6 +83,7 @@ class RoleView(NamedTuple):
     silent: bool = False
     conclusive: bool = True
     isolated: bool = False
+    awaited: tuple[str, ...] = ()
 
 
 def step(state: RoleState, view: RoleView) -> RoleState:
@@ -135,8 +137,9 @@ def _is_demoted(state: RoleState, view: RoleView) -> bool:
         return False
     serving = (peer for peer in view.peers.values() if peer.holds and peer.responds)
     has_primary = view.ready and any(peer.role is ServiceRole.PRIMARY for peer in serving)
-    # A node that is not ready may have yet to learn that it was replaced.
-    is_latest = view.ready and _latest_term(state, view).owner == view.me
+    # A node that is not ready, or waits for a peer, may have yet to learn that it was replaced.
+    is_informed = view.ready and not view.awaited
+    is_latest = is_informed and _latest_term(state, view).owner == view.me
     lacks_writes = state.barred or (state.served and not is_latest)
     return has_primary or (view.conclusive and not lacks_writes)
 
@@ -227,7 +230,7 @@ def excluded(state: RoleState, view: RoleView) -> bool:
     if view.silent:
         replaced = rival(state, view) is not None or successor(state, view) is not None
         return replaced or view.isolated or not view.holds
-    return view.passes is True and rival(state, view) is not None
+    return view.passes is True and (rival(state, view) is not None or bool(view.awaited))
 
 
 def role_of(state: RoleState, view: RoleView) -> ServiceRole:

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from flip.base.abbreviation import few
 from flip.base.alarms import Alarm, AlarmCode
+from flip.base.boot_records import BootRecord
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.timers import Timers
@@ -29,6 +30,7 @@ from flip.config.resources import origins, resources_by_system
 from flip.process.memories import Memory
 from flip.reconciler.candidacy import role_states
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
+from flip.reconciler.candidacy.peer_waits import RENEWAL, PeerWaits, can_miss_a_term
 from flip.reconciler.candidacy.role_states import OVERLAP, RolePeer, RoleState, RoleView
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.cluster.membership import ClusterMembership
@@ -55,6 +57,7 @@ class Roles:
 
     :param claims: returns this node's present claims in a system.
     :param isolated: returns `Readiness.isolated`.
+    :param passes: see `PeerWaits`.
     :ivar states: by system.
     """
 
@@ -67,6 +70,7 @@ class Roles:
         membership: ClusterMembership,
         claims: Callable[[str], Mapping[str, Phase]],
         isolated: Callable[[], bool],
+        passes: BootRecord,
     ) -> None:
         self._config = config
         self._eligibility = eligibility
@@ -76,6 +80,7 @@ class Roles:
         self._claims = claims
         self._isolated = isolated
         self._timers = Timers(eligibility.clock)
+        self.waits = PeerWaits(eligibility.clock.seconds(), membership, passes)
         self._results: dict[str, bool | None] = {}  # by system, the last argument of `checked`
         self.states: dict[str, RoleState] = {}
         self._resources: dict[str, tuple[str, ...]] = {}
@@ -171,11 +176,12 @@ class Roles:
         state = self.states.get(system)
         if state is None:
             return
-        if state.term.owner == id and self.role(system, id) is ServiceRole.PRIMARY:
-            return
-        term = role_states.next_term(state.term, id, appointed=True)
-        self.states[system] = replace(state, term=term)
-        self._note(system, "appointed", f"{system}: an operator has chosen {id} as the primary")
+        if id == self._config.id:
+            self.waits.end(system)
+        if state.term.owner != id or self.role(system, id) is not ServiceRole.PRIMARY:
+            term = role_states.next_term(state.term, id, appointed=True)
+            self.states[system] = replace(state, term=term)
+            self._note(system, "appointed", f"{system}: an operator has chosen {id} as the primary")
         self.update()
 
     def role(self, system: str, id: str) -> ServiceRole:
@@ -217,6 +223,8 @@ class Roles:
                 f" 'flip move {name} {passing[0]}'"
             )
             return Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+        if view.passes and view.awaited:
+            return _awaiting_peers(name, view.me, view.awaited)
         if passing and not silent_holder and (outdated := self._unchecked_holders(view)):
             text = (
                 f"{name}: the role check passes on {passing[0]}, but {few(outdated)} serves it"
@@ -268,10 +276,11 @@ class Roles:
             silent=passes is None and self._eligibility.is_silent(name),
             conclusive=check is not None and check.standby is not None,
             isolated=self._isolated(),
+            awaited=self.waits.awaited.get(name, ()),
         )
 
     def _advance_all(self, *, voted_down: bool = False) -> dict[str, RoleReport]:
-        """Advance every system; each sets its overlap timer again."""
+        """Advance every system; each sets its timer again."""
         self._timers.clear()
         views = {name: self._view(name, voted_down=voted_down) for name in self.states}
         return {name: self._advance(name, view) for name, view in views.items()}
@@ -279,13 +288,18 @@ class Roles:
     def _advance(self, name: str, view: RoleView) -> RoleReport:
         """Step a system's state machine and impose the result; return the report for peers."""
         before = self.states[name]
+        self.waits.follow(self._config, name, before, view)
+        view = view._replace(awaited=self.waits.awaited.get(name, ()))
         state = role_states.step(before, view)
         self.states[name] = state
         if name not in self._config.me.systems:
             return RoleReport(ServiceRole.UNKNOWN, state.term)
         if state.since is not None and view.passes and not state.barred:
             left = state.since + OVERLAP - view.now
-            self._timers.start(left if left > 0 else RECHECK, self._overlapped, name)
+            self._timers.start(left if left > 0 else RECHECK, self._recheck, name)
+        # A confirmation that a peer is down changes no state if it was already voted down.
+        if view.awaited or (view.holds and can_miss_a_term(self._config)):
+            self._timers.by(view.now + RENEWAL, self._recheck, name)
         if state.barred and not before.barred:
             text = f"{name}: {view.me} is barred after {OVERLAP:.0f} s as a second primary"
             self._note(name, "barred", text)
@@ -303,8 +317,8 @@ class Roles:
         self._cluster_view.reserve(name, owns)
         return RoleReport(role_states.role_of(state, view), state.term)
 
-    def _overlapped(self, name: str) -> None:
-        """Update when an overlap may have lasted long enough; `name` only keys the timer."""
+    def _recheck(self, name: str) -> None:
+        """Update for an overlap, a pass or a wait; `name` only keys the timer."""
         self._membership.check_stall()
         self.update()
 
@@ -331,6 +345,18 @@ def _several_primaries(name: str, passing: list[str], barred: list[str], owner: 
     return Alarm(AlarmCode.SEVERAL_PRIMARIES, text, name, name, action)
 
 
+def _awaiting_peers(name: str, me: str, peers: tuple[str, ...]) -> Alarm:
+    text = (
+        f"{name}: the role check passes on {me}, but it waits for an answer from {few(peers)},"
+        " which may have been promoted meanwhile"
+    )
+    action = (
+        f"Start {few(peers)}. If that is impossible, accept the data of {me}: power {few(peers)}"
+        f" off, and run 'flip confirm-down {' '.join(peers)}' on {me}"
+    )
+    return Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+
+
 def _role_probe(system: System | None) -> object:
     """Return what a system's role check asks, for comparisons; None without one."""
     return system and system.role_check and system.role_check.probe
@@ -348,4 +374,6 @@ def _reason(state: RoleState, view: RoleView) -> str | None:
         return "it was a second primary for too long; demote it, or choose it with 'flip move'"
     if view.silent:
         return "without an answer, only an owner with quorum and without a successor may serve"
-    return f"the role check passes, but {role_states.rival(state, view)} is the latest primary"
+    if (rival := role_states.rival(state, view)) is not None:
+        return f"the role check passes, but {rival} is the latest primary"
+    return f"the role check passes, but {few(view.awaited)} may have been promoted meanwhile"

@@ -345,7 +345,8 @@ class FollowsPrimary(Invariant):
     def _check_release(self, history: _History, machine: Machine, call: HookCall) -> None:
         """Check that a settled owner does not yield to a different primary."""
         is_settled_owner = machine.id == history.owner and history.settled
-        if is_settled_owner and machine.beliefs.defers_to_primary(call.system):
+        cannot_know = machine.beliefs.awaits_peers(call.system) and not _needs_majority(machine)
+        if is_settled_owner and machine.beliefs.defers_to_primary(call.system) and not cannot_know:
             raise self.violated(
                 f"{machine.id} yields {call.datum}, although it is the latest primary"
             )
