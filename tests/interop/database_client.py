@@ -9,6 +9,7 @@ import time
 PAUSE = 0.02  # seconds between writes
 CONNECT_TIMEOUT = 0.2  # seconds
 REPLY_TIMEOUT = 3.0  # seconds
+REDIS_PASSWORD = "REDIS_PASSWORD"  # the guide's placeholder
 
 
 class Connection:
@@ -48,6 +49,7 @@ class RedisConnection(Connection):
     port = 6379
 
     def greet(self):
+        self.request(f"AUTH {REDIS_PASSWORD}".encode())
         self.request(b"PING")
 
     def write(self, number):

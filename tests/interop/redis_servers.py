@@ -6,6 +6,7 @@ from contextlib import contextmanager
 from datetime import datetime
 
 from tests.interop.database import MAX_CONNECTIONS, Database
+from tests.interop.database_client import REDIS_PASSWORD
 from tests.interop.primary_lab import ARBITER, A, guide_block
 
 SETTINGS = f"""
@@ -13,9 +14,8 @@ maxclients {MAX_CONNECTIONS}
 repl-diskless-sync-delay 0
 enable-debug-command local
 loading-process-events-interval-bytes 1024
-user admin on nopass +@all
 """
-AS_ADMIN = ("--user", "admin", "--pass", "unused")
+WITH_PASSWORD = ("env", f"REDISCLI_AUTH={REDIS_PASSWORD}")
 
 
 class Redis(Database):
@@ -31,7 +31,7 @@ class Redis(Database):
         self._file.write_text(guide_block("appendonly") + SETTINGS)
 
     def query(self, *args):
-        return self.host.run("redis-cli", *args, check=False).stdout.strip()
+        return self.host.run(*WITH_PASSWORD, "redis-cli", *args, check=False).stdout.strip()
 
     def numbers(self):
         return set(map(int, self.query("lrange", "numbers", "0", "-1").split()))
@@ -85,9 +85,9 @@ class Redis(Database):
 
     @contextmanager
     def refusing_logins(self):
-        self.query("acl", "setuser", "default", "off")
+        self.query("acl", "setuser", "flip", "off")
         yield
-        self.query(*AS_ADMIN, "acl", "setuser", "default", "on")
+        self.query("acl", "setuser", "flip", "on")
 
 
 class Sentinel:
@@ -108,7 +108,8 @@ class Sentinel:
         self.process = self._lab.spawn(command, self._file.with_suffix(".log"))
 
     def query(self, *args):
-        return self._host.run("redis-cli", "-p", "26379", *args, check=False).stdout.strip()
+        command = (*WITH_PASSWORD, "redis-cli", "-p", "26379", *args)
+        return self._host.run(*command, check=False).stdout.strip()
 
     def can_replace(self, primary):
         """Return whether it knows this primary, a working standby and the other Sentinels."""
@@ -162,7 +163,8 @@ class SentinelRedis(Redis):
         self.wait(lambda: self.sentinel.query("sentinel", "failover", "db") == "OK", "a failover")
 
     def switch_over(self, successor):
-        return self.host.run("timeout", "25", "sh", "-ec", guide_block("redis-cli")).stdout
+        script = guide_block("redis-cli")
+        return self.host.run(*WITH_PASSWORD, "timeout", "25", "sh", "-ec", script).stdout
 
     @contextmanager
     def manager_killed(self):

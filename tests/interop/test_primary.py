@@ -3,12 +3,12 @@
 `manager_scenarios` has the longer scenarios, with default timers.
 """
 
-from hamcrest import assert_that, empty, not_
+from hamcrest import assert_that, contains_string, empty, not_
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli.demo.scenario import IDS
 from tests.interop.postgres_servers import Patroni, Postgres
-from tests.interop.primary_lab import A, B, open_lab
+from tests.interop.primary_lab import VIP, A, B, open_lab
 from tests.interop.redis_servers import SentinelRedis
 from tests.interop.writer import Writer
 
@@ -82,6 +82,9 @@ class PrimaryTests(SynchronousTestCase):
     def test_redis_under_sentinel(self):
         first, second = self.begin(SentinelRedis)
         lab = self.lab
+        for port in ("6379", "26379"):
+            without_password = second.host.run("redis-cli", "-h", VIP, "-p", port, "ping")
+            assert_that(without_password.stdout, contains_string("NOAUTH"))
         for fault in (first.slow, first.full, first.refusing_logins, first.stopped):
             self.assert_survives(fault, "unknown")
         self.assert_survives(first.loading, "primary")
