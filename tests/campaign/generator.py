@@ -43,6 +43,7 @@ from tests.campaign.lease_faults import (
     slow_guards,
     stuck,
 )
+from tests.campaign.lost_quorum import with_lost_quorum
 from tests.campaign.maintenance import MaintenancePlan, service_cluster
 from tests.campaign.outdated import with_outdated_nodes
 from tests.campaign.roles import with_roles
@@ -111,9 +112,9 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     if seed >= HUNG_DISKS:
         return _with_hung_disks(seed, servers)
     if seed >= SILENCE:
-        return _with_hold(_with_silence(seed, servers))
+        return with_lost_quorum(_with_hold(_with_silence(seed, servers)))
     if seed >= SERVICES:
-        return _with_hold(_with_service(seed, servers))
+        return with_lost_quorum(_with_hold(_with_service(seed, servers)))
     return _with_hold(_extended_basic_schedule(seed, servers))
 
 

@@ -33,7 +33,15 @@ from flip.simulation.scaling import configured
 from flip.simulation.schedules import Schedule, play
 from flip.simulation.world import Violation
 from tests.campaign.changing import CHANGES
-from tests.campaign.generator import CHANGING, CONSENSUS, OUTDATED, PENALTIES, generate
+from tests.campaign.generator import (
+    CHANGING,
+    CONSENSUS,
+    OUTDATED,
+    PENALTIES,
+    SERVICES,
+    SILENCE,
+    generate,
+)
 from tests.campaign.outdated import EDITS
 from tests.campaign.runs import CHUNK, Progress, campaign, play_seeds
 from tests.campaign.shrinking import broken, shrink
@@ -149,6 +157,17 @@ class RandomTests(SynchronousTestCase):
         for setting, least in (("provider", 60), ("check", 25), ("failback", 25)):
             found = sum(setting in system for system in systems)
             assert_that((setting, found > least), equal_to((setting, True)))
+
+    def test_generator_covers_the_defaults_for_a_node_without_quorum(self):
+        reached = set()
+        for seed in (*range(SERVICES, SERVICES + 100, 2), *range(SILENCE, SILENCE + 100, 2)):
+            schedule = generate(seed)
+            written = schedule.config["cluster"]["system"]["s"]
+            system = configured(schedule.config).systems["s"]
+            last = schedule.parsed[-1]
+            if "on_isolation" not in written and last.span.end == schedule.duration:
+                reached.add((last.kind, "role" if system.role_check else system.units and "units"))
+        assert_that(reached, has_items(("cut", "units"), ("cut", "role"), ("reboot", "role")))
 
 
 class ChangingTests(SynchronousTestCase):

@@ -161,6 +161,16 @@ def released_by_a_standby(timeline: Timeline, resource: Resource) -> Iterator[Br
         yield Breach(period[0].begin, "not the primary", resource, f"kept by {host}")
 
 
+def released_without_quorum(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
+    def is_alone(state: State, host: str) -> bool:
+        return not state.has(host, Verb.DOWN) and not may_have_quorum(state, host, resource)
+
+    nodes = max((len(servers(state)) for state in timeline), default=0)
+    for period, host in _kept(timeline, resource, is_alone, bounds.isolation(nodes)):
+        detail = f"by {host} for {duration(period):.1f} s"
+        yield Breach(period[0].begin, "kept without quorum", resource, detail)
+
+
 def no_needless_reset(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
     for state, fact in beginnings(timeline, Verb.RESET):
         last_lease = between(timeline, state.begin - FENCED_LEASE, state.begin)
@@ -282,7 +292,12 @@ PROMISES = {
     Kind.EXCLUSIVE: (never_two_owners,),
     Kind.HOLD: (never_two_owners,),
     Kind.FENCED: (never_two_owners, no_needless_reset),
-    Kind.ROLE: (acquired_only_by_the_primary, released_by_a_standby, expires_without_daemon),
+    Kind.ROLE: (
+        acquired_only_by_the_primary,
+        released_by_a_standby,
+        released_without_quorum,
+        expires_without_daemon,
+    ),
 }
 
 

@@ -241,7 +241,14 @@ def switchover(lab: Lab) -> None:
 
 
 def stale_primary(lab: Lab) -> None:
-    """A silent primary keeps its VIP. It is then replaced, and returns still as a primary."""
+    """A primary gives up its VIP while it is cut off, but keeps it while it is silent.
+
+    It is then replaced, and returns still as a primary.
+    """
+    lab.do(faults.isolate, "a")
+    lab.pause(bounds.isolation(len(lab.members())) + STEADY)
+    faults.repair(lab)
+    lab.await_outcome(STEADY)
     lab.do(faults.silence, "a")
     lab.await_outcome()
     lab.do(faults.power_off, "a")

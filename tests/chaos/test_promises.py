@@ -153,5 +153,9 @@ class RoleTests(TimelineCase):
         self.expect({10: "-a primary, +a standby", 12.4: A_RELEASES})
         self.expect({10: "-a primary, +a standby", 12.6: A_RELEASES}, "not the primary")
 
+    def test_primary_without_quorum_releases(self):
+        self.expect({10: A_ISOLATED, 17.5: A_RELEASES})
+        self.expect({10: A_ISOLATED, 17.7: A_RELEASES}, "kept without quorum")
+
     def test_silent_primary_keeps_the_vip(self):
         self.expect({10: "+a silent", 15: A_RELEASES}, "interrupted", "outage")
