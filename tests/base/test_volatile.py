@@ -10,6 +10,7 @@ from hamcrest import assert_that, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base import volatile
+from flip.base.boot_records import TmpfsRecord
 from flip.base.volatile import VolatileFile, create_directory, remove_directory
 from flip.guard.device import LinuxWatchdog
 from flip.guard.fence import Arming
@@ -146,6 +147,19 @@ class GuardLockTests(VolatileTestCase):
         assert_that(successor.take(), equal_to({POINT: (5.0, 77)}))
         successor.give_up()
         assert_that(successor.take(), equal_to({}))
+
+
+class BootRecordTests(VolatileTestCase):
+    def test_record_reaches_the_next_run_only_through_memory(self):
+        path = self.state / "record"
+        TmpfsRecord(path).save(b"first")
+        assert_that(os.listdir(self.state), empty())
+        path.write_bytes(b"before the reboot")
+        assert_that(TmpfsRecord(path).load(), equal_to(b""))
+        create_directory(self.state)
+        assert_that(TmpfsRecord(path).load(), equal_to(b""))
+        TmpfsRecord(path).save(b"second")
+        assert_that(TmpfsRecord(path).load(), equal_to(b"second"))
 
 
 class ArmingTests(VolatileTestCase):

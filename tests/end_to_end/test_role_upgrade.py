@@ -4,7 +4,7 @@ import math
 import time
 from signal import SIGTERM
 
-from hamcrest import assert_that, empty, equal_to, has_item, less_than
+from hamcrest import assert_that, empty, equal_to, has_item, less_than, not_
 
 from flip.cli.demo.scenario import IDS, SYSTEM
 from flip.guard.fence import SERVING
@@ -110,6 +110,40 @@ class MixedClusterTests(RoleTestCase):
         self.answer(C, "primary")
         self.await_owners(C)
         self.assert_acquired_by(B, A, C)
+
+
+class PairTests(RoleTestCase):
+    """A is the primary of a pair with a quorum of 1, and its peer never runs."""
+
+    def setUp(self):
+        self.configure(exclusive=False)
+        del self.nodes.servers[C]
+        self.path = self.nodes.write(quorum=1, ping_timeout=3000)
+        self.answer(A, "primary")
+
+    def assert_serves_without_a_wait(self):
+        self.nodes.await_ready(A)
+        self.await_passes(A)
+        self.await_owners(A)
+        assert_that(self.nodes.alarms(A), not_(has_item("primary-barred")))
+
+    def test_primary_waits_for_an_operator_but_not_again_after_a_crash(self):
+        self.start(A, old=False)
+        self.await_alarm(A, "primary-barred")
+        self.assert_acquired_by()
+        self.flip(A, "confirm-down", B, "--force")
+        self.await_owners(A)
+        self.nodes.kill(A)
+        self.start(A, old=False)
+        self.assert_serves_without_a_wait()
+
+    def test_upgrade_of_the_last_node_keeps_its_resource(self):
+        self.nodes.start(A, path=self.path, environ={"PYTHONPATH": str(self.install(A, old=True))})
+        self.await_owners(A)
+        self.install(A, old=False)
+        self.flip(A, "restart")
+        self.assert_serves_without_a_wait()
+        self.assert_acquired_by(A)
 
 
 class RollingUpgradeTests(RoleTestCase):

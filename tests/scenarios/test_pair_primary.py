@@ -136,6 +136,14 @@ class NoWaitTests(PairCase):
             self.boot("n0")
             self.expect_owners("n0")
 
+    def test_pass_outlasts_a_start_with_long_timeouts(self):
+        self.begin(WITNESS | {"ping_timeout": 20_000})
+        self.do("reboot n1", seconds=2 * MOMENT_ALONE)
+        self.do("kill n0")
+        self.world.start("n0")
+        self.world.run(2 * MOMENT_ALONE)
+        self.expect_owners("n0")
+
     def test_graceful_restart_needs_no_pass(self):
         """A node of 0.4.0 has stored none."""
         self.begin()

@@ -24,7 +24,7 @@ from flip.reconciler.cluster.membership import ClusterMembership
 RENEWAL = 1.0  # seconds between the renewals of a pass
 MOMENT = 5.0  # seconds that a pass lasts; a running peer needs about as long to replace the owner
 MOMENT_ALONE = 60.0  # the same while the rivals are down, because one would first have to start
-STARTUP = 30.0  # seconds for a node that has started with a pass to become ready
+STARTUP = 30.0  # seconds for a node with a pass to become ready, once its first probes have failed
 
 
 class PeerWaits:
@@ -34,12 +34,15 @@ class PeerWaits:
     :ivar awaited: the silent rivals, by each system in which this node is ready and waits.
     """
 
-    def __init__(self, now: float, membership: ClusterMembership, record: BootRecord) -> None:
+    def __init__(
+        self, config: Config, now: float, membership: ClusterMembership, record: BootRecord
+    ) -> None:
         self.awaited: dict[str, tuple[str, ...]] = {}
         self._membership = membership
         self._record = record
         self._stored = _load(record)
-        self._passes = {name: now + STARTUP for name, end in self._stored.items() if now < end}
+        ready_by = now + 2 * config.ping_timeout + STARTUP
+        self._passes = {name: ready_by for name, end in self._stored.items() if now < end}
         self._trusted: set[str] = set()  # the systems in which this node has no need to wait
 
     def follow(self, config: Config, name: str, state: RoleState, view: RoleView) -> None:

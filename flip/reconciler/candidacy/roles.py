@@ -80,7 +80,7 @@ class Roles:
         self._claims = claims
         self._isolated = isolated
         self._timers = Timers(eligibility.clock)
-        self.waits = PeerWaits(eligibility.clock.seconds(), membership, passes)
+        self.waits = PeerWaits(config, eligibility.clock.seconds(), membership, passes)
         self._results: dict[str, bool | None] = {}  # by system, the last argument of `checked`
         self.states: dict[str, RoleState] = {}
         self._resources: dict[str, tuple[str, ...]] = {}
