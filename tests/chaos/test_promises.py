@@ -156,6 +156,7 @@ class RoleTests(TimelineCase):
     def test_primary_without_quorum_releases(self):
         self.expect({10: A_ISOLATED, 17.5: A_RELEASES})
         self.expect({10: A_ISOLATED, 17.7: A_RELEASES}, "kept without quorum")
+        self.expect({2: "+a old", 10: A_ISOLATED})
 
     def test_silent_primary_keeps_the_vip(self):
         self.expect({10: "+a silent", 15: A_RELEASES}, "interrupted", "outage")
