@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 import time
+from collections.abc import Collection
 from contextlib import suppress
 
 from flip.base.escaping import escape_line
@@ -18,7 +19,7 @@ def warn_if_in_guarded_mount(command: str) -> None:
     """Print a warning if this process or one of its ancestors uses a guarded mount."""
     path = None
     with suppress(OSError):  # this user may not inspect the host
-        path = _used_mount_point()
+        path = used_mount_point(guard_files.guarded(guard_files.ROOT))
     if path is None:
         return
     warning = (
@@ -32,11 +33,14 @@ def warn_if_in_guarded_mount(command: str) -> None:
         time.sleep(DELAY)
 
 
-def _used_mount_point() -> str | None:
-    guarded = guard_files.guarded(guard_files.ROOT)
-    if not guarded:
+def used_mount_point(units: Collection[str]) -> str | None:
+    """Return the path of one of these mounts that this process or an ancestor uses, if any.
+
+    :raises OSError: this user may not inspect the host.
+    """
+    if not units:
         return None
-    active = [mount for mount in mounts() if unit_of(mount.path) in guarded]
+    active = [mount for mount in mounts() if unit_of(mount.path) in units]
     pid = os.getpid()
     while active and pid > 1:
         with Process(pid) as process:

@@ -99,6 +99,7 @@ class UnitWatch:
         self._strays: dict[str, list[str]] = {}  # by system
         self._stopped: dict[str, list[str]] = {}  # by system: units of held data points
         self._stopped_since: dict[str, float] = {}  # by unit, for those found so during a pause
+        self._unguarded: frozenset[str] = frozenset()  # mounts, by two surveys in a row
         self._permissions_due = 0.0  # when to check them again; 0.0 means in the next survey
         self._unanswered = 0  # consecutive surveys that systemd has not answered
         self._busy = False  # a survey is in progress
@@ -138,12 +139,13 @@ class UnitWatch:
             restarts=self._restarts.histories,
             stopped=self._stopped,
             stopped_since=self._stopped_since,
-            unguarded=survey.unguarded,
+            unguarded=self._unguarded,
         )
 
     def resume(self, memory: UnitsMemory) -> None:
         """Keep the previous run's findings until the first survey has ended."""
         self._survey = Survey(memory.faults, unguarded=memory.unguarded)
+        self._unguarded = memory.unguarded
         self._excluded = frozenset(memory.excluded)
         self._strays = memory.strays
         self._stopped = memory.stopped
@@ -170,8 +172,7 @@ class UnitWatch:
                     f"Run as root: systemctl stop {shlex.join(reversed(strays[:_STRAYS_NAMED]))}"
                 )
                 yield Alarm(AlarmCode.UNIT_STRAY, message, name, name, action)
-            unguarded = self._survey.unguarded if self._survey else ()
-            if mounts := [unit for unit in system.units if unit in unguarded]:
+            if mounts := [unit for unit in system.units if unit in self._unguarded]:
                 message = f"{name}: this host is to guard {few(mounts)}, but does not"
                 yield Alarm(AlarmCode.MOUNT_UNGUARDED, message, name, name)
         yield from self._restarts.alarms()
@@ -251,6 +252,8 @@ class UnitWatch:
         systems = self._systems
         if self._survey is None:
             self._reconciler.eligibility.remove(ExclusionCause.UNCHECKED, subject=SUBJECT)
+        else:  # one survey is not enough, because an upgrade adds the guards after the restart
+            self._unguarded = survey.unguarded & self._survey.unguarded
         self._survey = survey
         self._exclude(
             frozenset(

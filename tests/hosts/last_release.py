@@ -1,21 +1,27 @@
 """From the last release to this version and back, with the commands of the manual."""
 
+import json
 import shutil
 
-from hamcrest import assert_that, contains_string, empty, is_not
+from hamcrest import assert_that, contains_string, empty, equal_to, is_not
 
 from flip.base.version import NEXT
 from tests import manual
 from tests.config import pins
 from tests.end_to_end.releases import LAST_RELEASE, VERSIONS
 from tests.hosts import packages, pip_install
-from tests.hosts.cluster import VIPS
-from tests.hosts.guarded_case import STUBBORN_JOB, GuardedCase
+from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase
+from tests.hosts.guarded_case import STUBBORN_JOB, UNITS, GuardedCase
 from tests.hosts.installations import PIP_PACKAGES
 from tests.hosts.procedures import ProcedureCase
+from tests.hosts.units import AS_FLIP
 from tests.waiting import wait_until
 
 LAST = VERSIONS[LAST_RELEASE]
+HANDWRITTEN_UNITS = {
+    "srv-db.mount": "[Mount]\nWhat=tmpfs\nWhere=/srv/db\nType=tmpfs\n",
+    "db.service": "[Service]\nWorkingDirectory=/srv/db\nExecStart=sleep infinity\n",
+}
 
 
 class FromPackage:
@@ -138,6 +144,92 @@ class GuardedMountScenarios(RoundTrip):
         self.move_busy_mount(LAST)
         self.power_off()
         self.assert_no_traceback()
+
+
+class UnguardedMountScenarios(RoundTrip):
+    """A file written by hand, whose mount the last release has allowed, but not guarded."""
+
+    def set_up_last_release(self):
+        self.boot(3, PIP_PACKAGES)
+        self.install_last_release()
+        system = {"type": "failover", "exclusive": True, "provider": "address", "data": VIPS[:1]}
+        configuration = {
+            "key": self.hosts[0].run("flip keygen"),
+            "servers": {host.name: {"ip": host.address, "systems": ["db"]} for host in self.hosts},
+            "cluster": {"system": {"db": system | {"units": [*HANDWRITTEN_UNITS]}}},
+        }
+        for host in self.hosts:
+            host.write("/root/flip.json", json.dumps(configuration))
+            for name, text in HANDWRITTEN_UNITS.items():
+                host.write(f"{UNITS}/{name}", text)
+        self.everywhere("install -m 640 -g flip /root/flip.json /etc/flip; systemctl daemon-reload")
+        self.everywhere(f"flip allow; {ENABLE}")
+        self.wait_until_healthy()
+
+    def is_guarded(self, standby):
+        """Return whether systemd refuses to start the mount."""
+        result = standby.attempt("systemctl start srv-db.mount; systemctl stop srv-db.mount")
+        assert result.returncode == 0 or "Assertion" in result.stdout, result.stdout
+        return result.returncode != 0
+
+    def move_to(self, host):
+        self.wait_until_healthy()
+        host.run(f"flip move db {host}")
+        self.wait_until_healthy()
+
+    def test_upgrade_guards_every_host_that_has_not_opted_out(self):
+        self.set_up_last_release()
+        (owner,) = self.holders(VIPS[0])
+        standby, opted_out = (host for host in self.hosts if host is not owner)
+        opted_out.run("flip allow --no-guard-mounts")
+        assert not self.is_guarded(standby)
+        kill = f"{AS_FLIP} kill --signal=CONT db.service"
+        assert_that(owner.attempt(kill).returncode, is_not(0))
+
+        for host in (standby, opted_out):
+            self.install(host, self.upgrade_procedure(), NEXT)
+        assert_that([*map(self.is_guarded, (standby, opted_out))], equal_to([True, False]))
+        self.install(owner, self.upgrade_procedure(), NEXT)
+        self.move_to(owner)
+        owner.run(kill)
+        owner.run(STUBBORN_JOB)
+        self.move_to(standby)
+        assert self.is_guarded(owner)
+        for events in self.everywhere("flip events --json"):
+            assert_that(events, is_not(contains_string("mount-unguarded")))
+        self.assert_no_traceback()
+
+    def confirm(self, host, health):
+        self.wait_until_healthy()
+
+
+class PackageUnguardedTests(UnguardedMountScenarios, FromPackage, ClusterCase):
+    def test_apt_keeps_its_shell_guards_a_stopped_node_and_says_when_the_guard_ends(self):
+        self.set_up_last_release()
+        (owner,) = self.holders(VIPS[0])
+        stopped = next(host for host in self.hosts if host is not owner)
+        stopped.run("systemctl stop flip; systemctl start srv-db.mount")
+        text = stopped.run(f"cd /srv/db; {INSTALL}; true")
+        assert_that(text, contains_string("This shell or command uses /srv/db"))
+        assert not self.is_guarded(stopped)
+        stopped.run("dpkg --install /mnt/flip-ha.deb")
+        assert self.is_guarded(stopped)
+        stopped.run("systemctl start flip")
+        self.wait_until_healthy()
+
+        text = owner.run(f"cd /srv/db; {INSTALL} || echo survived")  # the handover fails
+        assert_that(text, contains_string("survived"))
+        assert_that(owner.run("dpkg --configure flip-ha"), contains_string("+ guard srv-db.mount"))
+        self.move_to(stopped)
+        assert self.is_guarded(owner)
+
+        text = owner.run("apt-get remove -y flip-ha")
+        assert_that(text, contains_string("The guard of srv-db.mount ENDS"))
+        assert not self.is_guarded(owner)
+
+
+class PipUnguardedTests(UnguardedMountScenarios, FromPip, ClusterCase):
+    pass
 
 
 class PackageAddressTests(AddressScenarios, FromPackage, ProcedureCase):

@@ -76,7 +76,7 @@ def add(subparsers: Any) -> None:
         "--guard-mounts",
         action=argparse.BooleanOptionalAction,
         help="let only flip start the mounts of exclusive systems, and end the processes that"
-        " prevent their unmount, or no longer. The choice is remembered",
+        " prevent their unmount (the default), or no longer. The choice is remembered",
     )
     option("--dry-run", action="store_true", help="print the changes without making them")
     add_config(parser)
@@ -130,17 +130,25 @@ def _guard_request(args: argparse.Namespace) -> GuardRequest | None:
     :raises ConfigError: the option needs the configuration, and that is invalid.
     """
     wanted = guard_files.choice() if args.guard_mounts is None else args.guard_mounts
-    if not wanted:
+    if wanted is False:
         return GuardRequest(wanted, [])
     if args.config == str(paths.SYSTEM_FILE) and not os.path.exists(args.config):
         return GuardRequest(wanted, None)  # the host is not configured yet
     try:
-        configs = _local_configs(args.config, args.id, effective=True)
+        return GuardRequest(wanted, served_systems(args.config, args.id))
     except ConfigError:
         if args.guard_mounts:
             raise
         return None  # a named unit can be allowed whatever the file says
-    return GuardRequest(wanted, [system for config in configs for system in _systems_of(config)])
+
+
+def served_systems(path: str, id: str | None) -> list[System]:
+    """Return the systems of this host's nodes, by their revisions, or else by the file.
+
+    :raises ConfigError: the file is invalid, or has no server for this host.
+    """
+    configs = _local_configs(path, id, effective=True)
+    return [system for config in configs for system in _systems_of(config)]
 
 
 def _systems_of(config: Config) -> list[System]:
@@ -252,7 +260,7 @@ def allow(
             problems.append(f"{shown(device)} is not below /dev; correct watchdog_device")
             device = None
     guard = guard or GuardRequest(None, None)
-    guarded, obstacles = guard.mounts(systemd, verbs, before.guarded)
+    guarded, obstacles = guard.mounts(systemd, verbs, before.guarded, say)
     problems += obstacles
     after = permissions.Permissions(
         units=verbs,

@@ -1,9 +1,9 @@
-"""Applies an operator's choice of guarding mounts, for `flip allow`, `init` and `join`."""
+"""Applies an operator's choice of guarding mounts, for `flip allow` and `flip join`."""
 
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -20,27 +20,33 @@ if TYPE_CHECKING:
 class GuardRequest(NamedTuple):
     """What a run of `flip allow` is to guard.
 
-    :ivar wanted: the choice; None if none has been made, which leaves the guards as they are.
-    :ivar systems: those that this host's nodes serve; None if they are not known.
+    :ivar wanted: the choice; None if none has been made, in which case the mounts are guarded.
+    :ivar systems: those that this host's nodes serve; None if they are not known, which leaves
+        the guards as they are.
     """
 
     wanted: bool | None
     systems: Sequence[System] | None
 
     def mounts(
-        self, systemd: Systemd, verbs: Mapping[str, tuple[str, ...]], before: frozenset[str]
+        self,
+        systemd: Systemd,
+        verbs: Mapping[str, tuple[str, ...]],
+        before: frozenset[str],
+        say: Callable[[str], None],
     ) -> tuple[frozenset[str], list[str]]:
         """Return the mounts to guard, and why others cannot be guarded.
 
         :param verbs: what flip may do with each unit after this run.
         :param before: the mounts that are guarded now.
+        :param say: prints those reasons instead, if the operator has not asked for the guard.
         """
         from flip.units.mount_guard.coverage import exclusive_mounts, obstacle
 
         startable = {name for name in verbs if "start" in verbs[name]}
         if self.wanted is False:
             return frozenset(), []
-        if self.wanted is None or self.systems is None:
+        if self.systems is None:
             return before & startable, []
         guarded = set()
         problems = []
@@ -51,7 +57,11 @@ class GuardRequest(NamedTuple):
                 problems.append(f"{mount} is not guarded: {reason}")
             else:
                 guarded.add(mount)
-        return frozenset(guarded), problems
+        if self.wanted:
+            return frozenset(guarded), problems
+        for problem in problems:
+            say(f"warning: {problem}")
+        return frozenset(guarded), []
 
     def changes(self) -> Iterator[str]:
         """Yield a line if the choice differs from the remembered one."""

@@ -72,7 +72,6 @@ def _allow_units(config: Config) -> None:
     """
     from flip.cli.installation import allow, check
     from flip.units.mount_guard import guard_files
-    from flip.units.mount_guard.coverage import exclusive_mounts
 
     systems = [config.systems[name] for name in config.me.systems]
     units = [unit for system in systems for unit in system.units]
@@ -92,5 +91,3 @@ def _allow_units(config: Config) -> None:
             say(f"warning: {warning.problem}")
     else:
         say(f"\nOnce flip.service is installed, run as root: flip allow -c {config.path}")
-        if exclusive_mounts(systems) and guard_files.choice() is None:
-            say(f"To guard the mounts, then also run: flip allow -c {config.path} --guard-mounts")

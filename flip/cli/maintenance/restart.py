@@ -87,7 +87,7 @@ def add(subparsers: Any) -> None:
 
 def run(args: argparse.Namespace) -> int:
     socket = control_socket(args)
-    was_ready = client.request(socket, "status")["settled"]
+    before = client.request(socket, "status")
     lineage = Lineage(listener(socket))  # the node's process, to notice a permanent exit
     printer = _WaitPrinter()
     try:
@@ -111,7 +111,7 @@ def run(args: argparse.Namespace) -> int:
         # a supervisor.
         lineage = Lineage(None)
     # The node may have lost its quorum since it reported its status.
-    was_ready = was_ready and answer["in_touch"]
+    was_ready = before["settled"] and answer["in_touch"]
     # The new process may listen on a different socket.
     sockets = list(dict.fromkeys((socket, Path(answer["control"]))))
     try:
@@ -120,7 +120,12 @@ def run(args: argparse.Namespace) -> int:
         return _fail("has exited instead of restarting, so its resources fail over")
     if status is None:
         return _fail(f"did not come back within {RETURNING:.0f} s, so its resources fail over")
-    return _report_new_run(status, answer, was_ready=was_ready)
+    exit_status = _report_new_run(status, answer, was_ready=was_ready)
+    if status["version"] != before["version"]:
+        from flip.cli.installation.guard_upgrade import add_guards
+
+        add_guards()
+    return exit_status
 
 
 def _report_new_run(status: Any, answer: Any, *, was_ready: bool) -> int:

@@ -256,8 +256,9 @@ class LocalHost:
         from flip.units.survey import survey
         from flip.units.systemd import Systemd
 
-        findings = survey(Systemd(SYSTEMD_TIMEOUT), systems, permissions=permissions)
-        return findings._replace(unguarded=unguarded(systems))
+        systemd = Systemd(SYSTEMD_TIMEOUT)
+        findings = survey(systemd, systems, permissions=permissions)
+        return findings._replace(unguarded=unguarded(systemd, systems))
 
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
         from flip.units.hazards import hazards

@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from flip.base.unit_names import LONGEST_NAME, instance
 from flip.config import System
+from flip.errors import SystemdUnavailable
 from flip.hooks.guarded_mounts import evictor_of
 from flip.units.dependencies import STARTS, pulled_in
 from flip.units.findings import UnitFault
@@ -25,10 +26,24 @@ def exclusive_mounts(systems: Iterable[System]) -> set[str]:
     return {unit for unit in listed if unit.endswith(".mount")}
 
 
-def unguarded(systems: Sequence[System]) -> frozenset[str]:
-    """Return the mounts that this host is to guard, but does not."""
+def unguarded(systemd: Systemd, systems: Sequence[System]) -> frozenset[str]:
+    """Return the mounts that this host is to guard, but does not.
+
+    One that cannot be guarded counts only if the operator has asked for the guard. Otherwise, an
+    upgrade would raise an alarm that `flip allow` cannot end.
+    """
+    mounts = _without_guard(systems)
+    if not mounts or guard_files.choice():
+        return mounts
+    with suppress(SystemdUnavailable):
+        return frozenset(mount for mount in mounts if obstacle(systemd, mount) is None)
+    return frozenset()
+
+
+def _without_guard(systems: Sequence[System]) -> frozenset[str]:
+    """Return the exclusive mounts that lack a complete guard, unless the operator wants none."""
     mounts = exclusive_mounts(systems)
-    if not mounts or not guard_files.choice():
+    if not mounts or guard_files.choice() is False:
         return frozenset()
     with suppress(OSError):  # a guard that cannot be read is not known to work
         mounts -= guard_files.intact(guard_files.ROOT)
@@ -45,14 +60,7 @@ def installed() -> frozenset[str]:
 
 def guard_warnings(system: System) -> Iterator[str]:
     """Yield a warning for each mount whose guard is missing, unless by choice, or has a gap."""
-    if guard_files.choice() is None:
-        for mount in sorted(exclusive_mounts([system]) - installed()):
-            yield (
-                f"any unit can start {mount} while a different host has it, and any process in it"
-                " blocks a move; run 'flip allow --guard-mounts', or '--no-guard-mounts' to accept"
-                " that"
-            )
-    for mount in sorted(unguarded([system])):
+    for mount in sorted(_without_guard([system])):
         yield f"{mount} is not guarded yet; run 'flip allow' once the committed system lists it"
     for mount in sorted(installed().intersection(system.units)):
         if guard_files.is_automatic(guard_files.ROOT, mount):

@@ -179,7 +179,7 @@ def return_to_boot(root: Path, still_guarded: Collection[str]) -> None:
 
 
 def choice() -> bool | None:
-    """Return whether this host is to guard its mounts; None if no choice is known."""
+    """Return the operator's choice, or None. The host guards its mounts unless that is False."""
     with suppress(OSError, ValueError):
         text = paths.SYSTEM_FILE.with_name(CHOICE).read_text(encoding="utf-8")
         return _CHOICES.get(text.strip())

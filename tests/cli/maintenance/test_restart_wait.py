@@ -11,6 +11,7 @@ from hamcrest import assert_that, equal_to, less_than
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cli.installation import guard_upgrade
 from flip.cli.maintenance import restart
 from flip.control import client
 from flip.errors import ControlUnavailable
@@ -22,10 +23,10 @@ NEW_RUN |= {"in_touch": True, "active_alarms": []}
 
 
 class ProgressTests(SynchronousTestCase):
-    def printed(self, *stages):
+    def printed(self, *stages, former_version="1"):
         """Return the lines of a successful restart; a stage is its end in seconds, and a status."""
         clock = Clock()
-        answers = [{"settled": True}, ANSWER]
+        answers = [{"settled": True, "version": former_version}, ANSWER]
         active = NEW_RUN | {"status": "active", "settled": True}
 
         def request(*arguments, **options):
@@ -52,6 +53,12 @@ class ProgressTests(SynchronousTestCase):
             self.assertRaises(KeyboardInterrupt, restart.run, "socket")
         self.assertIn("still restarts", printed.getvalue())
 
+    def test_only_an_upgrade_adds_the_guards_of_mounts(self):
+        self.patch(guard_upgrade, "add_guards", Mock())
+        for former_version, calls in (("1", 0), ("0.4.0", 1)):
+            self.printed(former_version=former_version)
+            assert_that(guard_upgrade.add_guards.call_count, equal_to(calls))
+
     def test_quick_restart_prints_no_wait(self):
         assert_that(self.printed((0.8, None)), equal_to([]))
 
@@ -62,7 +69,7 @@ class ProgressTests(SynchronousTestCase):
             (6, None),
             (9, new | {"in_touch": False}),
             (12, new),
-            (15, new | {"settled": True}),
+            (15, new | {"settled": True, "version": "1"}),
         )
         expected = [
             "the old process to stop (1 s)",
@@ -78,7 +85,7 @@ class IsolationTests(SynchronousTestCase):
     def restart(self, answer):
         """Return the exit status for a node that was ready, and whose next run never is."""
         new = NEW_RUN | {"status": "joining", "settled": False}
-        answers = chain([{"settled": True}, ANSWER | answer], repeat(new))
+        answers = chain([{"settled": True, "version": "1"}, ANSWER | answer], repeat(new))
         self.patch(client, "request", lambda *arguments, **options: next(answers))
         self.patch(restart, "control_socket", Path)
         self.patch(restart, "time", SimpleNamespace(monotonic=count().__next__, sleep=id))
@@ -100,7 +107,7 @@ class EarlyEndTests(SynchronousTestCase):
         """
         clock = Clock()
         new = NEW_RUN | new
-        answers = [{"settled": was_ready}, ANSWER | {"handover": handover}]
+        answers = [{"settled": was_ready, "version": "1"}, ANSWER | {"handover": handover}]
 
         def request(*arguments, **options):
             if not answers and clock.seconds() < absent[1]:

@@ -20,10 +20,25 @@ POSTRM = Path(__file__).resolve().parents[3] / "debian/flip-ha.postrm"
 
 
 class ChoiceTests(GuardCase):
-    def test_existing_host_opts_in_and_the_choice_is_remembered(self):
+    def test_host_without_a_choice_is_guarded(self):
+        assert_that(self.allow("--dry-run"), contains_string(f"+ guard {MOUNT}"))
+        assert_that(self.guarded(), empty())
+        self.allow()
+        assert_that((self.guarded(), guard_files.choice()), equal_to(([MOUNT], None)))
+        assert_that(self.allow(), equal_to("No permission changes.\n"))
+
+    def test_guard_that_was_not_requested_does_not_fail_the_command(self):
+        assert_that(self.allow(SERVICE), contains_string(f"warning: {MOUNT} is not guarded"))
+        self.systemd.set(MOUNT, RequiredBy="other.mount")
+        self.systemd.set("other.mount", RequiredBy="local-fs.target")
+        assert_that(self.allow(), contains_string("because of other.mount"))
+        assert_that(self.guarded(), empty())
+
+    def test_host_opts_in_again_and_the_choice_is_remembered(self):
+        self.allow("--no-guard-mounts")
         self.allow()
         self.allow("--guard-mounts", "--dry-run")
-        assert_that((self.guarded(), guard_files.choice()), equal_to(([], None)))
+        assert_that((self.guarded(), guard_files.choice()), equal_to(([], False)))
         assert_that(self.allow("--guard-mounts"), contains_string(f"+ guard {MOUNT}"))
         assert_that(self.allow(), equal_to("No permission changes.\n"))
         self.configure(SERVICE)
@@ -33,6 +48,7 @@ class ChoiceTests(GuardCase):
         assert_that(self.guarded(), equal_to(["other.mount"]))
 
     def test_opting_out_restores_the_former_files_and_is_remembered(self):
+        self.allow("--no-guard-mounts")
         self.allow()
         before = self.paths()
         self.guard()
@@ -167,6 +183,24 @@ class FileTests(GuardCase):
         assert_that(guard_files.intact(self.root), empty())
         assert_that(permissions.rewrite(self.root), equal_to(True))
         assert_that(guard_files.intact(self.root), equal_to({MOUNT}))
+
+    def test_removal_names_the_guards_that_end_with_the_package(self):
+        def remove():
+            environ = os.environ | {"DPKG_ROOT": str(self.root)}
+            command = ["sh", POSTRM, "remove"]
+            return subprocess.check_output(command, env=environ, stderr=subprocess.STDOUT).decode()
+
+        name = r"srv-a\x2db\x5cn.mount"
+        self.systemd.install(name)
+        self.configure(name, exclusive=True)
+        assert_that(remove(), empty())
+        self.allow()  # as by an installation with pip
+        assert_that(remove(), empty())
+        self.patch(guard_files, "__file__", "/usr/lib/flip-ha/runtimes/abc/flip/guard_files.py")
+        self.allow()
+        assert_that(remove(), contains_string(f"The guard of {name} ENDS"))
+        self.allow("--no-guard-mounts")
+        assert_that(remove(), empty())
 
     def test_purge_and_opting_out_leave_only_the_administrators_mask(self):
         def purge():

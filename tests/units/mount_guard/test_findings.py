@@ -11,11 +11,10 @@ from hamcrest import (
 )
 
 from flip.cluster.consensus.host import LocalHost
-from flip.config import load
+from flip.config import load, paths
 from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.node.reconfiguration.inspection import unusable_units
 from flip.simulation.host import SimulatedHost
-from flip.units.findings import Survey
 from flip.units.hazards import hazards
 from flip.units.mount_guard import guard_files
 from flip.units.permissions import SYSTEMD
@@ -30,9 +29,10 @@ class CheckTests(GuardCase):
     def check(self):
         return self.command("check", "--json")
 
-    def test_guard_is_suggested_until_a_choice_is_made(self):
-        self.allow()
-        assert_that(self.check(), contains_string("flip allow --guard-mounts"))
+    def test_missing_guard_is_named_unless_it_is_turned_off(self):
+        self.allow("--no-guard-mounts", MOUNT, SERVICE)
+        paths.SYSTEM_FILE.with_name(guard_files.CHOICE).unlink()
+        assert_that(self.check(), contains_string(f"{MOUNT} is not guarded yet"))
         for option in ("--no-guard-mounts", "--guard-mounts"):
             self.allow(option)
             assert_that(self.check(), is_not(contains_string(f"{MOUNT} ")))
@@ -105,12 +105,21 @@ class NodeTests(GuardCase):
             assert_that(self.survey(MOUNT).running_units(system, "x"), equal_to([unit]))
 
     def test_survey_names_the_guards_that_are_wanted_but_missing_or_incomplete(self):
+        assert_that(self.survey(MOUNT).unguarded, equal_to({MOUNT}))
+        self.allow("--no-guard-mounts")
         assert_that(self.survey(MOUNT).unguarded, empty())
         self.guard()
         assert_that(self.survey(MOUNT, "other.mount").unguarded, equal_to({"other.mount"}))
         (self.root / SYSTEMD / "local-fs.target.requires" / MOUNT).unlink()
         assert_that(self.survey(MOUNT).unguarded, equal_to({MOUNT}))
         (self.root / SYSTEMD / "local-fs.target.requires" / MOUNT).write_text("no mask")
+        assert_that(self.survey(MOUNT).unguarded, equal_to({MOUNT}))
+
+    def test_mount_that_cannot_be_guarded_counts_only_if_the_guard_was_requested(self):
+        self.systemd.set(MOUNT, RequiredBy="other.mount")
+        self.systemd.set("other.mount", RequiredBy="local-fs.target")
+        assert_that(self.survey(MOUNT).unguarded, empty())
+        guard_files.remember(wanted=True)
         assert_that(self.survey(MOUNT).unguarded, equal_to({MOUNT}))
 
 
@@ -124,6 +133,20 @@ class RemedyTests(GuardCase):
 
 
 class AlarmTests(UnitWatchCase):
+    def test_one_survey_without_the_guard_raises_no_alarm(self):
+        unguarded = set()
+        real = SimulatedHost.units
+
+        def units(host, *arguments):
+            return real(host, *arguments)._replace(unguarded=frozenset(unguarded))
+
+        self.patch(SimulatedHost, "units", units)
+        world = self.serving()
+        watch = self.node("n0").parts.units
+        unguarded.add(UNIT)
+        world.run_until(lambda: watch._survey.unguarded, 30)
+        assert_that([*watch.alarms()], empty())
+
     def test_missing_guard_raises_an_alarm_and_moves_nothing(self):
         unguarded = {UNIT}
         real = SimulatedHost.units
@@ -136,7 +159,7 @@ class AlarmTests(UnitWatchCase):
         world.run_until(lambda: "mount-unguarded" in self.alarms("n0"), 30)
         watch = self.node("n0").parts.units
         memory = watch.memory()
-        watch._survey = Survey()
+        watch._unguarded = frozenset()
         watch.resume(memory)
         assert_that([alarm.code for alarm in watch.alarms()], equal_to(["mount-unguarded"]))
         unguarded.clear()

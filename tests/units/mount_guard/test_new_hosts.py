@@ -6,9 +6,9 @@ import os
 import subprocess
 import sys
 
-from hamcrest import assert_that, contains_string, equal_to, none
+from hamcrest import assert_that, equal_to, none
 
-from flip.cli.installation import init, init_trials, invitation, private_files
+from flip.cli.installation import init, invitation, private_files
 from flip.config import paths
 from flip.guard import device
 from flip.guard.drivers import SOFTDOG
@@ -47,35 +47,17 @@ class NewHostTests(GuardCase):
 
     def test_new_cluster_is_guarded(self):
         self.init()
-        assert_that((self.guarded(), guard_files.choice()), equal_to(([MOUNT], True)))
-
-    def test_command_that_is_repeated_after_an_interruption_guards_too(self):
-        def interrupt(config):
-            raise KeyboardInterrupt
-
-        interruption = self.patch(init_trials, "try_programs", interrupt)
-        assert_that(self.flip("init", *NODES, f"--unit={MOUNT}"), equal_to(130))
-        interruption.restore()
-        self.init()
-        assert_that(self.guarded(), equal_to([MOUNT]))
+        assert_that((self.guarded(), guard_files.choice()), equal_to(([MOUNT], None)))
 
     def test_init_keeps_an_earlier_choice(self):
         guard_files.remember(wanted=False)
         self.init()
         assert_that((self.guarded(), guard_files.choice()), equal_to(([], False)))
 
-    def test_repeated_command_does_not_opt_an_existing_host_in(self):
-        for command in (self.init, lambda: self.join(True)):
-            command()
-            self.choice.unlink()
-            command()
-            assert_that(guard_files.choice(), none())
-            paths.SYSTEM_FILE.unlink()
-
-    def test_init_in_a_different_directory_only_gives_advice(self):
-        self.init(f"--directory={self.mktemp()}")
+    def test_repeated_join_does_not_choose_for_an_existing_host(self):
+        self.join(None)
+        self.join(False)
         assert_that(guard_files.choice(), none())
-        assert_that(self.err.getvalue(), contains_string("--guard-mounts"))
 
     def test_joining_host_gets_the_choice_of_the_inviting_one(self):
         for choice in (None, True, False):
