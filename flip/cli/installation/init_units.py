@@ -15,7 +15,7 @@ from typing import NamedTuple
 from flip.base.unit_names import instance
 from flip.config.sections.units import NAME
 from flip.errors import UnusableOption
-from flip.hooks import units as hook
+from flip.hooks import units
 from flip.hooks.units import Unit
 from flip.units.dependencies import STARTS, pulled_in
 from flip.units.mounts import HARMLESS_TYPES, MOUNT_PROPERTIES, may_be_shared_disk
@@ -44,7 +44,7 @@ def completed(names: Sequence[str], datum: str) -> ServiceUnits:
     :raises SystemdUnavailable: systemd runs, but does not answer.
     """
     is_well_formed = all(re.fullmatch(NAME, name) for name in names)  # or validation refuses them
-    if not is_well_formed or not os.path.isdir(hook.BOOTED):
+    if not is_well_formed or not os.path.isdir(units.BOOTED):
         return ServiceUnits([*names], [name for name in names if name.endswith(_MOUNT_SUFFIXES)])
     systemd = Systemd()
     shown = systemd.show((instance(name, datum) for name in names), ",".join(STARTS))
