@@ -20,7 +20,7 @@ from flip.base.subprocesses import run_command
 from flip.base.unit_names import LONGEST_NAME, ORDERING_TARGET
 from flip.cli.arguments import add_config, invalid, or_exit
 from flip.cli.help_text import add_command
-from flip.cli.installation import guard_choice, setup
+from flip.cli.installation import guard_choice, systemd_programs
 from flip.cli.installation.guard_choice import GuardRequest
 from flip.config import Config, System, paths
 from flip.config.locations import shown
@@ -382,10 +382,10 @@ def _install(before: Permissions, after: Permissions, user: str, unordered: froz
         raise NotAllowed(f"{error}. Correct this, and run 'flip allow' again.") from error
     finally:
         os.umask(umask)
-    setup.call("systemctl", "daemon-reload")
+    systemd_programs.call("systemctl", "daemon-reload")
     if after.units:
         # At shutdown, the active target makes flip stop before the units that it controls.
-        setup.call("systemctl", "start", "--no-block", ORDERING_TARGET)
+        systemd_programs.call("systemctl", "start", "--no-block", ORDERING_TARGET)
 
 
 def _ineffective(systemd: Systemd, granted: Permissions) -> Collection[str]:
@@ -413,7 +413,7 @@ def _ineffective(systemd: Systemd, granted: Permissions) -> Collection[str]:
 def _outdated_polkit() -> str | None:
     """Return the version of polkit if it is installed and ignores rules, as on Ubuntu 22.04."""
     try:
-        result = run_command(["pkaction", "--version"], timeout=setup.COMMAND_TIMEOUT)
+        result = run_command(["pkaction", "--version"], timeout=systemd_programs.COMMAND_TIMEOUT)
     except NoExitStatus:
         return None
     version = re.search(r"(\d+)\.(\d+)", result.stdout)  # versions from 121 have no dot

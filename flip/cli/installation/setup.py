@@ -9,7 +9,6 @@ from __future__ import annotations
 import argparse
 import os
 import re
-import shutil
 import stat
 import sys
 import sysconfig
@@ -23,6 +22,7 @@ from flip.base.service_files import ACCOUNT
 from flip.base.subprocesses import run_command
 from flip.cli.help_text import add_command
 from flip.cli.installation.private_files import DIRECTORY_MODE, FILE_MODE
+from flip.cli.installation.systemd_programs import COMMAND_TIMEOUT, call
 from flip.errors import NoExitStatus, SetupFailed
 
 ROOT = Path("/")
@@ -36,7 +36,6 @@ LINK = Path("usr/local/bin/flip")
 FIREWALLD = Path("etc/firewalld")
 
 USER = f'u {ACCOUNT} - "flip failover daemon" /var/lib/flip'  # in the format of sysusers.d
-COMMAND_TIMEOUT = 300.0  # seconds; a reload of systemd can take minutes on a busy host
 UNITS = ("flip.service", "flip@.service")
 HANDOVER_UNITS = ("flip-handover.service", "flip-handover@.service")
 PLACEHOLDER = "/opt/flip/bin/"  # the directory of the programs in the distributed units
@@ -320,21 +319,3 @@ def _write_file(path: Path, text: str) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     write_atomically(path, text.encode())
     print(f"Installed {path}.")
-
-
-def call(program: str, *arguments: str) -> None:
-    """Run one of systemd's programs.
-
-    :raises SetupFailed: it is not installed, or has failed.
-    """
-    if shutil.which(program) is None:
-        raise SetupFailed(
-            f"{program} is not installed. Install it; on a host without systemd, have your"
-            " service manager run 'twistd -n flip' instead."
-        )
-    try:
-        result = run_command([program, *arguments], timeout=COMMAND_TIMEOUT)
-    except NoExitStatus as error:
-        raise SetupFailed(f"{error.details}.") from error
-    if result.returncode:
-        raise SetupFailed(f"{program} exited with {result.returncode}: {result.stderr.strip()}")
