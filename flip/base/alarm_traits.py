@@ -66,6 +66,7 @@ class Traits(NamedTuple):
     :ivar is_consequence: whether it adds nothing to the report of a cause, if there is one.
     :ivar awaits_quorum: whether it is normal while a cleanly started node waits for quorum.
     :ivar doubts_service: whether a data point may not work, even if it has an owner.
+    :ivar is_reminded: whether its report is repeated daily while it lasts.
 
     Public names that predate the codes; a new alarm needs neither:
 
@@ -87,6 +88,7 @@ class Traits(NamedTuple):
     is_consequence: bool = False
     awaits_quorum: bool = False
     doubts_service: bool = False
+    is_reminded: bool = True
 
     trouble_kind: str = "alarm"
     event_kind: EventKind | None = None

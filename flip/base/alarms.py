@@ -69,7 +69,7 @@ class AlarmCode(enum.StrEnum):
         CRITICAL,
         None,
         Traits(
-            health_rank=7,
+            health_rank=8,
             alert_rank=1,
             is_cluster_wide=True,
             is_cause=True,
@@ -185,6 +185,13 @@ class AlarmCode(enum.StrEnum):
         "Run 'flip allow' as root on this host",
         Traits(expected=(Expected.AFTER_INVITATION,)),
     )
+    UNSAFE_SETUP = "unsafe-setup", WARNING, None, Traits(is_cluster_wide=True, is_reminded=False)
+    START_REFUSED = (
+        "start-refused",
+        CRITICAL,
+        "To restore a cluster that has had this set-up, run 'flip force-start' on one node",
+        Traits(health_rank=7, is_cluster_wide=True, is_cause=True, explains_ineligibility=True),
+    )
     NODE_OUTDATED = (
         "node-outdated",
         WARNING,
@@ -241,7 +248,7 @@ class AlarmCode(enum.StrEnum):
         "See FAILED and WAITING in 'flip status' on each node",
         Traits(
             category=Category.OUTAGE,
-            health_rank=8,
+            health_rank=9,
             is_cause=True,
             awaits_quorum=True,
             doubts_service=True,
@@ -252,7 +259,7 @@ class AlarmCode(enum.StrEnum):
         "service-down",
         CRITICAL,
         "Fix the service on its owner, or restore a standby",
-        Traits(category=Category.OUTAGE, is_suspendable=True, health_rank=9),
+        Traits(category=Category.OUTAGE, is_suspendable=True, health_rank=10),
     )
     SPLIT_BRAIN = (
         "split-brain",
@@ -265,13 +272,13 @@ class AlarmCode(enum.StrEnum):
         "disabled-active",
         CRITICAL,
         "See 'flip status' on that node",
-        Traits(health_rank=11, is_cluster_wide=True),
+        Traits(health_rank=12, is_cluster_wide=True),
     )
     DISABLED_UNCONFIRMED = (
         "disabled-unconfirmed",
         WARNING,
         "Start that node, or confirm it down",
-        Traits(health_rank=12, is_cluster_wide=True),
+        Traits(health_rank=13, is_cluster_wide=True),
     )
     REPLICA_MISSING = (
         "replica-missing",
@@ -428,7 +435,7 @@ class AlarmCode(enum.StrEnum):
         "address-unanswered",
         CRITICAL,
         "Check the owner's firewall and ARP settings, and the switch, or drain the owner",
-        Traits(health_rank=10, doubts_service=True),
+        Traits(health_rank=11, doubts_service=True),
     )
     ADDRESS_YIELDED = (
         "address-yielded",

@@ -172,6 +172,7 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
         verify_check=verify_check,
         disabled=value("disabled"),
         vip_first=value("vip_first"),
+        accept_unsafe=tuple(sorted(system.get("accept_unsafe", ()))),
     )
 
 

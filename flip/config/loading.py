@@ -44,6 +44,7 @@ from flip.config.settings import PORT, SCHEMA_LINK
 from flip.config.unvalidated import servers_of
 from flip.config.validation import rules
 from flip.config.validation.partial import PartialDocument, usable
+from flip.config.validation.unsafe_rules import unsafe_setups
 from flip.config.validation.warnings import Host, warnings
 from flip.config.values import Config, Problem
 from flip.errors import ConfigError, InvalidDocument
@@ -202,7 +203,7 @@ def from_document(
 
 
 def with_warnings(config: Config, document: Document) -> Config:
-    """Return a valid document's configuration with the warnings that apply on this host now."""
+    """Return a valid document's configuration with this host's warnings and unsafe set-ups."""
     parts = PartialDocument(document.value)
     interfaces = [name for _, name in socket.if_nameindex()]
     host = Host(
@@ -213,7 +214,9 @@ def with_warnings(config: Config, document: Document) -> Config:
         promoting=_promoting(interfaces),
         settings_mode=document.settings_mode or document.mode,
     )
-    return dataclasses.replace(config, warnings=warnings(config, host, parts))
+    return dataclasses.replace(
+        config, warnings=warnings(config, host, parts), unsafe=unsafe_setups(config, host)
+    )
 
 
 def _promoting(interfaces: Iterable[str]) -> list[str]:

@@ -155,14 +155,13 @@ without `voters` |
 - a route that would outlive its address's kernel lease;
 - a server with a loopback address;
 - a cluster or system without redundancy;
-- a mount in the `units` of a `failover` or `shard` system that is not `exclusive`;
 - a data point that is empty, has surrounding whitespace or is an unexpanded placeholder, and
   a VIP that occurs twice, is a server's address or the target of a check, witness or alert, or is
   a network, broadcast, multicast or loopback address;
 - names that look identical;
 - a health check that always fails, or that a hung service passes;
 - a check whose host is not a valid name or address;
-- a role check without `standby`, or combined with `failback` or `"all_unfit": "release"`;
+- a role check that is combined with `failback` or `"all_unfit": "release"`;
 - a variable in a path, which flip does not expand;
 - a variable in an argument, which only a shell would expand;
 - a locale that changes the encoding of data points;

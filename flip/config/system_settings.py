@@ -28,6 +28,7 @@ from flip.config.sections.address_settings import PROVIDERS
 from flip.config.sections.checks import CHECKS, FAILBACK, VERIFY, VERIFY_INTERVAL
 from flip.config.sections.keepalived_notify import ENTRIES
 from flip.config.sections.units import CHECK_INTERVAL, UNITS
+from flip.config.unsafe import ACCEPTABLE
 
 POINT = (
     Setting(
@@ -310,5 +311,18 @@ SYSTEM = (
         None,
         "The servers that grant the leases of an exclusive system. Use an odd number.",
         f"all servers, if there are at most {MAX_VOTERS}",
+    ),
+    Setting(
+        "accept_unsafe",
+        {
+            "type": "array",
+            "items": one_of(*ACCEPTABLE),
+            "uniqueItems": True,
+            "description": "a list of unique names of unsafe set-ups",
+        },
+        None,
+        "The [unsafe set-ups](unsafe-setups.md) that are harmless in this system. flip neither"
+        " refuses nor reports them.",
+        "none",
     ),
 )

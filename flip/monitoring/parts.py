@@ -21,6 +21,7 @@ from flip.monitoring.history.incidents import Incidents
 from flip.monitoring.history.membership_log import MembershipLogger
 from flip.monitoring.movement.moves import MoveTracker
 from flip.monitoring.unit_watch import UnitWatch
+from flip.monitoring.unsafe_watch import UnsafeWatch
 from flip.process.programs.queue import ProgramControl
 from flip.reconciler.checks.health import HealthChecks
 from flip.reconciler.exits.shutdown import Shutdown
@@ -49,6 +50,7 @@ class NodeParts:
     :ivar shutdown: knows what a stopping node waits for.
     :ivar notifiers: the notify scripts and, in a daemon, the notify programs.
     :ivar units: finds faulty and stray units.
+    :ivar unsafe: finds unsafe set-ups, and keeps a new node from serving with one.
     :ivar hooked_addresses: in a daemon, what applies R10 to the VIPs of `ip_up`.
     :ivar voter_watch: knows which lease voters this node lacks.
     :ivar witness_routes: in a daemon, finds the witnesses that are behind a VIP or a peer.
@@ -77,6 +79,7 @@ class NodeParts:
     consensus: ConsensusService | None
     shutdown: Shutdown
     units: UnitWatch
+    unsafe: UnsafeWatch
     voter_watch: VoterWatch
     incidents: Incidents
     witness_routes: WitnessRoutes | None

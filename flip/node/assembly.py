@@ -10,6 +10,7 @@ from flip.addresses.on_demand import OnDemandAddresses
 from flip.cluster.consensus.acceptor_store import AcceptorStore
 from flip.cluster.consensus.applier import Configurable
 from flip.cluster.consensus.service import ConsensusService
+from flip.cluster.consensus.unsafe_setups import unsafe_setups
 from flip.cluster.journal.journal import Journal
 from flip.cluster.leases.claim_numbers import ClaimNumberSource
 from flip.cluster.leases.hold_down import VoterHoldDown
@@ -33,6 +34,7 @@ from flip.monitoring.movement.moves import MoveTracker
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import data_status
 from flip.monitoring.unit_watch import UnitWatch
+from flip.monitoring.unsafe_watch import UnsafeWatch
 from flip.node.environment import NodeEnvironment
 from flip.node.equipment import Equipment
 from flip.reconciler.checks.health import HealthChecks
@@ -54,6 +56,7 @@ class Assembly:
     :param consensus_state: the stored consensus state, and the object that applies revisions.
         Without it, the node takes no part in consensus.
     :param adopts: whether this run takes over the resources of the previous one (R9).
+    :param is_restart: whether it follows ``flip restart``, even with an expired ticket.
     :ivar parts: those that monitoring and commands use. Only the node needs the others.
     """
 
@@ -66,6 +69,7 @@ class Assembly:
         consensus_state: tuple[AcceptorStore, Configurable] | None,
         *,
         adopts: bool,
+        is_restart: bool,
     ) -> None:
         self._env = env
         self._equipment = equipment
@@ -73,6 +77,7 @@ class Assembly:
         config = equipment.config
         reactor = env.reactor
         rng = env.rng
+        is_first_run = not (journal.incarnation or is_restart)
         # This run's first incarnation, which exceeds those of all earlier runs.
         birth = max(int(env.wall() * 1000), journal.incarnation + 1)
         boot = rng.getrandbits(63)  # identifies this run
@@ -195,6 +200,15 @@ class Assembly:
                 partial(env.in_thread, env.host.units),
                 env.host.has_address,
                 env.crash_source,
+            ),
+            unsafe=UnsafeWatch(
+                equipment.source,
+                reactor,
+                membership,
+                eligibility,
+                partial(env.in_thread, unsafe_setups, env.host),
+                None if consensus is None else (consensus, store),
+                is_first_run=is_first_run,
             ),
             voter_watch=VoterWatch(
                 config, reactor, membership, reconciler, leases, self.voter_poll, journal

@@ -161,6 +161,7 @@ class Node(OrderedService):
             self.log_limit,
             None if store is None else (store, self._reload),
             adopts=self._can_adopt(),
+            is_restart=self._is_restart,
         )
         self.parts: NodeParts = self._assembly.parts
         parts = self.parts
@@ -232,6 +233,7 @@ class Node(OrderedService):
         equipment = self._equipment
         assembly.addresses.conflicts_changed = reporter.soon
         units = parts.units
+        unsafe = parts.unsafe
         voter_watch = parts.voter_watch
         missing_programs = MissingPrograms(parts, self._reload, self.reactor)
         ticket = self._ticket or RestartTicket(deadline=0.0)  # by default, one that keeps nothing
@@ -339,6 +341,7 @@ class Node(OrderedService):
                 switch=units.switch,
                 remembers={"units": units}.copy,
             ),
+            Component("unsafe set-ups", start=unsafe.start, stop=unsafe.stop, switch=unsafe.switch),
             *self._consensus_components(),
             Component(
                 "notify scripts",

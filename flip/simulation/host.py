@@ -16,6 +16,7 @@ from flip.config.build import seen_by
 from flip.config.loading import OWNERS_ONLY, assemble
 from flip.config.parsing.document import Document
 from flip.config.sections.keepalived_notify import programs_of
+from flip.config.unsafe import UnsafeSetup
 from flip.config.values import UNITS_HOOK, Program
 from flip.errors import ConfigError
 from flip.guard.fence import evident_problems, short_leases
@@ -149,6 +150,15 @@ class SimulatedHost:
 
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
         return []
+
+    def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
+        kinds = self._machine.unsafe_units
+        return [
+            UnsafeSetup(kinds[unit], ("cluster", "system", system.name, "units"), unit, unit)
+            for system in systems
+            for unit in system.units
+            if unit in kinds
+        ]
 
 
 class _DrainingSurvey(SimulatedDraining):

@@ -27,6 +27,7 @@ from flip.cluster.membership.member import Change, State
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
 from flip.config import Config
 from flip.config.resources import system_origins
+from flip.config.unsafe import UnsafeKind
 from flip.guard.takeover import OrphanedHook
 from flip.kernel.interface import AddAddress, Address, Assigned, Link, RemoveAddress, is_macvlan
 from flip.node.node import Node
@@ -133,6 +134,9 @@ class Machine:
         self.failing: set[tuple[str, str]] = set()
         self.hanging: set[tuple[str, str]] = set()
         self.slow: set[tuple[str, str]] = set()  # these succeed just before their timeout
+        self.unsafe_units: dict[str, UnsafeKind] = {}  # by unit
+        # Whether the operator runs `flip force-start`, as for a cluster that already exists.
+        self.forces_start = True
         self.check_faults = FailingSystems()
         self.script_calls: list[str] = []  # the command lines of the notify scripts that have run
         self.lacks: set[str] = set()  # the missing programs, units and interfaces

@@ -1,6 +1,6 @@
 """Finds units that flip can run, but not safely, and words a warning for each.
 
-An example is a unit that also starts at boot. The functions query systemd, and so block.
+An example is a timer that repeats a run. The functions query systemd, and so block.
 """
 
 from __future__ import annotations
@@ -17,9 +17,9 @@ from flip.config.sections.exclusive import hook_timeout_advice
 from flip.errors import SystemdUnavailable
 from flip.hooks.guarded_mounts import is_helper
 from flip.hooks.units import Unit
-from flip.units.dependencies import STARTERS, STARTS, boot_starter, related
+from flip.units.dependencies import STARTERS, STARTS, related
 from flip.units.mount_guard import coverage
-from flip.units.mounts import INSTANCE_LIMIT, unlisted_mounts
+from flip.units.mounts import INSTANCE_LIMIT, lacking_mounts
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
 LONGEST_ADVISED_STOP = 3600  # seconds; a lease that waits for a longer one is of no use
@@ -28,7 +28,7 @@ STOP_TIMEOUTS = "TimeoutStopUSec,TimeoutUSec,ExecStop,ExecStopPost"
 PROPERTIES = ",".join(
     (
         *STARTERS,
-        "LoadState,UnitFileState,SourcePath,Type,RemainAfterExit,ExecStart",
+        "LoadState,Type,RemainAfterExit",
         *STARTS,
         "ConsistsOf",
         STOP_TIMEOUTS,
@@ -44,7 +44,7 @@ def hazards(systemd: Systemd, systems: Sequence[System]) -> list[tuple[str, str]
     """Return the system and a warning for each hazard; none if systemd does not answer."""
     try:
         names = (name for system in systems for name in system.units)
-        units = systemd.show(names, PROPERTIES, instances=True)
+        units = systemd.show(names, PROPERTIES)
         return [
             (system.name, text) for system in systems for text in _hazards(systemd, system, units)
         ]
@@ -55,13 +55,15 @@ def hazards(systemd: Systemd, systems: Sequence[System]) -> list[tuple[str, str]
 def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterator[str]:
     installed = [units[name] for name in system.units if units[name]["LoadState"] == "loaded"]
     for unit in installed:
-        yield from _boot_starts(systemd, system, unit, units)
-        if warning := _unwatchable(system, unit):
-            yield warning
-    if not _is_verified(system):
+        if unit["Type"] == "oneshot" and unit["RemainAfterExit"] != "yes":
+            yield (
+                f"{unit.name} does not stay active, so every start counts as failed; set"
+                " RemainAfterExit=yes, or list a timer that triggers it"
+            )
+    if not (system.verify or system.verify_check):
         yield from _unwatched_services(systemd, installed)
     if system.type != "replicate":  # replicas are meant to run on every host
-        yield from unlisted_mounts(systemd, system)
+        yield from lacking_mounts(systemd, system)
         yield from _persistent_timers(systemd, installed)
         yield from _unlisted_triggers(installed)
     yield from coverage.guard_warnings(system)
@@ -72,42 +74,6 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
         awaited = systemd.show(filterfalse(is_helper, names), STOP_TIMEOUTS).values()
         slowest = [_slowest_instance(systemd, system, unit) for unit in installed]
         yield from _slow_stops(system, [*slowest, *awaited])
-
-
-def _is_verified(system: System) -> bool:
-    """Return whether a test of the service notices a crash that the unit's state does not show."""
-    return bool(system.verify or system.verify_check)
-
-
-def _boot_starts(
-    systemd: Systemd, system: System, unit: Unit, loaded: dict[str, Unit]
-) -> Iterator[str]:
-    """Yield a warning for each data point whose instance of a unit starts at boot."""
-    for datum in system.data:
-        # An instance that starts at boot is in systemd's memory, and so among the loaded units.
-        unit_instance = loaded.get(instance(unit.name, datum))
-        if unit_instance is not None and (warning := _at_boot(systemd, unit_instance)):
-            yield warning
-
-
-def _at_boot(systemd: Systemd, unit: Unit) -> str | None:
-    """Return a warning with its remedy if a unit starts at boot, or None."""
-    starter = boot_starter(systemd, unit)
-    if starter is None:
-        return None
-    if unit["UnitFileState"] == "enabled":
-        remedy = f"run: systemctl disable {shlex.quote(unit.name)}"
-    elif postgresql := re.fullmatch(r"postgresql@([^-]+)-(.+)\.service", unit.name):
-        version, cluster = postgresql.groups()
-        remedy = f"write 'manual' to /etc/postgresql/{version}/{cluster}/start.conf"
-        remedy += ", and run: systemctl daemon-reload"
-    elif unit["SourcePath"] == "/etc/fstab" and starter.endswith("-fs.target"):
-        remedy = "add noauto to its options in /etc/fstab, and run: systemctl daemon-reload"
-    else:
-        remedy = f"keep {starter} from starting it"
-    if unit.name in coverage.installed():
-        return f"{starter} needs {unit.name} at boot, when the guard refuses to start it; {remedy}"
-    return f"{unit.name} starts at boot, even while a different host runs it; {remedy}"
 
 
 def _unlisted_triggers(units: list[Unit]) -> Iterator[str]:
@@ -156,32 +122,6 @@ def _persistent_timers(systemd: Systemd, units: list[Unit]) -> Iterator[str]:
                 " new owner can repeat a finished run; set Persistent=false under [Timer] with:"
                 f" systemctl edit {shlex.quote(configured)}"
             )
-
-
-def _unwatchable(system: System, unit: Unit) -> str | None:
-    """Return why a unit's state does not show whether its service runs."""
-    name = unit.name
-    oneshot = unit["Type"] == "oneshot"
-    remains = unit["RemainAfterExit"] == "yes"
-    if oneshot and not remains:
-        return (
-            f"{name} does not stay active, so every start counts as failed; set"
-            " RemainAfterExit=yes, or list a timer that triggers it"
-        )
-    # ExecStart is empty, or runs `true`.
-    does_nothing = oneshot and re.match(r"$|\{ path=(/usr)?(/bin/)?true ", unit["ExecStart"])
-    unbound_target = name.endswith(".target") and not unit["BindsTo"]
-    if does_nothing or unbound_target:
-        return (
-            f"{name} is only a wrapper, and stays active when the service crashes; list the units"
-            " that do the work instead"
-        )
-    if remains and not oneshot and not _is_verified(system):
-        return (
-            f"{name} stays active when its process crashes (RemainAfterExit=yes); unset that, or"
-            ' test the service with "verify"'
-        )
-    return None
 
 
 def _slowest_instance(systemd: Systemd, system: System, unit: Unit) -> Unit:

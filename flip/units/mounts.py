@@ -1,12 +1,15 @@
-"""Finds the mounts that a system uses, but does not list. It blocks.
+"""Finds the disks that a system lists, and the mounts that it uses without listing them.
 
 A mount that a listed unit pulls in stays mounted on a former owner, because a release does not stop
-it. One that a unit needs without starting it is missing on a new owner.
+it. One that a unit needs without starting it is missing on a new owner. The functions block.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
 
 from flip.base.unit_names import instance
 from flip.config import System
@@ -27,16 +30,57 @@ HARMLESS_TYPES = frozenset((
     "ceph", "cifs", "fuse.glusterfs", "glusterfs", "lustre", "nfs", "nfs4", "smb3",
     "gfs2", "ocfs2",
 ))  # fmt: skip
+_SETTING = re.compile(r"(?m)^[ \t]*(What|Type|Options)[ \t]*=[ \t]*(.*?)\s*$")  # in a unit file
+_DEVICE = re.compile(r"/[^/]|[A-Z]+=")  # a path or a tag such as UUID=; not a server's share
 
 
-def unlisted_mounts(systemd: Systemd, system: System) -> Iterator[str]:
-    """Yield a warning for each mount that a former owner would keep, or a new one would lack."""
+def listed_disks(systemd: Systemd, system: System) -> list[str]:
+    """Return the mounts of block devices that a system starts and stops."""
+    names = sorted(name for name in _released(_managed_units(systemd, system)) if _is_mount(name))
+    mounts = systemd.show(names, "LoadState,FragmentPath,DropInPaths,What,Type,Options")
+    return [name for name, mount in mounts.items() if _mounts_block_device(mount)]
+
+
+def kept_mounts(systemd: Systemd, system: System) -> dict[str, str]:
+    """Return each disk that an acquisition mounts but a release does not, with what starts it."""
     managed = _managed_units(systemd, system)
-    released = {name for unit in managed for name in (unit["Id"], *unit.parts)}
+    released = _released(managed)
     started_by = pulled_in(systemd, managed)
-    place = '"units"' if len(system.data) == 1 else 'the "units" of a system with one data point'
-    yield from _kept_mounts(systemd, started_by, released, place)
-    yield from _lacking_mounts(systemd, managed, released.union(started_by), place)
+    names = sorted(filter(_is_mount, started_by.keys() - released))
+    return {
+        name: started_by[name]
+        for name, mount in systemd.show(names, MOUNT_PROPERTIES).items()
+        if may_be_shared_disk(systemd, mount, released)
+    }
+
+
+def lacking_mounts(systemd: Systemd, system: System) -> Iterator[str]:
+    """Yield a warning for each mount that a unit needs (Requisite=), but that nothing starts."""
+    managed = _managed_units(systemd, system)
+    users = {name: unit.name for unit in managed for name in unit.names("Requisite")}
+    started = _released(managed).union(pulled_in(systemd, managed))
+    needed = sorted(filter(_is_mount, users.keys() - started))
+    for name, mount in systemd.show(needed, MOUNT_PROPERTIES).items():
+        has_unit_file = bool(mount["FragmentPath"])
+        if has_unit_file and boot_starter(systemd, mount) is None:
+            yield (
+                f'{users[name]} needs {name}, which is not in "units", so nothing mounts it on a'
+                f" new owner; list it first in {place_for_mounts(system)}"
+            )
+
+
+def place_for_mounts(system: System) -> str:
+    """Return where a message tells the operator to list a mount."""
+    return '"units"' if len(system.data) == 1 else 'the "units" of a system with one data point'
+
+
+def _is_mount(name: str) -> bool:
+    return name.endswith(".mount")
+
+
+def _released(managed: list[Unit]) -> set[str]:
+    """Return the units that a release stops."""
+    return {name for unit in managed for name in (unit["Id"], *unit.parts)}
 
 
 def _managed_units(systemd: Systemd, system: System) -> list[Unit]:
@@ -49,39 +93,18 @@ def _managed_units(systemd: Systemd, system: System) -> list[Unit]:
     return [*listed, *systemd.show(triggered, UNIT_PROPERTIES).values()]
 
 
-def _kept_mounts(
-    systemd: Systemd, started_by: dict[str, str], released: set[str], place: str
-) -> Iterator[str]:
-    """Yield a warning for each disk that an acquisition mounts, but a release does not unmount.
-
-    :param started_by: for each unit that is started indirectly, a unit that starts it.
-    :param released: the units that a release stops.
-    :param place: where the warning tells the operator to list the mount.
-    """
-    mounts = sorted(name for name in started_by.keys() - released if name.endswith(".mount"))
-    for name, mount in systemd.show(mounts, MOUNT_PROPERTIES).items():
-        if may_be_shared_disk(systemd, mount, released):
-            yield (
-                f'{started_by[name]} starts {name}, which is not in "units", so a former owner'
-                f" keeps it mounted, which can corrupt a shared disk; list it first in {place}, or"
-                " mount it at boot if each host has its own"
-            )
-
-
-def _lacking_mounts(
-    systemd: Systemd, managed: list[Unit], started: set[str], place: str
-) -> Iterator[str]:
-    """Yield a warning for each mount that a unit needs (Requisite=), but that nothing starts."""
-    users = {name: unit.name for unit in managed for name in unit.names("Requisite")}
-    unstarted = users.keys() - started
-    needed = sorted(name for name in unstarted if name.endswith(".mount"))
-    for name, mount in systemd.show(needed, MOUNT_PROPERTIES).items():
-        has_unit_file = bool(mount["FragmentPath"])
-        if has_unit_file and boot_starter(systemd, mount) is None:
-            yield (
-                f'{users[name]} needs {name}, which is not in "units", so nothing mounts it on a'
-                f" new owner; list it first in {place}"
-            )
+def _mounts_block_device(mount: Unit) -> bool:
+    """Return whether a mount needs a device or an image for itself."""
+    if mount["LoadState"] != "loaded":
+        return False
+    # While a bind mount is active, systemd shows the device below its source, so the files decide.
+    written: dict[str, str] = {}
+    for path in (mount["FragmentPath"], *mount.names("DropInPaths")):
+        with suppress(OSError):
+            written.update(_SETTING.findall(Path(path).read_text(errors="replace")))
+    what, kind, options = (written.get(name, mount[name]) for name in ("What", "Type", "Options"))
+    is_bound = not {"bind", "rbind"}.isdisjoint(options.split(","))
+    return bool(_DEVICE.match(what)) and not is_bound and kind not in HARMLESS_TYPES
 
 
 def may_be_shared_disk(systemd: Systemd, mount: Unit, released: set[str]) -> bool:

@@ -13,6 +13,7 @@ from flip.config import Config, load, loading
 from flip.config.parsing.document import UnparsableDocument, parse
 from flip.config.validation import duration_warnings, warnings
 from flip.config.validation.partial import PartialDocument
+from flip.config.validation.unsafe_rules import issue_of
 from flip.errors import ConfigError
 
 # The README's example, with a key, an interface and addresses that cause no warning.
@@ -76,8 +77,8 @@ class ConfigurationCase(SynchronousTestCase):
 
 
 def unsafe_settings(config: Config, settings: dict[str, Any]) -> list[str]:
-    """Return the warnings about ineffective settings, durations and mounts."""
-    issues = [*duration_warnings.in_seconds(config), *warnings.mounts(config, None)]
+    """Return the unsafe set-ups, and the warnings about ineffective settings and durations."""
+    issues = [*duration_warnings.in_seconds(config), *map(issue_of, config.unsafe)]
     for rule in warnings.FILE_RULES:
         issues += rule(config, PartialDocument(settings))
     return [str(issue.problem) for issue in issues]

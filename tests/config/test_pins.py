@@ -6,6 +6,7 @@ from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.version import NEXT, RELEASED
+from flip.config.changes.additions import ADDITIONS
 from tests.config import pins
 from tests.config.pins import declared
 
@@ -35,9 +36,11 @@ class PinTests(SynchronousTestCase):
         self.directory = Path(self.mktemp())
         self.directory.mkdir()
 
-    def test_every_setting_is_one_that_the_last_release_accepts(self):
+    def test_every_setting_that_the_last_release_lacks_is_gated(self):
         *_, latest = pins.read().values()
-        assert_that(differences(declared(), released(latest)), empty(), "gate it by a feature bit")
+        new = differences(declared(), released(latest))
+        outermost = [path for path in new if path.rpartition(".")[0] not in new]
+        assert_that(sorted(outermost), equal_to(sorted(ADDITIONS)), "list it in ADDITIONS")
 
     def test_every_release_has_a_pin(self):
         missing = pins.missing(CHANGELOG.read_text(), NEXT, released=RELEASED)

@@ -23,7 +23,7 @@ ROLE_CHECK = """\
 read -r answer < {directory}/answer-$FLIP_NODE
 case $answer in
     primary) exit 0 ;;
-    standby) exit 1 ;;
+    standby) exit 10 ;;
     silent) kill -KILL $$ ;;  # no answer, without the wait for a timeout
 esac"""
 
@@ -36,7 +36,7 @@ class RoleTestCase(ReleaseTestCase):
         self.addCleanup(cluster.close)
         self.addCleanup(self._look_for_tracebacks, cluster)
         program = cluster.hook("role", ROLE_CHECK.format(directory=cluster.root))
-        check = {"role": True, "run": program, "interval": 200, "timeout": 60_000}
+        check = {"role": True, "standby": 10, "run": program, "interval": 200, "timeout": 60_000}
         cluster.system.update(type="failover", data=[DATUM], check=check, hook_timeout=TIMEOUT)
         cluster.system.update(system)
         self.prepare(cluster)

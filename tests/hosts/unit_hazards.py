@@ -58,8 +58,8 @@ class WarningTests(HostCase):
         configuration["servers"]["web1"]["systems"] = list(systems)
         self.host.write("/etc/flip/changed.json", json.dumps(configuration))
         self.host.run(f"flip allow {' '.join(units)}")
-        checked = self.host.run("flip check -c /etc/flip/changed.json")
-        return checked, self.host.run("flip apply --yes /etc/flip/changed.json")
+        checked = self.host.attempt("flip check -c /etc/flip/changed.json").stdout
+        return checked, self.host.run("flip apply --yes --force /etc/flip/changed.json")
 
     def test_unlisted_mounts_and_persistent_timers_are_named_until_the_remedy(self):
         needs = "[Unit]\nRequiresMountsFor="
@@ -119,12 +119,14 @@ class OrderingTests(HostCase):
         # The delay gives systemd time to stop the job too early.
         slow_stop = {"flip.service.d/slow.conf": "[Service]\nExecStop=sleep 2\n"}
         self.install_units({**JOB, **slow_stop, "old.service": IDLE})
-        self.host.run(f"{INSTALL}; systemctl enable --now job.timer")
+        self.host.run(f"{INSTALL}; systemctl start job.timer")
         self.wait_for("job.service", "activating")
         self.init("--unit job.timer")
         self.wait_for("flip-units.target", "active")
         self.host.run(f"flip allow old.service; {ENABLE} --no-block")
         self.wait_for("flip.service", "active")
+        wait_until(lambda: self.holders(VIPS[0]), "the host has the VIP")
+        self.host.run("systemctl enable job.timer")  # unsafe, so a new node would refuse it
         self.shut_down_in_order()
 
         self.host.power_on()  # the enabled timer now starts its job before flip

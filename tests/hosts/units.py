@@ -17,7 +17,7 @@ FILES = {
     "w@.service": IDLE,
     "job.timer": "[Timer]\nOnActiveSec=0\nAccuracySec=1us\n",
     "job.service": IDLE,
-    "all.target": "[Unit]\nWants=part.service\n",
+    "all.target": "[Unit]\nBindsTo=part.service\n",
     "part.service": f"[Unit]\nPartOf=all.target\n{IDLE}ExecStop=sleep 1\n",
     "other.service": IDLE + "[Install]\nWantedBy=multi-user.target\n",
 }
@@ -124,6 +124,7 @@ class UnitTests(ClusterCase):
         refused = self.host.attempt("flip apply --yes /etc/flip/flip.json").stdout
         assert_that(refused, contains_string("may not control other.service"))
         self.host.run("flip allow other.service; systemctl enable other.service")
-        applied = self.host.run("flip apply --yes /etc/flip/flip.json")
-        assert_that(applied, contains_string("on web1, other.service starts at boot"))
+        refused = self.host.attempt("flip apply --yes /etc/flip/flip.json").stdout
+        assert_that(refused, contains_string("other.service starts at boot"))
+        self.host.run("systemctl disable other.service; flip apply --yes /etc/flip/flip.json")
         self.wait_until_healthy()

@@ -10,6 +10,7 @@ from flip.config.declarations import REQUIRED
 from flip.config.reference import SECTIONS
 from flip.config.sections.address_settings import ANNOUNCE
 from flip.config.sections.points import id_of
+from flip.config.unsafe import ACCEPTABLE
 from flip.errors import ConfigError, FlipError
 from flip.simulation.host import validated
 from tests.laws import states
@@ -238,6 +239,7 @@ def role(draft, check):
     draft.system["type"] = "failover"
     check.pop("penalty", None)
     check.pop("standby", None)
+    draft.system["accept_unsafe"] = ["role-without-standby"]
     return not check.get("role")
 
 
@@ -316,6 +318,7 @@ GENERATORS = {
         "down": hook("stop"),
         "units": units,
         "vip_first": lambda draft, system: not system.get("vip_first"),
+        "accept_unsafe": lambda draft, system: [*ACCEPTABLE],
         "provider": provider,
         "type": one_of("shard", "sharded", "failover", "replicate"),
         "config": parameters,

@@ -1,4 +1,4 @@
-"""The warning about a mount that a system starts, but does not list."""
+"""A mount that a system starts or needs, but does not list."""
 
 import re
 
@@ -6,6 +6,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 
 from flip.units.hazards import hazards
 from flip.units.systemd import Systemd
+from flip.units.unsafe_rules import unsafe_units
 from tests.units.case import UnitsCase
 
 MOUNT = "srv.mount"
@@ -22,15 +23,18 @@ class UnlistedMountTests(UnitsCase):
         self.systemd.set(MOUNT, **properties)
 
     def warned(self, *units, **settings):
-        """Return the mounts that the warnings name."""
-        found = hazards(Systemd(), self.configure(*units, **settings))
-        return [mount for _, text in found for mount in re.findall(r"\S+\.mount", text)]
+        """Return the mounts that the warnings and the unsafe set-ups name."""
+        systems = self.configure(*units, **settings)
+        warnings = " ".join(text for _, text in hazards(Systemd(), systems))
+        unsafe = unsafe_units(Systemd(), systems)
+        unlisted = [setup.subject for setup in unsafe if setup.kind == "unlisted-mount"]
+        return unlisted + re.findall(r"\S+\.mount", warnings)
 
     def test_check_names_the_mount_and_the_remedy_and_stops_nothing(self):
         self.configure("a.service")
-        assert_that(self.flip("check", "--json", "-c", str(self.path)), equal_to(0))
+        assert_that(self.flip("check", "--json", "-c", str(self.path)), equal_to(2))
         assert_that(self.out.getvalue(), contains_string(f"a.service starts {MOUNT}"))
-        assert_that(self.out.getvalue(), contains_string("list it first"))
+        assert_that(self.out.getvalue(), contains_string("first in"))
         assert_that(self.systemd.jobs(), empty())
 
     def test_mount_is_found_through_other_units_and_cycles(self):

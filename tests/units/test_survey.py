@@ -65,30 +65,8 @@ class HazardTests(UnitsCase):
         found = [text for _, text in hazards(Systemd(), self.configure(unit, **settings))]
         assert_that(found, contains_exactly(*map(contains_string, phrases)))
 
-    def test_start_at_boot_is_found_through_links_and_generators(self):
-        install, boot = self.systemd.install, "multi-user.target"
-        install("a.service", "w@x.service", WantedBy=boot, UnitFileState="enabled")
-        install("w@.service")
-        self.expect("a.service", "systemctl disable a.service")
-        self.expect("w@.service", "systemctl disable w@x.service")
-        install("srv.mount", RequiredBy="local-fs.target", SourcePath="/etc/fstab")
-        install("local-fs.target", WantedBy=boot)
-        self.expect("srv.mount", "add noauto")
-        install("postgresql@15-main.service", WantedBy="postgresql.service")
-        install("postgresql.service", WantedBy=boot)
-        self.expect("postgresql@15-main.service", "/etc/postgresql/15/main/start.conf")
-        install("postgresql.service", WantedBy="postgresql@15-main.service")  # disabled; a cycle
-        self.expect("postgresql@15-main.service")
-
-    def test_unit_whose_state_says_nothing_is_found(self):
-        install = self.systemd.install
-        install("a.service", Type="oneshot", RemainAfterExit="yes", ExecStart=TRUE)
-        self.expect("a.service", "only a wrapper")
-        self.systemd.set("a.service", ExecStart="{ path=/usr/sbin/nft ; }")
-        self.expect("a.service")
-        self.systemd.set("a.service", Type="forking")
-        self.expect("a.service", "stays active when its process crashes")
-        self.systemd.set("a.service", Type="oneshot", RemainAfterExit="no")
+    def test_unit_that_does_not_stay_active_is_found(self):
+        self.systemd.install("a.service", Type="oneshot", RemainAfterExit="no")
         self.expect("a.service", "does not stay active")
 
     def test_timer_that_catches_up_is_found(self):

@@ -46,7 +46,7 @@ def add(subparsers: Any) -> None:
         description="Validate a configuration file, and check that the hooks of one node are"
         " executable. As root, with the file of the installed service, also load it and run its"
         " health checks as that service would.",
-        notes=["exit status: 0 valid, possibly with warnings; 2 invalid"],
+        notes=["exit status: 0 valid, possibly with warnings; 2 invalid or unsafe"],
         examples=["flip check -c etc/flip.json --id flip1"],
     )
     add_config(parser)
@@ -55,6 +55,7 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    from flip.cli.installation.unsafe_review import reviewed
     from flip.process.programs.hooks import find_hooks
 
     config = None  # stays None if the file cannot be loaded
@@ -65,6 +66,7 @@ def run(args: argparse.Namespace) -> int:
         _validate_tables(config)
         _validate_units(config)
         config = _validate_start(args.config, config)
+        config = reviewed(config)
     except ConfigError as error:
         if args.json:
             _print_json(args.config, config, hooks={}, problems=error.problems)

@@ -24,6 +24,7 @@ from flip.cli.installation.init_settings import (
 from flip.cli.installation.ipv6_prefixes import advertisement_note
 from flip.cli.installation.keygen import new_key
 from flip.cli.installation.private_files import service_group
+from flip.cli.installation.unsafe_review import unsafe_problems
 from flip.config import Config, Problem, paths
 from flip.config.hosts import host
 from flip.config.identity import UnidentifiedHost, identify, is_local
@@ -102,7 +103,7 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
     obstacles = [*_shared_addresses(settings), *_missing_programs(conversion, here, file)]
     if here:
         tables = (issue.problem for issue in unknown_tables(config, table_number))
-        obstacles += _located(tables, conversion)
+        obstacles += _located((*tables, *unsafe_problems(config)), conversion)
     if obstacles:
         raise ImportRefused(obstacles)
     if here:

@@ -190,6 +190,15 @@ ORDERS = {
         arguments=_add_release_arguments,
         examples=("flip release --force ip 192.0.2.10",),
     ),
+    "force-start": NodeCommand(
+        help="start a restored cluster despite an unsafe set-up",
+        description="Let a running node without state serve, although it has an unsafe set-up that"
+        " no peer runs. Peers with the same set-up follow. The alarm unsafe-setup remains until you"
+        " correct it.",
+        done="The node starts with its unsafe set-up; see 'flip status'.",
+        arguments=_add_no_arguments,
+        examples=("flip force-start",),
+    ),
     "test-notify": NodeCommand(
         help="send a test to a node's alert destinations and notify programs",
         description="Have a running node send a test to each destination of 'alert' and to each"

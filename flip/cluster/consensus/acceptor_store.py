@@ -53,6 +53,11 @@ class AcceptorState(msgspec.Struct, frozen=True):
     :ivar founded: the fingerprint of that file.
     :ivar precedence: the lowest `config_version` that the node uses. A reload that cannot be
         committed applies to this node alone, and sets this so that its file outranks the peers'.
+
+    Unsafe set-ups:
+
+    :ivar unadmitted: whether the node began without state, and has not been allowed to serve since;
+        see `flip.monitoring.unsafe_watch`.
     """
 
     disk: str
@@ -70,6 +75,7 @@ class AcceptorState(msgspec.Struct, frozen=True):
     precedence: int = 0
     reloaded: bytes = b""
     replaced: tuple[str, ...] = ()
+    unadmitted: bool = False
 
 
 class AcceptorStore:

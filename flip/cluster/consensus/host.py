@@ -13,6 +13,7 @@ from flip.config import Config, Problem, System
 from flip.config.identity import DISCARD, is_host_name, is_local
 from flip.config.loading import from_document, read_document, with_warnings
 from flip.config.parsing.document import Document
+from flip.config.unsafe import UnsafeSetup
 from flip.config.unvalidated import stated_id
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
@@ -111,6 +112,12 @@ class HostAccess(Protocol):
 
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
         """Return warnings about units, each with its system; see `flip.units.hazards`."""
+
+    def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
+        """Return the unsafe set-ups of some systems' units, whether or not they are accepted.
+
+        :raises SystemdUnavailable: systemd does not answer.
+        """
 
 
 class _Validated(NamedTuple):
@@ -265,6 +272,12 @@ class LocalHost:
         from flip.units.systemd import Systemd
 
         return hazards(Systemd(SYSTEMD_TIMEOUT), systems)
+
+    def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
+        from flip.units.systemd import Systemd
+        from flip.units.unsafe_rules import unsafe_units
+
+        return unsafe_units(Systemd(SYSTEMD_TIMEOUT), systems)
 
 
 def _socket(ip: str, kind: int) -> socket.socket:

@@ -1,16 +1,23 @@
-"""The report about peers that run a build before 0.4.0, beside which flip is not supported.
+"""What a node does about peers that run an older version.
 
-Their packets are still accepted. Dropping them would partition the cluster, and both sides of a
-partition can serve. Instead, an alarm names the remedy, and configuration changes are refused. A
-peer that is down or has left does not count, so that the operator can remove it.
+A peer of the last release cannot read a revision with a newer setting, so such a change is refused.
+
+Beside a build before 0.4.0, flip is not supported. Its packets are still accepted. Dropping them
+would partition the cluster, and both sides of a partition can serve. Instead, an alarm names the
+remedy, and configuration changes are refused. Such a peer that is down or has left does not count,
+so that the operator can remove it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 
+from flip.base.abbreviation import few
 from flip.base.alarms import Alarm, AlarmCode
+from flip.cluster.consensus.revision import Values
 from flip.cluster.membership.roster import Roster
+from flip.cluster.wire.messages import READS_ADDITIONS
+from flip.config.changes.additions import additions_in
 from flip.config.locations import ValidationIssue
 
 
@@ -25,6 +32,28 @@ def refusals(roster: Roster) -> Iterator[ValidationIssue]:
     for id in roster.older():
         message = f"{_condition(id)}. {AlarmCode.NODE_OUTDATED.remedy}"
         yield ValidationIssue(("servers", id), message)
+
+
+def unreadable_settings(roster: Roster, file: Values) -> Iterator[ValidationIssue]:
+    """Yield an objection to each setting of a file that one of its servers could not read.
+
+    A peer that is down or has left counts too, because it would return with the same version.
+    """
+    ids = [id for id in _of_last_release(roster) if id in file["servers"]]
+    if ids:
+        message = f"needs a newer flip on {few(ids)}; upgrade all nodes first"
+        yield from (ValidationIssue(path, message) for path in additions_in(file))
+
+
+def all_upgraded(roster: Roster) -> bool:
+    """Return whether no peer runs the last release, and no present one is still unknown."""
+    is_unknown = (roster.present(id) and roster[id].record is None for id in roster.others)
+    return not (_of_last_release(roster) or any(is_unknown))
+
+
+def _of_last_release(roster: Roster) -> list[str]:
+    records = (roster[id].record for id in roster.others)
+    return [record.member for record in records if record and not record.features & READS_ADDITIONS]
 
 
 def _condition(id: str) -> str:

@@ -127,6 +127,7 @@ class ExclusionCause(enum.IntEnum):
     UNPROVEN = 21, _State.UNFIT, "check", "the health check does not count as passing yet"
     NO_VOTERS = 22, _State.EXCLUDED, "lapsed", "no answer from a majority of the lease voters"
     STOPPING = 23, _State.DRAINED, "stopped", "handing over before it stops"
+    UNSAFE = 24, _State.EXCLUDED, "unfit", "a new node does not start with an unsafe set-up"
 
     def describe(self, parts: Sequence[str]) -> str:
         """Return the `message`, naming what the system starts (`System.started_parts`)."""

@@ -33,8 +33,9 @@ Datum = Annotated[str, msgspec.Meta(max_length=256)]  # a data point of an exclu
 LONGEST_LEASE = 24 * 3600 * 1000  # milliseconds; the maximum that a configuration allows
 
 # The bits of `Record.features`, which docs/internals/protocol.md lists. Each says that a member
-# understands a message or some settings. 0.4.0 has all ten, and requires them of its peers.
-FEATURES = 0b11_1111_1111
+# understands a message or some settings. 0.4.0 has the first ten, and requires them of its peers.
+FEATURES = 0b111_1111_1111
+READS_ADDITIONS = 0b100_0000_0000  # the settings of `flip.config.changes.additions`
 ALERTS = 0b10_0000_0000  # the bit that every build before 0.4.0 lacks
 
 RESTART_GRACE = 10.0  # seconds for which peers wait for a member that announced a restart
@@ -491,6 +492,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     :ivar complaint_codes: the code of each of `complaints`; see
         `flip.cluster.consensus.objections`.
     :ivar activity: by each of the request's `systems`, what runs of it on the node's host.
+    :ivar unsafe: the kinds of unsafe set-up that the node runs; see `flip.monitoring.unsafe_watch`.
     """
 
     incarnation: Incarnation
@@ -512,6 +514,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     cleared: tuple[tuple[Name, Count], ...] = ()
     complaint_codes: tuple[str, ...] = ()
     activity: dict[str, SystemActivity] = {}
+    unsafe: tuple[str, ...] = ()
 
 
 class KeyRevoked(msgspec.Struct, array_like=True, tag=16, gc=False):

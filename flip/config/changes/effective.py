@@ -25,7 +25,7 @@ from flip.config.values import Alert, Check, Config, Http, NotifyScripts, Point,
 NAMES = {"keys": "key", "common_config": "config", "verify_check": "verify"}
 DERIVED = {  # fields that are computed, or whose changes are reported separately
     "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing", "fenced",
-    "key_file", "failbacks",
+    "key_file", "failbacks", "unsafe",
 }  # fmt: skip
 
 

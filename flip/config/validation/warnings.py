@@ -284,23 +284,6 @@ def single_servers(config: Config, host: Host) -> Iterator[ValidationIssue]:
             yield ValidationIssue(("cluster", "system", name), message)
 
 
-def mounts(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of a mount that should be on one node, but that no lease keeps from being on two."""
-    for name, system in config.systems.items():
-        can_move = system.type in ONE_OWNER and len(config.servers_of(name)) > 1
-        if system.exclusive or not can_move:
-            continue
-        for at, unit in enumerate(system.units):
-            if unit.endswith((".mount", ".automount")):
-                message = (
-                    f"two hosts can mount {shown(unit)} at once in a partition, or if flip dies or"
-                    ' stalls, which corrupts a shared disk; for such a disk, set "exclusive": true'
-                    ' and "fence": "watchdog", and remove any kernel_lease or witness. A pair needs'
-                    " a third node for that, such as an arbiter"
-                )
-                yield ValidationIssue(("cluster", "system", name, "units", at), message)
-
-
 def groups(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of a `hook_timeout` that is too short once a group's hooks share it."""
     for name, system in config.systems.items():
@@ -374,16 +357,8 @@ def _placed_checks(config: Config) -> Iterator[tuple[Check, JsonPath]]:
 
 
 def roles(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of a role check without `standby`, and of settings that conflict with one."""
+    """Warn of settings that conflict with a role check."""
     for name, system in config.systems.items():
-        if system.role_check and system.role_check.standby is None:
-            message = (
-                f"the {system.role_check.title} cannot tell a standby from a primary that is full,"
-                " starting or refusing the login, so the primary can lose its resources, even to a"
-                ' stale one; set "standby" to'
-                " a standby's answer, as in the manual's guide 'Follow a primary'"
-            )
-            yield ValidationIssue(("cluster", "system", name, "check"), message)
         can_make_unfit = any(check.pausable and not check.penalty for check in system.checks)
         if system.role_check and can_make_unfit and system.all_unfit == "release":
             message = (
@@ -597,7 +572,6 @@ RULES: tuple[WarningRule, ...] = (
     lasting_routes,
     loopback,
     single_servers,
-    mounts,
     lambda config, host: data_warnings.faults(config),
     lambda config, host: data_warnings.names(config),
     checks,

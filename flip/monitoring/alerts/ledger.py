@@ -16,7 +16,7 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from flip.base.alarms import AlarmCode, Severity
+from flip.base.alarms import AlarmCode, Severity, traits_of
 from flip.cluster.wire.alerts import Mark
 from flip.monitoring.alerts.findings import LASTING, PROMPT, TRANSITION, Finding, Key
 
@@ -315,7 +315,8 @@ class AlertLedger:
         """Yield the times at which a report is due, given the seconds until this node's turn."""
         for entry in self.entries.values():
             yield entry.news_at(turn)
-            if entry.is_open and not entry.is_left_to_peer:
+            is_reminded = traits_of(entry.finding.code).is_reminded
+            if entry.is_open and is_reminded and not entry.is_left_to_peer:
                 yield max(entry.reminded + REMINDER, entry.marks_changed) + turn
         yield self._next_end() + turn
 

@@ -14,11 +14,13 @@ from flip.addresses.vips.managed import assignment
 from flip.base.abbreviation import few
 from flip.cluster.consensus.host import HostAccess
 from flip.cluster.consensus.revision import Revision
+from flip.cluster.consensus.unsafe_setups import introduced, unsafe_setups
 from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
 from flip.config.resources import system_origins
 from flip.config.sections.routes import unknown_sources, unknown_tables
-from flip.errors import HookFailed
+from flip.config.validation.unsafe_rules import issue_of
+from flip.errors import HookFailed, SystemdUnavailable
 from flip.kernel.interface import AddAddress
 from flip.reconciler.local.acquisitions import as_json, outdated
 from flip.units.findings import Survey
@@ -166,6 +168,21 @@ def unsafe_fences(host: HostAccess, before: Config, after: Config) -> list[Valid
         for name, reason in short.items()
         if not is_unchanged(name)
     ]
+
+
+def new_unsafe_setups(host: HostAccess, before: Config, after: Config) -> list[ValidationIssue]:
+    """Return the unsafe set-ups that a change introduces, as far as this host shows them."""
+    # A silent systemd must not block a change that leaves the units as they are.
+    changed = [
+        system.name
+        for system in with_units(after)
+        if system.name not in before.me.systems or system != before.systems[system.name]
+    ]
+    try:
+        setups = introduced(host, before, after, unsafe_setups(host, after, changed))
+    except SystemdUnavailable as error:
+        return [ValidationIssue(("cluster",), f"the units cannot be examined: {error.details}")]
+    return [issue_of(setup) for setup in setups]
 
 
 def new_unit_hazards(host: HostAccess, before: Config, after: Config) -> list[tuple[str, str]]:

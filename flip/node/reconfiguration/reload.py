@@ -69,10 +69,12 @@ from flip.node.reconfiguration.forecast import foresee
 from flip.node.reconfiguration.inspection import (
     blocked_replacement,
     connectivity,
+    new_unsafe_setups,
     unreachable_bind,
     unsafe_fences,
     unusable_routes,
     unusable_units,
+    with_units,
 )
 from flip.node.reconfiguration.voter_readiness import unrenewable_leases
 from flip.reconciler.checks.prober import Prober
@@ -189,6 +191,7 @@ class Reload:
         )
         answer = replace(answer, released=0 if unreleased else active, cleared=cleared)
         answer = replace(answer, features=self._parts.membership.own.record.features)
+        answer = replace(answer, unsafe=self._parts.unsafe.running_kinds)
         return replace(answer, running=self.fingerprint, pending=self.pending)
 
     def _unreleased_systems(self, barriers: Iterable[Barrier]) -> set[str]:
@@ -230,6 +233,7 @@ class Reload:
                 for inspect in (connectivity, unusable_routes, unusable_units):
                     reasons += await self.in_thread(inspect, self.host, self.loaded.config, after)
                 reasons += map(Objection.of, await self._unsafe_fences(after))
+                reasons += map(Objection.of, await self._new_unsafe_setups(after))
                 reasons += map(Objection.of, self._longer_leases(after))
                 unrenewable = unrenewable_leases(
                     self.loaded.config, after, revision.wanted, self._parts
@@ -408,6 +412,7 @@ class Reload:
         ):
             problems.append(ValidationIssue(("bind",), reason))
         problems += await self._unsafe_fences(after)
+        problems += await self._new_unsafe_setups(after)
         if problems:
             raise ConfigError(
                 str(after.path), tuple(dict.fromkeys(issue.problem for issue in problems))
@@ -429,12 +434,18 @@ class Reload:
             problems += moved_exclusive(before, after)
         roster = self._parts.membership.roster
         problems += older_nodes.refusals(roster)
+        problems += older_nodes.unreadable_settings(roster, loaded.shared)
         return problems
 
     async def _unsafe_fences(self, after: Config) -> list[ValidationIssue]:
         if not after.fenced_leases:
             return []
         return list(await self.in_thread(unsafe_fences, self.host, self.loaded.config, after))
+
+    async def _new_unsafe_setups(self, after: Config) -> list[ValidationIssue]:
+        if not (after.unsafe or with_units(after)):
+            return []
+        return list(await self.in_thread(new_unsafe_setups, self.host, self.loaded.config, after))
 
     async def _follow(self, revision: Revision) -> None:
         await self._activate(await self.load(revision))

@@ -108,7 +108,7 @@ class ListingTests(UnitsInitCase):
 
     def test_mount_is_found_through_triggers_and_instances(self):
         self.systemd.install("app.socket", Triggers="app.service")
-        self.systemd.set("app.service", Wants=DISK, WantedBy="multi-user.target")
+        self.systemd.set("app.service", Wants=DISK)
         self.systemd.set(DISK, WantedBy="app.service")
         self.systemd.install("w@192.0.2.10.service", Requires=DISK)
         assert_that(self.listed("app.socket"), equal_to([DISK, "app.socket"]))

@@ -276,11 +276,10 @@ class RoleTests(ConfigurationCase):
         self.configure({"run": "primary"}, {"run": "live", "role": False}, all_unfit="release")
         assert_that(map(str, self.load().warnings), has_item(contains_string("ip.all_unfit")))
 
-    def test_standby_is_recommended(self):
-        for more, warns in (({}, True), ({"standby": 10}, False)):
+    def test_lack_of_standby_is_unsafe(self):
+        for more, kinds in (({}, ["role-without-standby"]), ({"standby": 10}, [])):
             self.configure({"run": "primary", **more})
-            warned = any('set "standby"' in str(warning) for warning in self.load().warnings)
-            assert_that(warned, equal_to(warns))
+            assert_that([setup.kind for setup in self.load().unsafe], equal_to(kinds))
 
     def test_standby_that_cannot_identify_a_standby_is_rejected(self):
         run = {"run": "primary"}

@@ -1,4 +1,4 @@
-"""Tests for the warnings about ineffective settings, durations in seconds, mounts and keys."""
+"""Tests for the warnings about ineffective settings, durations in seconds and keys."""
 
 import copy
 
@@ -179,21 +179,6 @@ class DurationTests(WarningCase):
         self.expect("", HOOKS, delay=0, retry_after=0, failback={"after": 500})
         self.expect("", HOOKS, exclusive=True, hook_timeout=300, failback="manual")
         self.expect("", HOOKS, verify=HTTP | {"interval": 300, "timeout": 300})
-
-
-class MountTests(WarningCase):
-    def test_mount_without_a_lease_warns(self):
-        self.expect("units[1]", VIPS, units=["a.service", "srv.automount"], type="shard")
-        self.expect("units[0]", BASE, units=["srv.mount"])
-        for text in ("shared disk", '"exclusive": true', "third node"):
-            self.assert_says(text)
-
-    def test_mount_that_is_exclusive_replicated_or_on_one_server_passes(self):
-        del self.servers["flip1"]["priority"]
-        self.expect("", BASE, units=["srv.mount"], exclusive=True)
-        self.expect("", BASE, units=["srv.mount"], type="replicate")
-        del self.servers["flip1"]["systems"]
-        self.expect("cluster.system.ip", BASE, units=["srv.mount"])
 
 
 class PublishedKeyTests(WarningCase):

@@ -19,6 +19,7 @@ from flip.units.hazards import hazards
 from flip.units.mount_guard import guard_files
 from flip.units.permissions import SYSTEMD
 from flip.units.systemd import Systemd
+from flip.units.unsafe_rules import unsafe_units
 from tests.scenarios.unit_watch_case import UNIT, UnitWatchCase
 from tests.units.mount_guard.case import EVICTOR, GATE, MOUNT, SERVICE, GuardCase
 
@@ -47,7 +48,8 @@ class CheckTests(GuardCase):
         self.guard()
         self.systemd.set(MOUNT, RequiredBy="backup.service")
         self.systemd.install("backup.service", WantedBy="multi-user.target")
-        assert_that(self.check(), contains_string(f"backup.service needs {MOUNT} at boot, when"))
+        (setup,) = unsafe_units(Systemd(), [*load(self.path).systems.values()])
+        assert_that(setup.message, contains_string(f"backup.service needs {MOUNT} at boot, when"))
 
     def test_line_in_fstab_that_mount_a_would_follow_is_named(self):
         link = self.root / guard_files.GENERATED / "remote-fs.target.requires" / MOUNT

@@ -1,0 +1,29 @@
+"""The cluster-wide settings and values that the last release cannot read."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from flip.config.locations import JsonPath
+
+# Each is the path of a setting, or that path and a fixed value. "*" stands for any name, and a list
+# for each of its items. A release empties this, and takes a new `READS_ADDITIONS` bit.
+ADDITIONS = ("cluster.system.*.accept_unsafe",)
+
+
+def additions_in(file: object) -> Iterator[JsonPath]:
+    """Yield each place at which a file uses one of `ADDITIONS`."""
+    for addition in ADDITIONS:
+        yield from _matches(file, addition.split("."), ())
+
+
+def _matches(value: object, steps: Sequence[str], path: JsonPath) -> Iterator[JsonPath]:
+    if not steps or [value] == steps:
+        yield path
+    elif isinstance(value, list):
+        for at, item in enumerate(value):
+            yield from _matches(item, steps, (*path, at))
+    elif isinstance(value, dict):
+        for name, inner in value.items():
+            if steps[0] in ("*", name):
+                yield from _matches(inner, steps[1:], (*path, name))

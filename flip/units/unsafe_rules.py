@@ -1,0 +1,125 @@
+"""Finds the unsafe set-ups that only systemd shows; see `flip.config.unsafe`. It blocks."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections.abc import Iterator, Sequence
+
+from flip.base.unit_names import instance
+from flip.config import System
+from flip.config.unsafe import UnsafeKind, UnsafeSetup
+from flip.hooks.units import Unit
+from flip.units.dependencies import STARTERS, boot_starter
+from flip.units.mount_guard import coverage
+from flip.units.mounts import kept_mounts, listed_disks, place_for_mounts
+from flip.units.systemd import Systemd
+
+PROPERTIES = ",".join(
+    (*STARTERS, "LoadState,UnitFileState,SourcePath,Type,RemainAfterExit,ExecStart,BindsTo")
+)
+
+Units = dict[str, Unit]  # the listed ones, and the loaded instances of templates
+Findings = Iterator[tuple[str, str]]  # each a unit and a message
+
+
+def unsafe_units(systemd: Systemd, systems: Sequence[System]) -> list[UnsafeSetup]:
+    """Return the unsafe set-ups of some systems' units, whether or not they are accepted.
+
+    :raises SystemdUnavailable: systemd does not answer.
+    """
+    names = (name for system in systems for name in system.units)
+    units = systemd.show(names, PROPERTIES, instances=True)
+    return [
+        UnsafeSetup(kind, ("cluster", "system", system.name, "units"), message, unit)
+        for system in systems
+        for kind, rule in RULES.items()
+        for unit, message in rule(systemd, system, units)
+    ]
+
+
+def _unfenced_disks(systemd: Systemd, system: System, units: Units) -> Findings:
+    if system.type == "replicate" or system.fence is not None:
+        return
+    for name in listed_disks(systemd, system):
+        if system.exclusive:
+            cause = "if its release fails or hangs"
+            remedy = 'add "fence": "watchdog" to the system'
+        else:
+            cause = "in a partition, or if flip dies"
+            remedy = (
+                'add "exclusive": true, "fence": "watchdog" to the system, and remove any'
+                " kernel_lease or witness; a pair also needs an arbiter"
+            )
+        yield name, f"two hosts can mount {name} at once {cause}, which corrupts the disk; {remedy}"
+
+
+def _unlisted_mounts(systemd: Systemd, system: System, units: Units) -> Findings:
+    if system.type == "replicate":
+        return
+    for name, starter in kept_mounts(systemd, system).items():
+        message = (
+            f'{starter} starts {name}, which is not in "units", so a former owner keeps it'
+            f' mounted, which corrupts a shared disk; put "{name}" first in'
+            f" {place_for_mounts(system)}"
+        )
+        yield name, message
+
+
+def _boot_starts(systemd: Systemd, system: System, units: Units) -> Findings:
+    if system.type == "replicate":
+        return
+    names = (instance(name, datum) for name in system.units for datum in system.data)
+    # An instance that starts at boot is in systemd's memory, and so among the loaded units.
+    for unit in (units[name] for name in dict.fromkeys(names) if name in units):
+        starter = boot_starter(systemd, unit) if unit["LoadState"] == "loaded" else None
+        if starter is None:
+            continue
+        danger = f"{unit.name} starts at boot, even while a different host runs it"
+        if unit.name in coverage.installed():
+            danger = f"{starter} needs {unit.name} at boot, when the guard refuses to start it"
+        yield unit.name, f"{danger}; {_boot_remedy(unit, starter)}"
+
+
+def _boot_remedy(unit: Unit, starter: str) -> str:
+    if unit["UnitFileState"] == "enabled":
+        return f"run: systemctl disable {shlex.quote(unit.name)}"
+    if postgresql := re.fullmatch(r"postgresql@([^-]+)-(.+)\.service", unit.name):
+        version, cluster = postgresql.groups()
+        return (
+            f"write 'manual' to /etc/postgresql/{version}/{cluster}/start.conf, and run:"
+            " systemctl daemon-reload"
+        )
+    if unit["SourcePath"] == "/etc/fstab" and starter.endswith("-fs.target"):
+        return "add noauto to its options in /etc/fstab, and run: systemctl daemon-reload"
+    return f"keep {starter} from starting it"
+
+
+def _wrappers(systemd: Systemd, system: System, units: Units) -> Findings:
+    """Yield the units that stay active when their service crashes, unless a test notices that."""
+    if system.verify or system.verify_check:
+        return
+    test = 'or test the service, as in "verify": {"tcp": "127.0.0.1:PORT"}'
+    for name in system.units:
+        unit = units[name]
+        if unit["LoadState"] != "loaded":
+            continue
+        is_oneshot = unit["Type"] == "oneshot"
+        remains = unit["RemainAfterExit"] == "yes"
+        # ExecStart is empty, or runs `true`.
+        runs_nothing = re.match(r"$|\{ path=(/usr)?(/bin/)?true ", unit["ExecStart"])
+        is_unbound_target = name.endswith(".target") and not unit["BindsTo"]
+        if is_unbound_target or (remains and is_oneshot and runs_nothing):
+            danger = f"{name} is only a wrapper, and stays active when the service crashes"
+            yield name, f"{danger}; list the units that do the work instead, {test}"
+        elif remains and not is_oneshot:
+            danger = f"{name} stays active when its process crashes (RemainAfterExit=yes)"
+            yield name, f"{danger}; unset that, {test}"
+
+
+RULES = {
+    UnsafeKind.UNFENCED_DISK: _unfenced_disks,
+    UnsafeKind.UNLISTED_MOUNT: _unlisted_mounts,
+    UnsafeKind.STARTS_AT_BOOT: _boot_starts,
+    UnsafeKind.WRAPPER_WITHOUT_VERIFY: _wrappers,
+}

@@ -1,0 +1,270 @@
+"""A cluster refuses a new unsafe set-up, and keeps running one that it has."""
+
+import copy
+import json
+
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
+
+from flip.cluster.membership import service
+from flip.cluster.wire.messages import FEATURES, READS_ADDITIONS
+from flip.config.unsafe import UnsafeKind
+from flip.errors import SystemdUnavailable
+from flip.monitoring import unsafe_watch
+from flip.monitoring.alerts import ledger
+from flip.monitoring.reports.status import status
+from flip.simulation.host import SimulatedHost
+from flip.simulation.world import World
+from tests.monitoring.alerts.case import AlertCase, codes
+from tests.scenarios.case import SETTLING, holdings
+from tests.scenarios.command_line_case import CommandLineCase
+from tests.scenarios.role_case import ROLE, describe
+from tests.scenarios.service_case import DB, MOUNT, UNITS, described
+
+UNSAFE = describe(check=ROLE)
+SAFE = describe(check=ROLE | {"expect": "role:master", "standby": "role:slave"})
+ACCEPTED = describe(check=ROLE, accept_unsafe=["role-without-standby"])
+SERVICE = described(**UNITS)
+
+
+def with_system(description, **settings):
+    changed = copy.deepcopy(description)
+    changed["cluster"]["system"]["ip"] |= settings
+    return changed
+
+
+class UnsafeCase(CommandLineCase):
+    unsafe_units = ()
+
+    def cluster(self, description, seed=1):
+        """Leave out the invariants, which expect every healthy node to serve."""
+        world = World(description, seed)
+        self.addCleanup(world.close)
+        for machine in world.machines.values():
+            machine.forces_start = False
+            machine.unsafe_units = dict(self.unsafe_units)
+        return world
+
+    def existing(self, description):
+        """Start a cluster that has had its set-up before."""
+        self.launch(description)
+        assert_that(self.on("n0", "force-start"), equal_to(0), self.err.getvalue())
+        self.world.run(SETTLING)
+
+    def owners(self):
+        return [id for id, held in holdings(self.world).items() if held]
+
+    def problems(self, id):
+        troubles = status(self.world[id].running_node.parts)["troubles"]
+        return {one["code"]: one for one in troubles}
+
+    def change(self, description):
+        self.printed()
+        self.description = description
+        exit_status = self.flip("apply", "--yes", str(self.write()), "--socket", "n0")
+        self.world.run(5)
+        return exit_status
+
+    def expect_refused(self, description, phrase):
+        assert_that(self.change(description), is_not(0))
+        assert_that(" ".join(self.printed().split()), contains_string(phrase))
+
+    def printed(self):
+        """Return and forget the output of the commands."""
+        text = self.out.getvalue() + self.err.getvalue()
+        for stream in (self.out, self.err):
+            stream.seek(0)
+            stream.truncate()
+        return text
+
+    def expect_changed(self, description):
+        assert_that(self.change(description), equal_to(0), self.err.getvalue())
+
+    def restart(self, *ids, stateless=False):
+        for id in ids:
+            self.world[id].reboot()
+            if stateless:
+                self.world[id].lose_disk()
+        self.world.start(*ids)
+        self.world.run(2 * SETTLING)
+
+
+class FoundingTests(UnsafeCase):
+    def test_new_cluster_serves_nothing_and_names_the_safe_line_and_the_command(self):
+        self.launch(UNSAFE)
+        assert_that(self.owners(), empty())
+        refusal = self.problems("n0")["start-refused"]
+        assert_that(refusal["text"], contains_string('"standby": "role:slave"'))
+        assert_that(refusal["cure"], contains_string("flip force-start"))
+
+    def test_restart_does_not_get_around_the_refusal(self):
+        self.launch(UNSAFE)
+        self.restart("n0", "n1", "n2")
+        assert_that(self.owners(), empty())
+
+    def test_one_command_starts_all_nodes_with_the_alarm(self):
+        self.launch(UNSAFE)
+        assert_that(self.on("n2", "force-start"), equal_to(0))
+        self.world.run(SETTLING)
+        assert_that(self.owners(), equal_to(["n0"]))
+        for id in self.world.machines:
+            assert_that([*self.problems(id)], equal_to(["unsafe-setup"]), id)
+        assert_that(self.on("n2", "force-start"), is_not(0))
+
+    def test_correction_starts_the_cluster(self):
+        self.launch(UNSAFE)
+        self.expect_changed(SAFE)
+        assert_that((self.owners(), self.problems("n0")), equal_to((["n0"], {})))
+
+    def test_restart_with_a_corrected_file_starts_the_cluster(self):
+        self.launch(UNSAFE)
+        self.world.agree(SAFE)
+        self.restart("n0", "n1", "n2")
+        assert_that((self.owners(), self.problems("n0")), equal_to((["n0"], {})))
+
+    def test_accepted_kind_starts_without_an_alarm(self):
+        self.launch(ACCEPTED)
+        assert_that((self.owners(), self.problems("n0")), equal_to((["n0"], {})))
+
+    def test_accepting_one_kind_accepts_no_other(self):
+        self.launch(describe(check=ROLE, accept_unsafe=["unfenced-disk"]))
+        assert_that(self.owners(), empty())
+
+    def test_unsafe_unit_never_starts_even_if_systemd_is_silent_at_first(self):
+        def silent(host, systems):
+            raise SystemdUnavailable("timed out")
+
+        self.unsafe_units = {DB: UnsafeKind.WRAPPER_WITHOUT_VERIFY}
+        silence = self.patch(SimulatedHost, "unsafe_units", silent)
+        self.launch(SERVICE)
+        silence.restore()
+        self.world.run(SETTLING)
+        assert_that(self.problems("n0"), has_item("start-refused"))
+        assert_that({event for _, event, _ in self.hooks_since(0)}, is_not(has_item("alive")))
+
+
+class ExistingClusterTests(UnsafeCase):
+    def test_nodes_with_state_start(self):
+        self.existing(UNSAFE)
+        self.restart("n0", "n1", "n2")
+        assert_that(self.owners(), equal_to(["n0"]))
+        assert_that(self.problems("n0")["unsafe-setup"]["severity"], equal_to("warning"))
+
+    def test_node_without_state_joins_peers_that_run_the_setup(self):
+        self.unsafe_units = {DB: UnsafeKind.STARTS_AT_BOOT}
+        self.existing(SERVICE)
+        self.restart("n0", stateless=True)
+        assert_that(self.owners(), equal_to(["n0"]))
+        assert_that([*self.problems("n0")], equal_to(["unsafe-setup"]))
+
+    def test_node_without_state_does_not_bring_a_setup_that_its_peers_lack(self):
+        self.launch(SERVICE)
+        self.world["n0"].unsafe_units[DB] = UnsafeKind.STARTS_AT_BOOT
+        self.restart("n0", stateless=True)
+        assert_that(self.owners(), equal_to(["n1"]))
+        self.world["n0"].unsafe_units.clear()
+        self.world.run(2 * SETTLING)
+        assert_that((self.owners(), self.problems("n0")), equal_to((["n0"], {})))
+
+    def test_setup_that_appears_on_a_host_raises_the_alarm_and_stops_nothing(self):
+        self.launch(SERVICE)
+        began = self.world.now
+        self.world["n0"].unsafe_units[DB] = UnsafeKind.STARTS_AT_BOOT
+        self.world.run(unsafe_watch.PERIOD)
+        assert_that([*self.problems("n0")], equal_to(["unsafe-setup"]))
+        assert_that(self.hooks_since(began), empty())
+
+    def test_json_status_has_no_trouble_at_which_a_deployment_would_stop(self):
+        self.existing(UNSAFE)
+        self.printed()
+        assert_that(self.on("n0", "status --json"), equal_to(0))
+        printed = json.loads(self.printed())
+        assert_that(printed["troubles"], empty())
+        assert_that([one["code"] for one in printed["active_alarms"]], equal_to(["unsafe-setup"]))
+
+
+class ChangeTests(UnsafeCase):
+    def test_change_that_introduces_a_setup_is_refused(self):
+        self.launch(SAFE)
+        self.expect_refused(UNSAFE, '"standby": "role:slave"')
+        self.expect_changed(ACCEPTED)
+        self.expect_refused(UNSAFE, '"accept_unsafe": ["role-without-standby"]')
+
+    def test_restart_of_all_nodes_does_not_introduce_a_setup(self):
+        self.launch(SAFE)
+        self.world.agree(UNSAFE)
+        self.restart("n0", "n1", "n2")
+        assert_that(self.world["n0"].running_node.config.unsafe, empty())
+        assert_that(self.owners(), equal_to(["n0"]))
+
+    def test_unrelated_change_commits_but_a_further_unsafe_unit_does_not(self):
+        self.unsafe_units = dict.fromkeys((DB, "b.service"), UnsafeKind.WRAPPER_WITHOUT_VERIFY)
+        self.existing(SERVICE)
+        self.expect_changed(with_system(SERVICE, retry_after=7000))
+        further = with_system(SERVICE, units=[*UNITS["units"], "b.service"])
+        self.expect_refused(further, "unsafe: b.service")
+
+    def test_renamed_system_keeps_its_setup(self):
+        self.existing(UNSAFE)
+        renamed = copy.deepcopy(UNSAFE)
+        renamed["cluster"]["system"] = {"db": UNSAFE["cluster"]["system"]["ip"]}
+        for id in ("n0", "n1"):
+            renamed["servers"][id]["systems"] = ["db"]
+        self.expect_changed(renamed)
+
+    def test_disk_needs_a_fence_only_once_a_second_server_can_mount_it(self):
+        self.unsafe_units = {MOUNT: UnsafeKind.UNFENCED_DISK}
+        one_server = copy.deepcopy(SERVICE)
+        for id in ("n1", "n2"):
+            one_server["servers"][id]["systems"] = []
+        self.launch(one_server)
+        assert_that(self.owners(), equal_to(["n0"]))
+        self.expect_refused(SERVICE, f"unsafe: {MOUNT}")
+
+    def test_further_server_may_share_a_setup_but_not_have_one_of_its_own(self):
+        self.unsafe_units = {DB: UnsafeKind.WRAPPER_WITHOUT_VERIFY}
+        two_servers = copy.deepcopy(SERVICE)
+        two_servers["servers"]["n2"]["systems"] = []
+        self.existing(two_servers)
+        self.world["n2"].unsafe_units = {DB: UnsafeKind.STARTS_AT_BOOT}
+        self.expect_refused(SERVICE, f"unsafe: {DB}")
+        self.world["n2"].unsafe_units = dict(self.unsafe_units)
+        self.expect_changed(SERVICE)
+
+
+class LastReleaseTests(UnsafeCase):
+    def downgrade(self, id):
+        old = self.patch(service, "FEATURES", FEATURES & ~READS_ADDITIONS)
+        self.restart(id)
+        old.restore()
+
+    def test_alarm_waits_for_the_last_upgrade(self):
+        self.existing(UNSAFE)
+        self.downgrade("n2")
+        assert_that(self.problems("n0"), empty())
+        self.restart("n2")
+        assert_that([*self.problems("n0")], equal_to(["unsafe-setup"]))
+
+    def test_new_setting_waits_for_the_last_upgrade_even_of_a_stopped_node(self):
+        self.existing(UNSAFE)
+        self.downgrade("n2")
+        self.expect_refused(ACCEPTED, "needs a newer flip on n2")
+        self.expect_changed(with_system(UNSAFE, retry_after=7000))
+        self.world["n2"].reboot()
+        self.world.run(SETTLING)
+        self.expect_refused(ACCEPTED, "needs a newer flip on n2")
+        self.restart("n2")
+        self.expect_changed(ACCEPTED)
+
+
+class AlertTests(AlertCase):
+    def test_cluster_alerts_once(self):
+        self.patch(ledger, "REMINDER", 120.0)
+        self.start(UNSAFE)
+        self.world.run(200)
+        for id in ("n1", "n2"):
+            self.world[id].leave()
+            self.world.run(5)
+            self.world.start(id)
+            self.world.run(60)
+        (report,) = self.expect_severities("warning")
+        assert_that(codes(report.problems), equal_to(["unsafe-setup"]))
