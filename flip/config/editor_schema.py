@@ -105,7 +105,7 @@ def _paragraphs(setting: Setting, expected: str) -> Iterable[str]:
     """Yield a setting's description. An editor cannot follow its links, so name their targets."""
     yield _LINK.sub(r"\1", setting.text)
     yield f"Value: {expected}."
-    default = setting.stated_default
+    default = _LINK.sub(r"\1", setting.stated_default)
     if default.startswith("**required**"):
         yield f"It is {default}."
     elif default != "-":
