@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from flip.base.atomic_files import write_atomically
-from flip.base.unit_names import ORDERING_TARGET
+from flip.base.unit_names import LONGEST_NAME, ORDERING_TARGET
 from flip.hooks.guarded_mounts import evictor_of, gate_of, is_helper
 from flip.units.mount_guard import guard_files
 
@@ -161,7 +161,7 @@ def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dic
     """
     units, device, script_users, guarded = permissions
     texts = _common_files(permissions, user) if units else {}
-    for name in (units.keys() - unordered) | guarded:
+    for name in filter(_can_have_drop_in, (units.keys() - unordered) | guarded):
         text = _unit_drop_in(ordered=name not in unordered, guarded=name in guarded)
         texts[_drop_in_of(name)] = text
     if device is not None:
@@ -176,6 +176,11 @@ def files(permissions: Permissions, user: str, unordered: frozenset[str]) -> dic
 
 def _drop_in_of(unit: str) -> Path:
     return SYSTEMD / f"{unit}.d" / DROP_IN
+
+
+def _can_have_drop_in(unit: str) -> bool:
+    """Return False for the longest names, such as those that systemd makes of very long paths."""
+    return len(f"{unit}.d") <= LONGEST_NAME  # also the limit of a directory's name
 
 
 def _unit_drop_in(*, ordered: bool, guarded: bool) -> str:
@@ -193,10 +198,12 @@ def _common_files(permissions: Permissions, user: str) -> dict[Path, str]:
     templates = guard_files.templates() if permissions.guarded else {}
     entries = (f"        {json.dumps(name)}: {json.dumps(units[name])}" for name in sorted(units))
     table = "{\n" + ",\n".join(entries) + "\n    }"
+    without_drop_in = sorted(name for name in permissions.units if not _can_have_drop_in(name))
+    ordering = "".join(f"After={name}\n" for name in without_drop_in)
     return {
         POLKIT_RULE: RULE.format(header=HEADER, user=json.dumps(user), units=table),
         SYSTEMD / STARTER_SERVICE: STARTER,
-        SYSTEMD / ORDERING_TARGET: TARGET,
+        SYSTEMD / ORDERING_TARGET: TARGET + ordering,
         **{path: f"# {HEADER}\n{text}" for path, text in templates.items()},
     }
 
@@ -227,7 +234,7 @@ def install(root: Path, wanted: Mapping[Path, str]) -> None:
     _write(root, wanted)  # first, because a guard that is still installed needs its templates
     for path in sorted(obsolete, key=lambda path: path.name != DROP_IN):
         path.unlink()
-        if path.name == DROP_IN and not any(path.parent.iterdir()):
+        if path.parent.match(f"{SYSTEMD}/*.d") and not any(path.parent.iterdir()):
             path.parent.rmdir()
 
 

@@ -278,8 +278,9 @@ def allow(
         say(f"warning: {name} starts after flip, so a reboot stops it before its VIPs have moved")
     if not dry_run:
         guard.remember()
+        guard_choice.close_gates(systemd, before.guarded - after.guarded)  # while they are defined
         _install(before, after, user, unordered)
-        guard_choice.set_gates(systemd, before.guarded, after.guarded)
+        guard_choice.open_gates(systemd, after.guarded - before.guarded)
         problems += _ineffective(systemd, after)
         _advise_restart(systemd, before, after, say)
     if problems:

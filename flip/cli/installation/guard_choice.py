@@ -98,15 +98,21 @@ def _remember(*, wanted: bool) -> None:
         raise NotAllowed(f"{error}. Correct this, and run 'flip allow {option}'.") from error
 
 
-def set_gates(systemd: Systemd, before: frozenset[str], after: frozenset[str]) -> None:
-    """Open the gate of each active mount that has got a guard, and close those of former guards.
+def open_gates(systemd: Systemd, mounts: frozenset[str]) -> None:
+    """Open the gates of those mounts that are active, which have just got their guards.
 
     :raises SystemdUnavailable: systemd has not done that.
     """
-    for name, mount in systemd.show(sorted(after - before), "ActiveState").items():
+    for name, mount in systemd.show(sorted(mounts), "ActiveState").items():
         if mount.active:  # or it could not be restarted by hand
             systemd.control("start", gate_of(name))
-    former_gates = map(gate_of, sorted(before - after))
-    for name, gate in systemd.show(former_gates, "ActiveState").items():
+
+
+def close_gates(systemd: Systemd, mounts: frozenset[str]) -> None:
+    """Close the gates of mounts that are about to lose their guards.
+
+    :raises SystemdUnavailable: systemd has not done that.
+    """
+    for name, gate in systemd.show(map(gate_of, sorted(mounts)), "ActiveState").items():
         if gate.active:  # or a later guard would find it open
             systemd.control("stop", name)

@@ -91,8 +91,11 @@ def blocked_units(systemd: Systemd, systems: Sequence[System]) -> Iterator[tuple
 
 def obstacle(systemd: Systemd, mount: str) -> str | None:
     """Return why a guard would do harm or could not work, with the remedy; None if it can."""
-    if len(evictor_of(mount)) > LONGEST_NAME:
-        return "its name is too long; choose a shorter mount point"
+    if len(evictor_of(mount)) >= LONGEST_NAME:  # journald drops the output of the longest name
+        return (
+            "its name is too long for systemd to guard it; mount the disk at a shorter path, and"
+            " make this path a symbolic link to that"
+        )
     if requirer := _boot_requirer(systemd, mount):
         return (
             f"the boot would fail without it, because of {requirer}; keep that from starting at"

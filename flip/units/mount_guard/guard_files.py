@@ -54,8 +54,16 @@ StopPropagatedFrom=%i.mount
 Type=oneshot
 Slice=system.slice
 RemainAfterExit=yes
-RuntimeDirectory=flip-mount/%i
 ExecStart=true
+"""
+# RuntimeDirectory= cannot make this directory: systemd 255 to 260 fails on the backslash that most
+# characters of a mount point put into %i. 0.4.0 has that setting in its template, and does not know
+# this drop-in, so the gate still works after a downgrade.
+_GATE_DIRECTORY = """\
+[Service]
+RuntimeDirectory=
+ExecStart=mkdir -p /run/flip-mount/%i
+ExecStopPost=rm -df /run/flip-mount/%i
 """
 # Nothing may pull this unit in: beside the stop of a database, it would end that too early. The
 # colon keeps a "$" in the path literal, and the extra field adds the output to flip's log. It has
@@ -103,6 +111,7 @@ def templates() -> dict[Path, str]:
     python = PACKAGE / "bin/python3" if _is_packaged() else Path(sys.executable)
     return {
         SYSTEMD / f"{GATE}.service": _GATE,
+        SYSTEMD / f"{GATE}.service.d/50-flip-gate.conf": _GATE_DIRECTORY,
         SYSTEMD / f"{EVICTOR}.service": _EVICTOR.format(python=_literal(python)),
     }
 

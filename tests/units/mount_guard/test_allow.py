@@ -112,10 +112,17 @@ class CoverageTests(GuardCase):
 
     def test_mount_whose_helpers_could_not_be_named_is_not_guarded(self):
         self.guard()
-        name = f"{'x' * 238}.mount"
+        name = f"{'x' * 234}.mount"
         self.systemd.install(name)
         self.configure(name, exclusive=True)
         assert_that(self.allow(status=1), contains_string(f"{name} is not guarded"))
+
+    def test_mount_that_cannot_have_a_drop_in_is_ordered_by_the_target(self):
+        name = f"{'x' * 249}.mount"
+        self.systemd.set(name, Id=name, LoadState="loaded", ActiveState="inactive")
+        self.allow(name)
+        target = (self.root / SYSTEMD / "flip-units.target").read_text()
+        assert_that(target.splitlines(), has_item(f"After={name}"))
 
     def test_helpers_cannot_be_allowed_as_units(self):
         for name in ("flip-unmount@.service", "flip-unmount@var.service", GATE):
@@ -147,6 +154,15 @@ class FileTests(GuardCase):
         assert_that(self.drop_in(), has_items(*ordering))
         gate = (self.root / SYSTEMD / "flip-mount@.service").read_text().splitlines()
         assert_that(gate, has_items("PartOf=%i.mount", "StopPropagatedFrom=%i.mount"))
+
+    def test_gate_has_no_runtime_directory_even_with_the_template_of_the_last_release(self):
+        """The systemd of Debian 13 cannot start a unit that has a backslash in that setting."""
+        self.guard()
+        (drop_in,) = (self.root / SYSTEMD / "flip-mount@.service.d").iterdir()
+        assert_that(drop_in.name, is_not(DROP_IN))  # which the last release would delete
+        commands = ("ExecStart=mkdir -p", "ExecStopPost=rm -df")
+        expected = [f"{command} /run/flip-mount/%i" for command in commands]
+        assert_that(drop_in.read_text().splitlines(), has_items("RuntimeDirectory=", *expected))
 
     def test_guard_of_the_package_follows_its_current_runtime(self):
         self.patch(guard_files, "__file__", "/usr/lib/flip-ha/runtimes/abc/flip/guard_files.py")
