@@ -7,7 +7,7 @@ Functions that return `Steps` are generators that run no command themselves: `st
 "start", "--", name` asks the caller to run that systemctl command. `run` does so on this host, and
 the simulator on a simulated one. They read only three things directly from this host's file system:
 whether systemd runs (`stop`), the control group of a unit with uncounted tasks (`populated`), and
-the copies of a guarded mount (`_remove_copies`).
+whether the disk of a guarded mount is still to be freed (`stop`).
 
 - A *trigger* is a socket, timer, path or target that may start other units at any time.
 - A unit's *parts* are the units that systemd stops with it (PartOf=, BindsTo=).
@@ -22,9 +22,8 @@ import sys
 import time
 
 from flip.base.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, instance
-from flip.hooks import hidden_mounts
 from flip.hooks.failure import FAILED, HookError
-from flip.hooks.guarded_mounts import evictor_of, gate_of
+from flip.hooks.guarded_mounts import evictor_of, gate_of, record_of
 
 # Lists of properties, for `systemctl show`.
 STATE = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup"
@@ -302,27 +301,22 @@ def stop(names: list[str]) -> Steps[None]:
             yield from _stop_if_running(unit.name)
         for triggered in unit.names("Triggers"):
             yield from _stop_if_running(triggered)
+        if unit.guarded and (not unit.stopped or os.path.exists(record_of(unit.name))):
+            yield from _free_disk(unit.name)
     final_states = yield from states(names)
     for unit in final_states:
         if not unit.stopped:
             raise HookError(f"{unit.name} was started again; see journalctl -u '{unit.name}'")
-    yield from _remove_copies([unit.name for unit in final_states if unit.guarded])
 
 
-def _remove_copies(mounts: list[str]) -> Steps[None]:
-    """End the processes whose own namespace keeps the disk of a stopped, guarded mount in use."""
-    for mount in mounts:
-        evictor = evictor_of(mount)
-        if not hidden_mounts.may_exist():
-            (earlier_run,) = yield from states([evictor])  # it may outlast the hook that began it
-            if earlier_run.stopped:
-                continue
-        status, _ = yield "start", ALONE, "--", evictor
-        if status:
-            raise HookError(
-                f"cannot stop {mount}: a sandbox or container may still have it mounted;"
-                f" see journalctl -u '{evictor}'"
-            )
+def _free_disk(mount: str) -> Steps[None]:
+    """End whatever still holds the disk of a guarded mount that has stopped."""
+    evictor = evictor_of(mount)
+    status, _ = yield "start", ALONE, "--", evictor
+    if status:
+        raise HookError(
+            f"cannot stop {mount}: its disk is still in use; see journalctl -u '{evictor}'"
+        )
 
 
 def _stop_triggers(triggers: list[Unit]) -> Steps[None]:

@@ -12,6 +12,7 @@ from pathlib import Path
 from flip.base.unit_names import ORDERING_TARGET
 from flip.errors import SystemdUnavailable
 from flip.units import permissions
+from flip.units.mount_guard import guard_files, records
 from flip.units.systemd import Systemd
 
 BOOTED = Path("run/systemd/system")  # exists if systemd runs on that root directory
@@ -24,6 +25,7 @@ def upgrade(root: Path) -> str | None:
         if not permissions.rewrite(root):
             return None
         if (root / BOOTED).is_dir():
+            records.write_for_active(guard_files.guarded(root))
             systemd = Systemd(RELOAD_TIMEOUT)
             systemd.reload()
             systemd.control("start", ORDERING_TARGET)  # also completes a start that is waiting

@@ -135,11 +135,10 @@ class DatabaseCase(ClusterCase):
     """A test with three hosts that are set up by the commands of the guide."""
 
     guarded = True  # whether the hosts keep the guard that `flip init` gives their mounts
-    more_packages = ()
 
     def set_up_database(self, *, fenced=True, trees=()):
         """Follow the recipe, and start the client. Any `trees` must have PostgreSQL."""
-        self.boot(3, [] if trees else ["postgresql", *self.more_packages], trees)
+        self.boot(3, [] if trees else ["postgresql"], trees)
         (script,) = guide("Prepare each host")
         self.preparation = script.replace(DISK, self.add_disk()) + TRUST
         self.prepare_hosts(self.preparation)

@@ -10,7 +10,7 @@ from flip.hooks.guarded_mounts import gate_of
 from tests.end_to_end.releases import LAST_RELEASE
 from tests.hosts import packages, pip_install
 from tests.hosts.database import MOUNT
-from tests.hosts.machines import output
+from tests.hosts.machines import NEXT_RELEASE, RELEASE, build_tree, derive_tree, output
 from tests.hosts.services import ServiceCase
 
 GATE = gate_of(MOUNT)
@@ -24,6 +24,14 @@ ExecStart=tar -cf /var/tmp/db.tar main/PG_VERSION
 [Install]
 WantedBy=multi-user.target
 """
+PACKAGES = ("openssh-server", "python3-venv")
+# Debian 13 keeps the guide's PostgreSQL, as after an upgrade. Without lists, apt offers no other.
+WITH_GUIDES_POSTGRESQL = f"""
+sed s/{NEXT_RELEASE}/{RELEASE}/ /etc/apt/sources.list > /etc/apt/sources.list.d/{RELEASE}.list
+apt-get -qq update
+apt-get -qq install --no-install-recommends postgresql/{RELEASE} {" ".join(PACKAGES)}
+apt-get distclean
+"""
 # As cron starts a job, which then outlives a stop of cron.
 STUBBORN_JOB = (
     "systemd-run -p KillMode=process sh -c"
@@ -31,25 +39,34 @@ STUBBORN_JOB = (
 )
 
 
+def add_loop_disk(case):
+    """Give the hosts of a test one disk with ext4, and return the settings of its mount."""
+    image = case.network.directory / "disk.img"
+    with image.open("wb") as file:
+        file.truncate(DISK_SIZE)
+    output("mkfs.ext4", "-q", image)
+    device = output("losetup", "--find", "--show", image)
+    case.addCleanup(output, "losetup", "--detach", device)  # it waits for the last unmount
+    os.mknod(case.network.shared / "disk", stat.S_IFBLK | 0o600, os.stat(device).st_rdev)
+    return "What=/mnt/disk\nType=ext4"
+
+
 class GuardedCase(ServiceCase):
     """The hosts mount ext4 from one loop device. Subclasses say how flip is installed."""
 
-    more_packages = ("openssh-server", "python3-venv")
+    release = RELEASE
 
     def setUp(self):
-        self.set_up_database()
+        if self.release == RELEASE:
+            tree = build_tree(["postgresql", *PACKAGES])
+        else:
+            tree = derive_tree(["postgresql-15", *PACKAGES], WITH_GUIDES_POSTGRESQL, self.release)
+        self.set_up_database(trees=[tree] * 3)
         for host in self.hosts:
             host.write(f"{UNITS}/backup.service", BACKUP)
 
     def add_disk(self):
-        image = self.network.directory / "disk.img"
-        with image.open("wb") as file:
-            file.truncate(DISK_SIZE)
-        output("mkfs.ext4", "-q", image)
-        device = output("losetup", "--find", "--show", image)
-        self.addCleanup(output, "losetup", "--detach", device)  # it waits for the last unmount
-        os.mknod(self.network.shared / "disk", stat.S_IFBLK | 0o600, os.stat(device).st_rdev)
-        return "What=/mnt/disk\nType=ext4"
+        return add_loop_disk(self)
 
     def is_active(self, host, unit):
         return host.attempt(f"systemctl is-active '{unit}'").returncode == 0

@@ -9,6 +9,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_length, 
 from tests import manual
 from tests.hosts.database import MOUNT, POSTGRESQL, RECOVERY, is_mounted
 from tests.hosts.guarded_case import GATE, STUBBORN_JOB, UNITS, GuardedCase, WithPackage, WithPip
+from tests.hosts.machines import NEXT_RELEASE
 from tests.hosts.services import KILL
 from tests.hosts.shutdowns import SLOW_STOP
 from tests.hosts.units import AS_FLIP
@@ -31,6 +32,7 @@ USERS = {
     "program": "/srv/db/sleep 3000",
     "mapping": PYTHON.format('ctypes.CDLL("/srv/db/library.so")'),
     "socket": PYTHON.format('s = socket.socket(socket.AF_UNIX); s.bind("/srv/db/socket")'),
+    "bound": "sh -c 'cd /srv/bound; exec sleep 3000'",
     "sandboxed": "-p ProtectSystem=strict -p PrivateTmp=yes sh -c 'cd /srv/db; exec sleep 3000'",
 }
 # These do not keep the mount busy. They keep a copy of it.
@@ -38,10 +40,13 @@ HOLDERS = {
     "hardened": "-p ProtectSystem=strict -p ReadWritePaths=/srv/db/main sleep 3000",
     "private": "unshare --mount sleep 3000",
 }
+PIN_NAMESPACE = (
+    "mount --mkdir --make-private -t tmpfs none /run/pins; touch /run/pins/copy;"
+    " taskset 1 unshare --mount=/run/pins/copy true"
+)
 SUPERVISED = "-p Restart=always -p StartLimitIntervalSec=0 tail -F /srv/db/main/PG_VERSION"
 BYSTANDERS = {
     "device": "sh -c 'exec sleep 3000 < /mnt/disk'",
-    "bound": "sh -c 'cd /srv/bound; exec sleep 3000'",
     "prefix": "sh -c 'cd /srv/db2; exec sleep 3000'",
 }
 
@@ -115,15 +120,13 @@ class Scenarios:
             ended = re.findall("ending process", owner.run("journalctl --unit=flip"))
             assert_that(ended, has_length(len(USERS) + 1))
             assert_that(owner.run("systemctl --failed --no-legend"), is_not(contains_string(MOUNT)))
-            owner.run("systemctl stop bound; umount /srv/bound")
+            assert_that(owner.attempt("findmnt /srv/bound").stdout, empty())
         with self.disturbance("flip move from a shell in the mount"):
             result = hidden.attempt(f"cd /srv/db; flip move service {owner}; true")
             assert_that(result.stdout, contains_string("this shell or command uses /srv/db"))
             assert_that(result.returncode, is_not(0))
             self.wait_for_move(hidden)
         assert self.is_active(hidden, "hidden")  # it is in the directory that the mount covered
-        hidden.run(f"{AS_FLIP} start {EVICTOR}")  # and the mount has gone
-        assert self.is_active(hidden, "hidden")
         self.override([owner], SLOW_STOP.format(6))
         owner.run(STUBBORN_JOB)
         self.reboot()
@@ -138,13 +141,18 @@ class Scenarios:
             owner.run(f"flip move service {standby}")
             assert_that(owner.attempt("grep -ls /srv/db /proc/*/mountinfo").stdout, empty())
             assert self.is_active(owner, "plain")
+        with self.disturbance("flip move with a namespace that has no process"):
+            standby.run(PIN_NAMESPACE)
+            assert_that(standby.attempt(f"flip move service {owner}").returncode, is_not(0))
+            assert_that(standby.run("journalctl -u flip"), contains_string("at /run/pins/copy"))
+            assert not is_mounted(owner)
+            standby.run("umount /run/pins/copy; flip retry")
+            self.wait_for_move(standby)
         with self.disturbance("flip move with a user that systemd restarts"):
-            standby.run(f"systemd-run --unit=supervised -p Type=exec {SUPERVISED}")
-            wait_until(lambda: standby.run("journalctl -qu supervised -t tail"), "an open file")
-            standby.run(f"flip move service {owner}")
-            assert_that(
-                standby.run("systemctl --failed --no-legend"), is_not(contains_string(MOUNT))
-            )
+            owner.run(f"systemd-run --unit=supervised -p Type=exec {SUPERVISED}")
+            wait_until(lambda: owner.run("journalctl -qu supervised -t tail"), "an open file")
+            owner.run(f"flip move service {standby}")
+            assert_that(owner.run("systemctl --failed --no-legend"), is_not(contains_string(MOUNT)))
 
     def test_nobody_is_signalled_if_that_could_not_help(self):
         def assert_spared(reason):
@@ -245,6 +253,10 @@ class PackageTests(Scenarios, WithPackage, GuardedCase):
         host.run(f"echo {line} | flip join; systemctl start flip")
         wait_until(lambda: host.attempt("flip allow").returncode == 0, "it has the configuration")
         self.assert_refused(host)
+
+
+class NextReleaseTests(PackageTests):
+    release = NEXT_RELEASE
 
 
 class WayBackTests(WithPackage, GuardedCase):

@@ -8,6 +8,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, none
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.unit_names import ORDERING_TARGET
+from flip.hooks import guarded_mounts
 from flip.units import permissions
 from flip.units.permissions import POLKIT_RULE
 from flip.units.upgrade import BOOTED, upgrade
@@ -38,6 +39,14 @@ class UpgradeTests(SynchronousTestCase):
         units = permissions.read(self.root).units
         assert_that(units["job@.service"], equal_to(("kill", "stop")))
         assert_that(units["job@.timer"], equal_to(("kill", "ref", "reset-failed", "start", "stop")))
+
+    def test_mount_that_an_earlier_gate_has_admitted_gets_its_record(self):
+        self.patch(guarded_mounts, "RECORDS", str(self.root / "records"))
+        guarded = permissions.Permissions({"proc.mount": ("stop",)}, guarded={"proc.mount"})
+        permissions.install(self.root, permissions.files(guarded, "flip", frozenset()))
+        assert_that(upgrade(self.root), none())
+        record = Path(guarded_mounts.record_of("proc.mount"))
+        assert_that(record.read_text(), contains_string(" /proc "))
 
     def test_image_is_updated_without_systemd(self):
         (self.root / BOOTED).rmdir()

@@ -1,7 +1,7 @@
-"""``python -m flip.units.mount_guard.evictor PATH``: ends the processes that keep a mount busy.
+"""``python -m flip.units.mount_guard.evictor PATH``: ends a mount's users, and frees its disk.
 
-flip-unmount@.service runs it as root, and the units hook starts that after an unmount has failed,
-or has left a copy of the mount in a different namespace.
+flip-unmount@.service runs it as root. The units hook starts that after each unmount, whether it has
+failed or not: a bind mount, a copy in a different namespace or a lazy unmount can keep the disk.
 
 It signals nobody unless it may end all users, because one is enough to keep the mount busy.
 """
@@ -15,15 +15,15 @@ import sys
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
 from contextlib import ExitStack, suppress
+from itertools import takewhile
 from typing import NamedTuple
 
 from flip.base.escaping import escape_line
 from flip.base.subprocesses import run_command
-from flip.errors import NoExitStatus
-from flip.hooks.hidden_mounts import disks_of_host
-from flip.hooks.units import first_line, systemctl
+from flip.errors import NoExitStatus, SystemdUnavailable
 from flip.units import permissions
-from flip.units.mount_guard import guard_files
+from flip.units.mount_guard import guard_files, records
+from flip.units.mount_guard.disks import BlockDevice, disk_of
 from flip.units.mount_guard.processes import (
     PROCESSES,
     MountEntry,
@@ -32,13 +32,13 @@ from flip.units.mount_guard.processes import (
     mounts,
     unit_of,
 )
+from flip.units.permissions import Permissions
 
 GRACE = 3.0  # seconds between SIGTERM and SIGKILL
 LIMIT = 5.0  # seconds after which a remaining process is a failure
 LONGEST_UNMOUNT = 3600.0  # seconds; it includes the flush of the disk
 POLL = 0.1
 EXIT_POLL = 0.005  # far below the 0.1 s after which systemd restarts a service by default
-DEVICE_TAG = re.compile(r"(UUID|LABEL|PARTUUID|PARTLABEL)=(.*)")
 # An interactive shell ignores SIGTERM, and a stopped process handles no signal.
 REQUESTS = (signal.SIGTERM, signal.SIGHUP, signal.SIGCONT)
 # The control groups of systemd's managers, and of the services that flip and the host depend on.
@@ -66,14 +66,62 @@ class DiskHold(NamedTuple):
     release: Callable[[], bool]
 
 
-def evict(path: str, managed: Collection[str]) -> None:
-    """End the users of the mount at `path`, or of its remaining copies, and print each name.
+def evict(path: str, allowed: Permissions) -> None:
+    """End the users of the mount at `path`. If it is then unmounted, free its disk.
 
-    :param managed: the units and templates that flip stops by itself.
-    :raises Refusal: users remain.
+    :raises Refusal: the mount or its disk is still in use.
     """
-    mount = mount_at(path)
-    _end_users(_copies_of(path) if mount is None else _uses_of(mount), managed)
+    records.write_if_missing(path)
+    if mount := mount_at(path):
+        _end_users(_uses_of(mount), allowed.units)
+        if mount_at(path):
+            return  # the hook stops it again
+    disk = disk_of(unit_of(path))
+    if disk is not None and disk.is_held() and not _is_needed(disk, path, allowed.guarded):
+        _free(disk, allowed.units)
+    records.delete(path)
+
+
+def _is_needed(disk: BlockDevice, path: str, guarded: Collection[str]) -> bool:
+    """Return whether the host has a mount of the disk that a release of `path` must leave alone."""
+
+    def is_listed(mount: MountEntry) -> bool:
+        return unit_of(mount.path) in guarded and disk_of(unit_of(mount.path)) == disk
+
+    present = disk.mounts_among(mounts())
+    if any(map(is_listed, present)):
+        return True  # the release of the last one frees the disk
+    recorded = disk.mounts_among(records.read(path))
+    earlier = {mount.view for mount in takewhile(lambda mount: not is_listed(mount), recorded)}
+    for mount in present:
+        if mount.view in earlier:
+            _say(f"{disk.path} stays in use, because {mount.path} was mounted before {path}")
+            return True
+    return False
+
+
+def _free(disk: BlockDevice, managed: Collection[str]) -> None:
+    """Remove the host's other mounts of a disk, and then end the processes that still hold it."""
+    for mount in reversed(disk.mounts_among(mounts())):
+        if mount in mounts():  # an unmount can propagate
+            _say(f"unmounting {mount.path}, which holds {disk.path}")
+            _unmount(mount, managed)
+    if disk.is_held():
+        hold = DiskHold(f"holds {disk.path}", disk.is_held_by, lambda: not disk.is_held())
+        _end_users(hold, managed)
+    deadline = time.monotonic() + LIMIT  # the kernel may still be closing the file system
+    while disk.is_held():
+        if time.monotonic() > deadline:
+            raise Refusal(f"{disk.path} is still in use; {disk.suspects()}")
+        time.sleep(POLL)
+
+
+def _unmount(mount: MountEntry, managed: Collection[str]) -> None:
+    hold = _uses_of(mount)
+    if not hold.release():
+        _end_users(hold, managed)
+    if not hold.release():
+        raise Refusal(f"cannot unmount {mount.path}, although no process uses it")
 
 
 def _uses_of(mount: MountEntry) -> DiskHold:
@@ -95,28 +143,6 @@ def _uses_of(mount: MountEntry) -> DiskHold:
     return DiskHold(f"keeps {mount.path} busy", is_used_by, unmount)
 
 
-def _copies_of(path: str) -> DiskHold:
-    disk = _disk_of(path)
-
-    def has_copy(process: Process) -> bool:
-        # If the host itself has the disk, as by a bind mount, no signal would unmount it.
-        return process.has_mounted(disk, ignored_devices=disks_of_host())
-
-    return DiskHold(f"keeps {path} mounted in its own namespace", has_copy, lambda: False)
-
-
-def _disk_of(path: str) -> str:
-    """Return the real path of the device that the mount unit of a mount point names."""
-    unit = unit_of(path)
-    status, output = systemctl("show", "--property=What", "--value", "--", unit)
-    if status:
-        raise Refusal(f"cannot read the device of {unit}: {first_line(output)}")
-    what = output.removesuffix("\n")
-    if tag := DEVICE_TAG.fullmatch(what):
-        what = f"/dev/disk/by-{tag[1].lower()}/{tag[2]}"
-    return os.path.realpath(what)
-
-
 def _end_users(hold: DiskHold, managed: Collection[str]) -> None:
     began = time.monotonic()
     asked: set[int] = set()
@@ -134,7 +160,7 @@ def _end_users(hold: DiskHold, managed: Collection[str]) -> None:
                 with suppress(ProcessLookupError, FileNotFoundError):
                     if user.pid not in asked:
                         asked.add(user.pid)
-                        print(escape_line(f"ending {name}, which {hold.effect}"), flush=True)
+                        _say(f"ending {name}, which {hold.effect}")
                         for number in REQUESTS:
                             user.send(number)
                     elif waited > GRACE:
@@ -202,11 +228,15 @@ def _is_flip(process: Process) -> bool:
     return {"twistd", "flip"} <= words or process.name() == "flip-guard"
 
 
+def _say(line: str) -> None:
+    print(escape_line(line), flush=True)
+
+
 def main(path: str) -> int:
     """Free a mount, and return the exit status."""
     try:
-        evict(path, permissions.read(guard_files.ROOT).units)
-    except (Refusal, NoExitStatus, OSError, ValueError) as error:
+        evict(path, permissions.read(guard_files.ROOT))
+    except (Refusal, NoExitStatus, SystemdUnavailable, OSError, ValueError) as error:
         print(escape_line(f"cannot free {path}: {error}"), file=sys.stderr)
         return 1
     return 0

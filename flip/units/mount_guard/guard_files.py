@@ -42,6 +42,7 @@ Before={EVICTOR}%N.service
 {{lifting}}
 """
 # PartOf= closes the gate with every stop job, and StopPropagatedFrom= also after a plain `umount`.
+# The record of an incomplete release stays, or what that has left would pass for an earlier mount.
 _GATE = """\
 [Unit]
 Description=Permission for this host to mount %f
@@ -54,7 +55,7 @@ StopPropagatedFrom=%i.mount
 Type=oneshot
 Slice=system.slice
 RemainAfterExit=yes
-ExecStart=true
+ExecStart=sh -c 'test -e "$$0" || install -Dm 644 /proc/self/mountinfo "$$0"' /run/flip-unmount/%i
 """
 # RuntimeDirectory= cannot make this directory: systemd 255 to 260 fails on the backslash that most
 # characters of a mount point put into %i. 0.4.0 has that setting in its template, and does not know

@@ -1,7 +1,7 @@
 """Finds out through /proc whether a process keeps a mount busy.
 
-A process is matched by the ID of the mount, never by its device as with `fuser -m`: a bind mount
-shares its device with the rest of that file system.
+A user is matched by the ID of the mount, not by its device as with `fuser -m`: a bind mount shares
+its device with the rest of that file system.
 """
 
 from __future__ import annotations
@@ -17,45 +17,58 @@ from typing import NamedTuple, Self
 
 from flip.base.process_stat import read_stat
 from flip.base.unit_names import escape
-from flip.hooks.hidden_mounts import writable_disks
+from flip.units.mount_guard.system_calls import open_socket_file
 
 PROCESSES = Path("/proc")
+OWN_MOUNTS = PROCESSES / "self/mountinfo"
 
 
 class MountEntry(NamedTuple):
     """A line of a process's `mountinfo`.
 
-    :ivar source: the device, and the directory of its file system that is mounted.
+    :ivar device: the number of the file system, as MAJOR:MINOR. With Btrfs, it is no disk's.
+    :ivar root: the directory of the file system that is mounted.
+    :ivar source: what was mounted, such as the path of a disk.
     :ivar is_private: whether mounts and unmounts in other namespaces leave it alone.
     """
 
-    id: bytes
-    parent: bytes
-    source: tuple[bytes, bytes]
+    id: str
+    parent: str
+    device: str
+    root: str
     path: str
+    type: str
+    source: str
     is_private: bool
+
+    @property
+    def view(self) -> tuple[str, str, str]:
+        """What is mounted where. Unlike the ID, it is the same for a copy or a second mounting."""
+        return self.device, self.root, self.path
 
     def contains(self, path: str) -> bool:
         """Return whether a path is at or below the mount point."""
         return f"{path}/".startswith(f"{self.path}/")
 
 
-def mounts(process: Path = PROCESSES / "self") -> list[MountEntry]:
-    """Return the mounts that a process sees."""
+def mounts(file: Path = OWN_MOUNTS) -> list[MountEntry]:
+    """Return the mounts in a `mountinfo`. The host's own are in the order of their creation."""
     found = []
-    for line in (process / "mountinfo").read_bytes().split(b"\n")[:-1]:
-        id, parent, device, root, path, _options, propagation, *_ = line.split(b" ")
-        found.append(MountEntry(id, parent, (device, root), _unescape(path), propagation == b"-"))
+    for line in file.read_bytes().split(b"\n")[:-1]:
+        fields = [_unescape(field) for field in line.split(b" ")]
+        id, parent, device, root, path, _options, *propagation, _, type, source, _ = fields
+        found.append(MountEntry(id, parent, device, root, path, type, source, not propagation))
     return found
 
 
-def _unescape(path: bytes) -> str:
-    return os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda match: bytes([int(match[1], 8)]), path))
+def _unescape(field: bytes) -> str:
+    return os.fsdecode(re.sub(rb"\\([0-7]{3})", lambda match: bytes([int(match[1], 8)]), field))
 
 
 def mount_at(path: str) -> MountEntry | None:
-    """Return the topmost mount at a mount point, or None."""
-    return next((mount for mount in reversed(mounts()) if mount.path == path), None)
+    """Return the topmost mount at a mount point, or None. An automount's trigger is none."""
+    real = (mount for mount in reversed(mounts()) if mount.type != "autofs")
+    return next((mount for mount in real if mount.path == path), None)
 
 
 def unit_of(path: str) -> str:
@@ -127,42 +140,45 @@ class Process:
         self.name()  # raises if it has exited
         os.kill(self.pid, number)
 
+    def mounts(self) -> list[MountEntry]:
+        """Return the mounts that it sees."""
+        return mounts(self._directory / "mountinfo")
+
     def uses(self, mount: MountEntry) -> bool:
         """Return whether it uses a mount, or a copy in its sandbox that an unmount reaches."""
-        links = [link for link in self._links() if _leads_into(link, mount)]
-        links += self._sockets_in(mount)
-        if not links:
-            return False
-        ids = {mount.id}
-        for copy in mounts(self._directory):
-            if (copy.source, copy.path) == (mount.source, mount.path) and not copy.is_private:
-                ids.add(copy.id)
-        return any(_is_on(link, ids) for link in links)
+        links = (link for link in self.links() if _leads_into(link, mount))
+        return any(_is_on(link, {mount.id, *self._copies_of(mount)}) for link in links)
 
-    def has_mounted(self, disk: str, ignored_devices: Collection[bytes]) -> bool:
-        """Return whether its namespace has a disk, given by its real path, mounted for writing."""
-        return any(
-            device not in ignored_devices and os.path.realpath(_unescape(source)) == disk
-            for device, source in writable_disks(str(self._directory)).items()
-        )
+    def _copies_of(self, mount: MountEntry) -> list[str]:
+        copies = (other for other in self.mounts() if other.view == mount.view)
+        return [copy.id for copy in copies if not copy.is_private]
 
-    def _links(self) -> Iterator[Path]:
-        """Yield the links to its directories, its program, and its open and mapped files."""
+    def links(self) -> Iterator[Path]:
+        """Yield links to its directories, its program, its open and mapped files, and its sockets.
+
+        Each is valid only until the next is requested.
+        """
         yield from (self._directory / name for name in ("cwd", "root", "exe"))
         for name in ("fd", "map_files"):
             yield from (self._directory / name).iterdir()
+        for number in self._bound_sockets():
+            with suppress(OSError), open_socket_file(self.pid, number) as descriptor:
+                yield PROCESSES / "self/fd" / str(descriptor)
 
-    def _sockets_in(self, mount: MountEntry) -> Iterator[Path]:
-        """Yield the files below a mount point to which its Unix sockets are bound."""
-        targets = set()
+    def _bound_sockets(self) -> list[int]:
+        """Return the descriptors of its Unix sockets that have a path.
+
+        That path is of no use: it may be relative, lead through a link, or have been renamed.
+        """
+        sockets = {}
         for link in (self._directory / "fd").iterdir():
             with suppress(OSError):
-                targets.add(os.readlink(link))
-        if not any(target.startswith("socket:") for target in targets):
-            return
-        for inode, path in re.findall(r"(?m)^(?:\S+ +){6}(\d+) (/.*)$", self._read("net/unix")):
-            if mount.contains(path) and f"socket:[{inode}]" in targets:
-                yield self._directory / "root" / path.lstrip("/")
+                if socket := re.fullmatch(r"socket:\[(\d+)\]", os.readlink(link)):
+                    sockets[socket[1]] = int(link.name)
+        if not sockets:
+            return []
+        bound = re.findall(r"(?m)^(?:\S+ +){6}(\d+) [^@]", self._read("net/unix"))
+        return [sockets[inode] for inode in bound if inode in sockets]
 
     def _read(self, name: str) -> str:
         return os.fsdecode((self._directory / name).read_bytes())
@@ -176,13 +192,13 @@ def _leads_into(link: Path, mount: MountEntry) -> bool:
         return False
 
 
-def _is_on(link: Path, mount_ids: Collection[bytes]) -> bool:
+def _is_on(link: Path, mount_ids: Collection[str]) -> bool:
     try:
         descriptor = os.open(link, os.O_PATH)
     except OSError:
         return False
     try:
-        details = (PROCESSES / f"self/fdinfo/{descriptor}").read_bytes()
+        details = (PROCESSES / f"self/fdinfo/{descriptor}").read_text(encoding="ascii")
     finally:
         os.close(descriptor)
-    return details.partition(b"mnt_id:")[2].split()[0] in mount_ids
+    return details.partition("mnt_id:")[2].split()[0] in mount_ids

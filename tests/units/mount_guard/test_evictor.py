@@ -1,66 +1,25 @@
-"""The evictor and the warning about an operator's own shell, with real mounts and processes.
-
-Each script is process 1 of its own namespaces, so nothing outside them can be signalled.
-"""
+"""The evictor at a busy mount, and the warning about an operator's own shell."""
 
 import io
 import math
 import os
 import subprocess
 import sys
-from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 from hamcrest import assert_that, contains_string, equal_to, has_item, is_not, none
 from twisted.internet.task import Clock
-from twisted.trial.unittest import SkipTest, SynchronousTestCase
+from twisted.trial.unittest import SynchronousTestCase
 
-import flip
 from flip.cli import own_shell
-from flip.hooks import hidden_mounts
 from flip.units import permissions
 from flip.units.mount_guard import evictor
 from flip.units.mount_guard.processes import MountEntry, Process
 from flip.units.permissions import STOP, Permissions
-from tests.required import require
+from tests.units.mount_guard.namespaces import IN_DISK, MOUNT, SLEEP, NamespaceCase
 from tests.waiting import wait_until
 
-ROOT = Path(flip.__file__).parent.parent
-# `user NAME COMMAND` runs a shell command, which prints a line when it is ready, and then sleeps.
-PRELUDE = """
-for settings in /etc/polkit-1 /etc/systemd/system; do  # this machine's must have no effect
-    [ ! -d "$settings" ] || mount -t tmpfs none "$settings"
-done
-top=$PWD
-disk="$top/my disk"
-mkdir "$disk" "$disk"2 other root
-mount --bind "$top" "$top"
-mount --make-rshared "$top"
-user() {
-    mkfifo "$top/$1.ready"
-    sh -c "$2" > "$top/$1.ready" &
-    echo $! > "$top/$1.pid"
-    read -r _ < "$top/$1.ready"
-}
-evict() { (cd /; "$PYTHON" -m flip.units.mount_guard.evictor "$disk") || echo "status $?"; }
-survivors() {
-    for file in "$top"/*.pid; do
-        ! grep -qs '^State:.[^Z]' "/proc/$(cat "$file")/status" ||
-            echo "alive $(basename "$file" .pid)"
-    done
-}
-mkdir bin; printf '#!/bin/sh\\necho /mnt/link\\n' > bin/systemctl; chmod +x bin/systemctl
-export disk PATH="$top/bin:$PATH"
-"""
-MOUNT = 'mount -t tmpfs none "$disk"; mkdir "$disk/data"'
-SLEEP = "echo; exec sleep 600"
-IN_DISK = f"""user shell 'cd "$disk"; {SLEEP}'"""
-BIND_SOCKET = (
-    "import os, socket, time; held = socket.socket(socket.AF_UNIX);"
-    " held.bind(os.environ['disk'] + '/s'); print(flush=True); time.sleep(600)"
-)
-PRINT_HIDDEN = "from flip.hooks.hidden_mounts import may_exist; print(may_exist())"
 WARN = (
     "from pathlib import Path; from flip.cli import main;"
     " from flip.units.mount_guard import guard_files;"
@@ -68,41 +27,6 @@ WARN = (
     " guard_files.guarded = lambda root: {escape(os.environ['guarded'][1:]) + '.mount'};"
     " main([*sys.argv[1:], '--socket=/nonexistent'])"
 )
-
-
-class NamespaceCase(SynchronousTestCase):
-    def run_script(self, script):
-        """Return what a script prints."""
-        require("unshare")
-        as_root = ["--map-root-user"] if os.geteuid() else []
-        unshare = [
-            "unshare",
-            *as_root,
-            "--mount",
-            "--pid",
-            "--fork",
-            "--kill-child",
-            "--mount-proc",
-        ]
-        if subprocess.run([*unshare, "true"], capture_output=True).returncode:
-            raise SkipTest("this user cannot create namespaces")
-        # The path of a Unix socket must be short.
-        start = "mount -t tmpfs none /mnt; cd /mnt"
-        programs = {"PYTHON": sys.executable, "BIND_SOCKET": BIND_SOCKET, "WARN": WARN}
-        result = subprocess.run(
-            [*unshare, "sh", "-ec", f"{start}\n{PRELUDE}\n{script}"],
-            env=os.environ | programs | {"PYTHONPATH": str(ROOT)},
-            stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            text=True,
-            timeout=120,
-        )
-        assert_that(result.returncode, equal_to(0), result.stdout)
-        return result.stdout
-
-    def survivors(self, output):
-        return {line.split()[1] for line in output.splitlines() if line.startswith("alive ")}
 
 
 class EvictionTests(NamespaceCase):
@@ -144,6 +68,16 @@ class EvictionTests(NamespaceCase):
         """)
         assert_that(self.survivors(output), equal_to({"elsewhere"}))
 
+    def test_socket_is_found_whatever_path_it_was_bound_to(self):
+        output = self.run_script(f"""
+            {MOUNT}; mkdir "$disk/a" "$disk/b" "$disk/c"; ln -s "$disk/a" linked
+            user linked 'disk=$PWD/linked exec "$PYTHON" -c "$BIND_SOCKET"'
+            user relative 'cd "$disk"; disk=b exec "$PYTHON" -c "$BIND_SOCKET"'
+            user deleted 'disk=$disk/c exec "$PYTHON" -c "$BIND_SOCKET"'; rm -r "$disk/c"
+            evict; survivors; test ! -e "$disk/data"
+        """)
+        assert_that(self.survivors(output), equal_to(set()))
+
     def test_user_has_time_to_clean_up(self):
         output = self.run_script(f"""
             {MOUNT}; mkfifo idle
@@ -175,63 +109,6 @@ class RestartTests(NamespaceCase):
         assert_that(self.survivors(output), equal_to({"supervisor"}))
 
 
-class CopyTests(NamespaceCase):
-    """The unit's device is /mnt/link, which leads to the source of the mount."""
-
-    def run_with_disk(self, script):
-        return self.run_script(f"""
-            touch "my device"; ln -s "my device" link; ln -s "my device" "an alias"
-            mount -c -t tmpfs "$top/an alias" "$disk"; mkdir "$disk/data"
-            hidden() {{ "$PYTHON" -c "{PRINT_HIDDEN}"; }}
-            {script}
-        """)
-
-    def test_namespaces_that_outlast_the_unmount_are_ended_and_no_others(self):
-        output = self.run_with_disk(f"""
-            slave='exec unshare -m --propagation slave sh -c'
-            user private 'exec unshare -m sh -c "{SLEEP}"'
-            user hardened "$slave 'cd \\"$disk\\"; mount --bind data data; cd /; {SLEEP}'"
-            user sandboxed "$slave 'mount -t tmpfs none root; {SLEEP}'"
-            hidden; umount "$disk"; hidden
-            user unrelated 'exec unshare -m sh -c "mount -t tmpfs /mnt/b \\"$disk\\"; {SLEEP}"'
-            evict; survivors
-        """)
-        assert_that(output.splitlines()[:2], equal_to(["False", "True"]), output)
-        assert_that(self.survivors(output), equal_to({"sandboxed", "unrelated"}))
-        assert_that(output.count("keeps /mnt/my disk mounted in its own namespace"), equal_to(2))
-
-    def test_copy_is_harmless_if_read_only_and_unavoidable_if_the_host_has_one(self):
-        read_only = 'mount --options-mode ignore -o remount,ro "$disk"'
-        for preparation in (read_only, 'mount --bind "$disk/data" root'):
-            output = self.run_with_disk(f"""
-                {preparation}; user private 'exec unshare -m sh -c "{SLEEP}"'
-                umount "$disk"; hidden; evict; survivors
-            """)
-            assert_that(output, equal_to("False\nalive private\n"))
-
-    def test_copy_of_a_vital_process_is_a_failure(self):
-        output = self.run_with_disk("""
-            user daemon 'exec unshare -m sh -c "echo; sleep 600; true" twistd flip'
-            umount "$disk"; evict; survivors
-        """)
-        assert_that(output, contains_string("own namespace, and is never ended\nstatus 1\n"))
-        assert_that(self.survivors(output), equal_to({"daemon"}))
-
-
-class DeviceTests(SynchronousTestCase):
-    def test_tag_names_a_link(self):
-        self.patch(evictor, "systemctl", lambda *_: (0, "LABEL=no-such-disk\n"))
-        assert_that(evictor._disk_of("/srv"), equal_to("/dev/disk/by-label/no-such-disk"))
-
-    def test_unknown_device_is_a_failure(self):
-        self.patch(evictor, "systemctl", lambda *_: (1, "no bus\n"))
-        self.assertRaises(evictor.Refusal, evictor._disk_of, "/srv")
-
-    def test_copies_are_suspected_if_proc_hides_the_processes_of_others(self):
-        self.patch(hidden_mounts, "PROCESSES", self.mktemp())
-        assert hidden_mounts.may_exist()
-
-
 class ExitTests(SynchronousTestCase):
     def test_process_is_exiting_until_its_last_thread_has_ended(self):
         script = (
@@ -256,7 +133,7 @@ class MappingTests(SynchronousTestCase):
     def test_mapped_files_are_inspected(self):
         """Only root may open them, which the tests on real hosts do."""
         with Process(os.getpid()) as process:
-            assert_that([link.parent.name for link in process._links()], has_item("map_files"))
+            assert_that([link.parent.name for link in process.links()], has_item("map_files"))
 
 
 class RoundTests(SynchronousTestCase):
@@ -267,7 +144,7 @@ class RoundTests(SynchronousTestCase):
         self.user = MagicMock(pid=99, **{"has_exited.return_value": False})
         self.user.__enter__.return_value = self.user
         self.unmounts = []
-        self.mount = MountEntry(b"7", b"1", (b"8:1", b"/"), "/srv", is_private=False)
+        self.mount = MountEntry("7", "1", "8:1", "/", "/srv", "ext4", "/dev/a", is_private=False)
         self.unmounted_at = math.inf
         self.managed = None
         self.patch(sys, "stdout", io.StringIO())
@@ -276,6 +153,8 @@ class RoundTests(SynchronousTestCase):
         self.patch(evictor, "time", timing)
         self.patch(evictor, "run_command", self.unmount)
         self.patch(evictor, "mounts", list)
+        self.patch(evictor, "records", MagicMock())
+        self.patch(evictor, "disk_of", lambda unit: None)
         self.patch(evictor, "mount_at", self.mount_at)
         self.patch(evictor, "_users", self.users)
         self.patch(permissions, "read", lambda root: Permissions({"db.service": STOP}))
@@ -369,7 +248,7 @@ class SparedTests(SynchronousTestCase):
 class OwnShellTests(NamespaceCase):
     def printed(self, shell, words, guarded='"$disk"'):
         command = f'(cd /; guarded={guarded} "$PYTHON" -c "$WARN" {words})'
-        return self.run_script(f"{MOUNT}; (cd {shell}; {command}; true)")
+        return self.run_script(f"{MOUNT}; (cd {shell}; {command}; true)", WARN=WARN)
 
     def test_command_warns_first_if_an_outer_shell_is_in_the_mount(self):
         first_line = self.printed('"$disk/data"', "drain").splitlines()[0]

@@ -2,11 +2,12 @@
 
 import io
 import sys
+from pathlib import Path
 
 from hamcrest import assert_that, contains_string, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.hooks import hidden_mounts, units
+from flip.hooks import guarded_mounts, units
 from tests.units.fake import FakeSystemd
 
 MOUNT, GATE, EVICTOR = "a.mount", "flip-mount@a.service", "flip-unmount@a.service"
@@ -18,7 +19,7 @@ class HookTests(SynchronousTestCase):
         self.systemd.install("b.service", GATE, EVICTOR)
         self.systemd.install(MOUNT, Before=EVICTOR, Result="success")
         self.patch(sys, "stderr", io.StringIO())
-        self.patch(hidden_mounts, "may_exist", lambda: False)
+        self.patch(guarded_mounts, "RECORDS", str(self.systemd.directory))
 
     def hook(self, event, *names):
         """Return the exit status and the jobs."""
@@ -50,7 +51,7 @@ class HookTests(SynchronousTestCase):
 
         self.patch(units, "systemctl", evicting)
         expected = [f"stop {MOUNT}", f"start {EVICTOR}", f"stop {MOUNT}", f"reset-failed {MOUNT}"]
-        assert_that(self.hook("down"), equal_to((0, expected)))
+        assert_that(self.hook("down"), equal_to((0, [*expected, f"start {EVICTOR}"])))
 
     def test_mount_that_stays_busy_fails_the_release(self):
         self.make_busy()
@@ -59,25 +60,25 @@ class HookTests(SynchronousTestCase):
         assert_that(self.hook("down")[0], equal_to(1))
         assert_that(sys.stderr.getvalue(), contains_string(f"journalctl -u '{EVICTOR}'"))
 
-    def test_nobody_is_ended_unless_the_unmount_of_a_guarded_mount_has_failed(self):
-        self.systemd.set(MOUNT, ActiveState="active")
-        assert_that(self.hook("down"), equal_to((0, [f"stop {MOUNT}"])))
+    def test_users_of_an_active_mount_are_ended_only_if_a_guarded_unmount_has_failed(self):
         for after_stop in ({"Result": "success"}, {"Fails": 1}, {"Before": ""}):
             self.make_busy(**after_stop)
             assert_that(self.hook("down"), equal_to((1, [f"stop {MOUNT}"])), str(after_stop))
 
-    def test_release_fails_until_no_namespace_has_a_copy_of_the_mount(self):
-        self.patch(hidden_mounts, "may_exist", lambda: True)
+    def test_disk_is_freed_before_the_units_below_it_stop(self):
         self.systemd.set(MOUNT, ActiveState="active")
         self.systemd.set("b.service", ActiveState="active")
-        expected = [f"stop {MOUNT}", "stop b.service", f"start {EVICTOR}"]
+        expected = [f"stop {MOUNT}", f"start {EVICTOR}", "stop b.service"]
         assert_that(self.hook("down", "b.service", MOUNT), equal_to((0, expected)))
-        self.systemd.on("overtake", EVICTOR, Fails=1)
-        assert_that(self.hook("down"), equal_to((1, [f"start {EVICTOR}"])))
-        assert_that(sys.stderr.getvalue(), contains_string(f"cannot stop {MOUNT}: a sandbox"))
-        self.systemd.set(MOUNT, Before="")
-        assert_that(self.hook("down"), equal_to((0, [])))
 
-    def test_release_waits_for_an_evictor_that_has_outlasted_an_earlier_attempt(self):
-        self.systemd.set(EVICTOR, ActiveState="activating", Job="7")
-        assert_that(self.hook("down"), equal_to((0, [f"start {EVICTOR}"])))
+    def test_release_of_a_stopped_mount_fails_until_its_disk_is_free(self):
+        Path(guarded_mounts.record_of(MOUNT)).touch()
+        self.systemd.set("b.service", ActiveState="active")
+        self.systemd.on("overtake", EVICTOR, Fails=1)
+        assert_that(self.hook("down", "b.service", MOUNT), equal_to((1, [f"start {EVICTOR}"])))
+        assert_that(sys.stderr.getvalue(), contains_string(f"{MOUNT}: its disk is still in use"))
+
+    def test_disk_is_left_alone_on_a_standby_and_without_a_guard(self):
+        assert_that(self.hook("down"), equal_to((0, [])))
+        self.systemd.set(MOUNT, ActiveState="active", Before="")
+        assert_that(self.hook("down"), equal_to((0, [f"stop {MOUNT}"])))
