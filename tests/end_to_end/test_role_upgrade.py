@@ -1,10 +1,11 @@
 """Role checks in a cluster with nodes of the last release."""
 
+import json
 import math
 import time
 from signal import SIGTERM
 
-from hamcrest import assert_that, empty, equal_to, has_item, less_than, not_
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not, less_than, not_
 
 from flip.cli.demo.scenario import IDS, SYSTEM
 from flip.guard.fence import SERVING
@@ -144,6 +145,32 @@ class PairTests(RoleTestCase):
         self.flip(A, "restart")
         self.assert_serves_without_a_wait()
         self.assert_acquired_by(A)
+
+
+class UnsafeSetupTests(RoleTestCase):
+    """The last release has founded a cluster whose role check lacks `standby`."""
+
+    def setUp(self):
+        self.configure(exclusive=False)
+        del self.nodes.system["check"]["standby"]
+        self.path = self.nodes.write()
+
+    def test_cluster_is_upgraded_with_an_alarm_at_which_no_deployment_stops(self):
+        self.answer(A, "primary")
+        for id in IDS:
+            self.start(id, old=True)
+        self.await_owners(A)
+        for id in IDS:
+            self.stop(id)
+            self.start(id, old=False)
+            self.await_settled()
+            self.await_owners(A)
+            if id != C:
+                assert_that(self.nodes.alarms(id), is_not(has_item("unsafe-setup")))
+        for id in IDS:
+            self.await_alarm(id, "unsafe-setup")
+            assert_that(json.loads(self.flip(id, "status", "--json"))["troubles"], empty())
+            assert_that(self.nodes.logged(id), is_not(contains_string("start-refused")))
 
 
 class RollingUpgradeTests(RoleTestCase):
