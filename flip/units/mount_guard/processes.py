@@ -161,15 +161,24 @@ class Process:
         yield from (self._directory / name for name in ("cwd", "root", "exe"))
         for name in ("fd", "map_files"):
             yield from (self._directory / name).iterdir()
-        for number in self._bound_sockets():
-            with suppress(OSError), open_socket_file(self.pid, number) as descriptor:
-                yield PROCESSES / "self/fd" / str(descriptor)
+        for number, path in self._bound_sockets():
+            with suppress(OSError):
+                descriptor = self._open_socket_file(number, path)
+                try:
+                    yield PROCESSES / "self/fd" / str(descriptor)
+                finally:
+                    os.close(descriptor)
 
-    def _bound_sockets(self) -> list[int]:
-        """Return the descriptors of its Unix sockets that have a path.
+    def _open_socket_file(self, number: int, path: str) -> int:
+        """Ask the kernel first, because the file may have been renamed or deleted."""
+        try:
+            return open_socket_file(self.pid, number)
+        except OSError:  # a container may forbid that
+            start = "root" if path.startswith("/") else "cwd"
+            return os.open(self._directory / start / path.lstrip("/"), os.O_PATH)
 
-        That path is of no use: it may be relative, lead through a link, or have been renamed.
-        """
+    def _bound_sockets(self) -> list[tuple[int, str]]:
+        """Return the descriptor and the path, as it was given, of its Unix sockets with a file."""
         sockets = {}
         for link in (self._directory / "fd").iterdir():
             with suppress(OSError):
@@ -177,8 +186,8 @@ class Process:
                     sockets[socket[1]] = int(link.name)
         if not sockets:
             return []
-        bound = re.findall(r"(?m)^(?:\S+ +){6}(\d+) [^@]", self._read("net/unix"))
-        return [sockets[inode] for inode in bound if inode in sockets]
+        bound = re.findall(r"(?m)^(?:\S+ +){6}(\d+) ([^@].*)$", self._read("net/unix"))
+        return [(sockets[inode], path) for inode, path in bound if inode in sockets]
 
     def _read(self, name: str) -> str:
         return os.fsdecode((self._directory / name).read_bytes())

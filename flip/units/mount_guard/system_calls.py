@@ -6,8 +6,7 @@ import ctypes
 import fcntl
 import os
 import struct
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from pathlib import Path
 
 PIDFD_OPEN, PIDFD_GETFD = 434, 438  # since Linux 5.6
@@ -26,9 +25,8 @@ def device_of_file(path: Path) -> int:
     return os.makedev(*STATX.unpack(result.raw))
 
 
-@contextmanager
-def open_socket_file(pid: int, number: int) -> Iterator[int]:
-    """Yield an O_PATH descriptor of the file to which a Unix socket of a process is bound.
+def open_socket_file(pid: int, number: int) -> int:
+    """Return an O_PATH descriptor of the file to which a Unix socket of a process is bound.
 
     :param number: the socket's descriptor in that process.
     """
@@ -37,9 +35,7 @@ def open_socket_file(pid: int, number: int) -> Iterator[int]:
         descriptors.callback(os.close, process)
         socket = _checked(_libc.syscall(PIDFD_GETFD, process, number, 0))
         descriptors.callback(os.close, socket)
-        file = fcntl.ioctl(socket, SIOCUNIXFILE)
-        descriptors.callback(os.close, file)
-        yield file
+        return fcntl.ioctl(socket, SIOCUNIXFILE)
 
 
 def _checked(result: int) -> int:

@@ -3,8 +3,11 @@
 import io
 import math
 import os
+import socket
 import subprocess
 import sys
+from pathlib import Path
+from tempfile import TemporaryDirectory
 from types import SimpleNamespace
 from unittest.mock import MagicMock
 
@@ -14,7 +17,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli import own_shell
 from flip.units import permissions
-from flip.units.mount_guard import evictor
+from flip.units.mount_guard import evictor, processes
 from flip.units.mount_guard.processes import MountEntry, Process
 from flip.units.permissions import STOP, Permissions
 from tests.units.mount_guard.namespaces import IN_DISK, MOUNT, SLEEP, NamespaceCase
@@ -127,6 +130,17 @@ class ExitTests(SynchronousTestCase):
             child.stdin.close()
             wait_until(process.has_exited, "the other thread has ended")
             assert not process.is_exiting()
+
+
+class SocketTests(SynchronousTestCase):
+    def test_link_is_followed_if_the_kernel_refuses_to_name_the_file(self):
+        self.patch(processes, "open_socket_file", MagicMock(side_effect=PermissionError))
+        directory = Path(self.enterContext(TemporaryDirectory(dir="/tmp"))).resolve()
+        (directory / "link").symlink_to(directory)
+        with socket.socket(socket.AF_UNIX) as held, Process(os.getpid()) as process:
+            held.bind(str(directory / "link/s"))
+            targets = [os.readlink(link) for link in process.links() if os.path.exists(link)]
+        assert_that(targets, has_item(str(directory / "s")))
 
 
 class MappingTests(SynchronousTestCase):
