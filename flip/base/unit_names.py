@@ -5,6 +5,7 @@ from __future__ import annotations
 LONGEST_NAME = 255  # bytes; systemd's limit
 # An argument of `flip.hooks.units`: it makes `alive` first stop the units that follow it.
 RESTART = "--restart"
+KILL = "--kill"  # as the first argument, it makes `down` kill the services that still run
 BETWEEN_RUNS = 3  # the exit status of a check whose unit has not failed, but is not active either
 ORDERING_TARGET = "flip-units.target"  # starts after the units and before flip; see `flip allow`
 _PLAIN = frozenset(b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789:_.")

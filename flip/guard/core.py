@@ -2,11 +2,13 @@
 
 The daemon sends *orders*, and the guard answers with *reports* (`flip.guard.messages`). A data
 point is *armed* while it has a deadline, which the daemon extends with each renewal of its lease.
-The rules (E10 to E12 in docs/internals/leases.md) are:
+The rules (E10 to E12 and E18 in docs/internals/leases.md) are:
 
 - At most one hook runs per data point.
 - When a deadline passes or the daemon exits, the guard *forces a release*: a running `alive` is
   killed, and `down` is retried until it succeeds. A later deadline does not call that off.
+- Units that have not stopped shortly before their lease ends are killed: a `down` that does so
+  replaces the running one. A later deadline postpones that, even during a forced release.
 - No hook starts before this guard holds the takeover lock, because an earlier guard may still be
   releasing.
 - The `alive` of a fenced data point also requires an armed watchdog device (`DeviceKeeper`).
@@ -42,7 +44,15 @@ from flip.guard.messages import (
     UseDevice,
     WatchExpiry,
 )
-from flip.guard.running import PASSED, SLACK, GuardedPoint, HookStarter, RunningCall, extended
+from flip.guard.running import (
+    KILLING,
+    PASSED,
+    SLACK,
+    GuardedPoint,
+    HookStarter,
+    RunningCall,
+    extended,
+)
 from flip.guard.takeover import LockWaiter
 from flip.process.programs.call import HookCall, failed, no_executable, not_started, pause
 
@@ -95,7 +105,7 @@ class GuardCore:
         self._deferred: dict[Point, float] = {}  # the time at which each of these is pending again
         # The number of consecutive timeouts, per data point and event (`alive` or `down`).
         self._timeouts: dict[tuple[Point, str], int] = {}
-        self._earliest_deadline: float | None = None  # a lower bound on all deadlines
+        self._earliest_deadline: float | None = None  # a lower bound on all deadlines and kills
         self._last_call_number = 0
         self._daemon_exited = False
         self._host_stopping = False
@@ -163,7 +173,15 @@ class GuardCore:
             if state.at is not None:
                 self._force_release(point, state, LOST)
             self._kill_alive(state, LOST)
+            self._advance_kill(state)
             self._forget_idle(point, state)
+
+    def _advance_kill(self, state: GuardedPoint) -> None:
+        """Count the time to stop from now, because the guard of a new daemon evicts this one."""
+        if state.kill_at is not None and state.stop_time is not None:
+            latest = self._clock() + min(state.stop_time, self._lock.longest)
+            state.kill_at = min(state.kill_at, latest)
+            self._watch_deadline(state.kill_at)
 
     def ended(self, number: int, failure: str | None, last_line: str = "") -> None:
         """Handle the exit of a hook.
@@ -236,7 +254,7 @@ class GuardCore:
         return min(times, default=None)
 
     def _arm(self, order: Arm | ArmFenced) -> None:
-        """Set deadlines. After a forced release, they are ignored until the daemon disarms."""
+        """Set deadlines. From a forced release until the daemon disarms, they only move a kill."""
         if isinstance(order, ArmFenced):
             # The ends come first: the keeper ignores the deadline of a lease without one.
             self._keeper.extend(dict(order.ends))
@@ -244,8 +262,13 @@ class GuardCore:
         self._keeper.serve_until(order.deadlines)
         for call in order.downs:
             self._state((call.system, call.datum)).down = call
+        stop_times = dict(order.stop_times)
         for point, deadline in order.deadlines:
             state = self._state(point)
+            if state.release_duration is None:
+                state.plan_kill(deadline, stop_times.get(point))
+            if state.kill_at is not None:
+                self._watch_deadline(state.kill_at)
             if not state.was_forced:
                 state.at = deadline
                 self._watch_deadline(deadline)
@@ -299,12 +322,32 @@ class GuardCore:
         """Force the release of each expired data point, and find the next deadline."""
         self._earliest_deadline = None
         for point, state in self._points.items():
+            self._check_kill(point, state, now)
             if state.at is None:
                 continue
             if state.at > now:
                 self._watch_deadline(state.at)
             elif not state.runs("down"):  # if that `down` fails, the deadline is watched again
                 self._force_release(point, state, PASSED)
+
+    def _check_kill(self, point: Point, state: GuardedPoint, now: float) -> None:
+        """Once a data point's time to stop is over, have a `down` kill its units without delay."""
+        if state.kill_at is None:
+            return
+        if state.kill_at > now:
+            self._watch_deadline(state.kill_at)
+            return
+        state.kill_at = None
+        state.is_overdue = True
+        self._note(KILLING.format(*point))
+        self._deferred.pop(point, None)
+        self._pending[point] = None
+        running = state.running
+        if running is not None and running.call.with_kill != running.call:
+            running.replaced = True  # systemd continues its job
+            signal = running.kill(self._clock(), "the lease is about to end")
+            if signal is not None:
+                self._hooks.signal(running.number, signal)
 
     def _force_release(self, point: Point, state: GuardedPoint, reason: str) -> None:
         state.begin_forced_release(reason)
@@ -349,6 +392,8 @@ class GuardCore:
             state = self._points.get(point)
             if state is None or state.running is not None:
                 continue
+            if state.is_overdue:
+                self._lock.cut_short(point, now)
             blocked_until = self._lock.blocked_until(point, now)
             if blocked_until is not None:
                 self._deferred[point] = blocked_until
@@ -385,6 +430,8 @@ class GuardCore:
         self._last_call_number += 1
         timeout = extended(call.timeout, self._timeouts.get((point, call.event), 0))
         call = call._replace(timeout=timeout)
+        if state.is_overdue:
+            call = call.with_kill
         running = RunningCall(self._last_call_number, call, self._clock(), orders)
         state.running = running
         self._running[running.number] = running
@@ -447,6 +494,9 @@ class GuardCore:
         state = self._points[point]
         del self._running[running.number]
         state.running = None
+        if running.replaced:
+            self._repeat(point, state, running)
+            return
         self._count_timeouts(point, running, failure)
         stays_guarded = call.is_partial_stop and state.refusal(now) is None
         if call.event == "down" and failure is None and not stays_guarded:
@@ -466,6 +516,13 @@ class GuardCore:
             self._pending[point] = None
         self._forget_idle(point, state)
 
+    def _repeat(self, point: Point, state: GuardedPoint, running: RunningCall) -> None:
+        """Queue the orders of a replaced `down` again, in place of reporting its failure."""
+        state.orders[:0] = running.orders
+        if state.at is not None:
+            self._watch_deadline(state.at)
+        self._pending[point] = None
+
     def _count_timeouts(self, point: Point, running: RunningCall, failure: str | None) -> None:
         """Count a timeout, which extends the next call's. Only a success resets the count."""
         key = point, running.call.event
@@ -477,6 +534,7 @@ class GuardCore:
     def _released(self, point: Point, state: GuardedPoint, duration: float) -> None:
         """Disarm a data point after a successful `down`, which completes any forced release."""
         state.at = None
+        state.cancel_kill()
         if state.release_cause is not None:
             state.release_cause = None
             self._report(ForcedRelease(point, ReleaseStage.ENDED, "", duration))
@@ -497,7 +555,8 @@ class GuardCore:
         if self._running or self._pending or self._keeper.needs_lock:
             return True
         if self._daemon_exited:
-            return False  # so that a new daemon's guard can take over between two retries
+            # A new daemon's guard can take over between two retries, but it knows of no kill.
+            return any(state.kill_at is not None for state in self._points.values())
         return bool(self._deferred) or self.armed  # a release must not have to wait for it
 
     def _abandon(self) -> None:

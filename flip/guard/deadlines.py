@@ -64,6 +64,13 @@ class ArmedDeadlines:
         """Return the `down` of each data point whose deadline has passed."""
         return {point: armed.down for point, armed in self.armed.items() if armed.at <= now}
 
+    def with_kills(self, downs: Mapping[Point, HookCall], now: float) -> dict[Point, HookCall]:
+        """Return `downs`, in which those whose time to stop is over kill their units."""
+        overdue = {point for point, armed in self.armed.items() if armed.kill_at <= now}
+        return {
+            point: down.with_kill if point in overdue else down for point, down in downs.items()
+        }
+
     def guard_released(self, point: Point) -> None:
         """Record a forced release by the active guard; `drop_deadline` must follow."""
         self._released_by_guard.add(point)

@@ -13,14 +13,15 @@ import math
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.base.points import Point
 from flip.base.timers import Timers
-from flip.guard.fencing import Fencing
+from flip.guard.fencing import Fencing, log_note
 from flip.guard.interface import ForcedRelease, ReleaseStage
-from flip.guard.running import SLACK, extended, grace
+from flip.guard.running import KILLING, SLACK, extended, grace
 from flip.guard.takeover import POLL, LockWaiter, TakeoverLock
 from flip.process.programs.call import HookCall, HookResult, pause
 from flip.process.programs.runner import Runner
@@ -61,7 +62,8 @@ class FallbackGuard:
         self._lock = LockWaiter(lock)
         self.switch(longest)
         self._waiting: dict[Point, HookCall] = {}
-        self._running: set[Point] = set()
+        self._running: dict[Point, Deferred[HookResult]] = {}
+        self._killing: set[Point] = set()  # the data points whose latest `down` kills its units
         self._failures: dict[Point, _Failures] = {}
         self._timers = Timers(clock)
 
@@ -73,14 +75,28 @@ class FallbackGuard:
         """Release data points, except those whose `down` is running or in backoff.
 
         A failed `down` is not retried here: the caller repeats this call until the release ends.
+        The first one that kills units waits for nothing, and replaces a running one.
         """
         now = self._clock.seconds()
         for point, down in downs.items():
+            if not down.kills:
+                self._killing.discard(point)
+            elif point not in self._killing:
+                self._make_way_for_kill(point)
             retry_at = self._failures.get(point, _Failures()).retry_at
             if point not in self._running and retry_at <= now:
                 self._waiting[point] = down
         if self._waiting and not self._timers.pending(self._start_waiting):
             self._start_waiting()
+
+    def _make_way_for_kill(self, point: Point) -> None:
+        """End a data point's running `down` without a report, and its backoff."""
+        log_note(KILLING.format(*point))
+        self._killing.add(point)
+        self._failures.pop(point, None)
+        replaced = self._running.pop(point, None)
+        if replaced is not None:
+            replaced.cancel()  # systemd continues its job
 
     def drop_queued(self) -> None:
         """Leave the work to a guard again: drop queued releases and backoffs, and end `stand_in`.
@@ -89,6 +105,7 @@ class FallbackGuard:
         """
         self._waiting.clear()
         self._failures.clear()
+        self._killing.clear()
         self._standing_in = False
         self._unlock_if_idle()
 
@@ -113,6 +130,8 @@ class FallbackGuard:
     def _start_waiting(self) -> None:
         now = self._clock.seconds()
         if self._waiting and self._lock.take(now, note=lambda text: None):
+            for point in self._killing:
+                self._lock.cut_short(point, now)
             unblocked = [
                 point for point in self._waiting if self._lock.blocked_until(point, now) is None
             ]
@@ -138,7 +157,6 @@ class FallbackGuard:
         now = self._clock.seconds()
         failures = self._failures.get(point, _Failures()).attempts
         timeout = extended(down.timeout, failures)  # doubled after each failure
-        self._running.add(point)
         if self._fencing is not None and self._fencing.armed:
             self._timers.ensure(0, self._tend)
         self._lock.extend(point, now + timeout + SLACK)  # the next holder waits for this hook
@@ -146,6 +164,7 @@ class FallbackGuard:
         # a grace period.
         call = down._replace(timeout=timeout - grace(timeout))
         done = self._runner.run(call)
+        self._running[point] = done
         self._report(ForcedRelease(point, ReleaseStage.BEGAN, UNRESPONSIVE))
         done.addCallbacks(self._ended, self._failed, callbackArgs=(point,), errbackArgs=(point,))
 
@@ -154,12 +173,14 @@ class FallbackGuard:
         self._finish(point, ForcedRelease(point, ReleaseStage.ENDED, "", result.duration))
 
     def _failed(self, failure: Failure, point: Point) -> None:
+        if point not in self._running:
+            return  # see `_make_way_for_kill`
         failures = self._failures.get(point, _Failures()).attempts + 1
         self._failures[point] = _Failures(failures, self._clock.seconds() + pause(failures))
         self._finish(point, ForcedRelease(point, ReleaseStage.FAILED, failure.getErrorMessage()))
 
     def _finish(self, point: Point, step: ForcedRelease) -> None:
-        self._running.discard(point)
+        del self._running[point]
         self._lock.ended(point)
         self._report(step)  # before unlocking, because a guard may have the same order queued
         self._tend()  # disarms the device after the last release, and unlocks

@@ -75,7 +75,12 @@ class GuardHandle:
         }
         self._sent_downs.update(new_downs)
         times = tuple((point, deadline.at) for point, deadline in deadlines.items())
-        order = Arm(times, tuple(new_downs.values()))
+        stop_times = tuple(
+            (point, deadline.stop_time)
+            for point, deadline in deadlines.items()
+            if deadline.stop_time is not None
+        )
+        order = Arm(times, tuple(new_downs.values()), stop_times)
         self.send(messages.ArmFenced(order, tuple(ends.items())) if ends else order)
 
     def disarm(self, points: Iterable[Point]) -> None:

@@ -8,6 +8,7 @@ is a *forced release*. `flip.guard.remote.RemoteGuard` implements the interface.
 from __future__ import annotations
 
 import enum
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import TYPE_CHECKING, NamedTuple, Protocol
 
@@ -33,11 +34,19 @@ class Deadline(NamedTuple):
     :ivar down: the `down` hook. A renewal with an unchanged hook is very cheap.
     :ivar end: in a fenced system, the end of the lease, before which the watchdog device resets
         the host unless `down` has succeeded.
+    :ivar stop_time: the seconds after `at` at which units that have not stopped are killed (E18);
+        None for never.
     """
 
     at: float
     down: HookCall
     end: float | None = None
+    stop_time: float | None = None
+
+    @property
+    def kill_at(self) -> float:
+        """The time at which the units are killed; infinite for never."""
+        return math.inf if self.stop_time is None else self.at + self.stop_time
 
 
 class CommonDeadline(Mapping[Point, Deadline]):
@@ -47,18 +56,24 @@ class CommonDeadline(Mapping[Point, Deadline]):
     """
 
     def __init__(
-        self, system: str, downs: Mapping[str, HookCall], at: float, end: float | None = None
+        self,
+        system: str,
+        downs: Mapping[str, HookCall],
+        at: float,
+        end: float | None = None,
+        stop_time: float | None = None,
     ) -> None:
         self.system = system
         self.downs = downs
         self.at = at
         self.end = end
+        self.stop_time = stop_time
 
     def __getitem__(self, point: Point) -> Deadline:
         system, datum = point
         if system != self.system:
             raise KeyError(point)
-        return Deadline(self.at, self.downs[datum], self.end)
+        return Deadline(self.at, self.downs[datum], self.end, self.stop_time)
 
     def __iter__(self) -> Iterator[Point]:
         return ((self.system, datum) for datum in self.downs)

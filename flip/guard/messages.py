@@ -28,10 +28,12 @@ class Arm(NamedTuple):
     """An order to set deadlines; see `Guard.arm`.
 
     :ivar downs: the `down` hooks that the guard does not know yet.
+    :ivar stop_times: the `Deadline.stop_time` of those data points that have one.
     """
 
     deadlines: tuple[tuple[Point, float], ...]
     downs: tuple[HookCall, ...]
+    stop_times: tuple[tuple[Point, float], ...] = ()
 
 
 class ArmFenced(NamedTuple):
@@ -168,7 +170,7 @@ _FLAT_ORDERS: dict[str, type[Order]] = {
 def encode(message: Order | Report) -> bytes:
     """Encode a message as one line, without the trailing newline."""
     kind = WIRE_NAMES.get(type(message), type(message).__name__)
-    return json.dumps([kind, *map(_plain, message)]).encode()
+    return json.dumps([kind, *_plain(message)]).encode()
 
 
 def decode_order(line: bytes) -> Order:
@@ -177,10 +179,10 @@ def decode_order(line: bytes) -> Order:
     match kind, fields:
         case ("Begin" | "Ping", [_]) | ("WatchExpiry", [_, _]) | ("HostStopping", []):
             return _FLAT_ORDERS[kind](*fields)
-        case "Arm", [deadlines, downs]:
-            return Arm(_times(deadlines), tuple(map(_call, downs)))
-        case "ArmFenced", [[deadlines, downs], ends]:
-            return ArmFenced(Arm(_times(deadlines), tuple(map(_call, downs))), _times(ends))
+        case "Arm", [_, _] | [_, _, _]:
+            return _arm(*fields)
+        case "ArmFenced", [arm, ends]:
+            return ArmFenced(_arm(*arm), _times(ends))
         case "UseDevice", [path, timeout, ends]:
             return UseDevice(path, timeout, _times(ends))
         case "Disarm", [points]:
@@ -214,16 +216,22 @@ def decode_report(line: bytes) -> Report:
 
 
 def _plain(value: Any) -> Any:
-    """Convert a field of a message to values that JSON can encode."""
+    """Convert a message, or one of its fields, to values that JSON can encode."""
     if isinstance(value, ReleaseStage):
         return value.value
     if isinstance(value, Hook):  # in the forms that earlier versions send and expect
         if value.arguments is None:
             return value.name, value.argv
         return value.name, value.argv, value.arguments
+    if isinstance(value, Arm) and not value.stop_times:  # as 0.4.0 sends and expects it
+        return _plain((value.deadlines, value.downs))
     if isinstance(value, tuple):
         return [_plain(part) for part in value]
     return value
+
+
+def _arm(deadlines: Any, downs: Any, stop_times: Any = ()) -> Arm:
+    return Arm(_times(deadlines), tuple(map(_call, downs)), _times(stop_times))
 
 
 def _call(plain: Any) -> HookCall:

@@ -17,6 +17,7 @@ nothing waits are sent without a ping, through `GuardHandle.link`.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Mapping
 from typing import assert_never
 
@@ -108,7 +109,7 @@ class _Monitor:
     (0.2 s). It may only be starved of CPU, so the daemon takes over step by step:
 
         absent for   the daemon
-        any time     runs `down` for each deadline that has passed
+        any time     runs `down` for each deadline that has passed, and kills overdue units
         `PATIENCE`   feeds the device; runs ordered `down` hooks if the guard is missing or starting
         `ABSENCE`    runs ordered `down` hooks in any case, and fails ordered `alive` hooks
 
@@ -156,6 +157,17 @@ class _Monitor:
         if self._fencing is not None:
             self._timers.ensure(self._fencing.timeout / KEEPALIVES, self._ping_feeder)
 
+    def watch_kill(self, time: float) -> None:
+        """Ping the guard when it must kill units, because no order shows then that it is silent."""
+        if time < math.inf:
+            self._timers.by(time, self._ping_for_kill)
+
+    def _ping_for_kill(self) -> None:
+        now = self._clock.seconds()
+        times = (deadline.kill_at for deadline in self._deadlines.armed.values())
+        self.watch_kill(min((time for time in times if time > now), default=math.inf))
+        self._ping()
+
     def responded(self, active: GuardHandle) -> None:
         """End the absence, and call off the fallback."""
         self.absence.end()
@@ -167,9 +179,12 @@ class _Monitor:
     def _ping_feeder(self) -> None:
         if self._fencing is not None and self._fencing.keeper.ends:
             self.watch_feeding()
-            if self._processes.active is not None:
-                self._processes.active.ping()
-            self.watch()
+            self._ping()
+
+    def _ping(self) -> None:
+        if self._processes.active is not None:
+            self._processes.active.ping()
+        self.watch()
 
     def _check_after_io(self) -> None:
         # After a stall, timers run before I/O. Yield once, because a response may be waiting.
@@ -200,7 +215,7 @@ class _Monitor:
         if self.absence.seconds >= longest_wait_for_downs:
             downs |= self._ordered.downs()  # they clean up after an earlier run, or unblock peers
         if downs:
-            self._release_here(active, downs)
+            self._release_here(active, self._deadlines.with_kills(downs, now))
         elif active is not None:
             self._start_standby_if_due(active, now)
 
@@ -320,6 +335,8 @@ class RemoteGuard:
             self._monitor.watch_feeding()
         for handle in self._processes.handles():
             handle.arm(deadlines, fenced_ends)
+        kill_times = (self._deadlines.armed[point].kill_at for point in deadlines)
+        self._monitor.watch_kill(min(kill_times, default=math.inf))
         self._monitor.watch()
 
     def disarm(self, points: Iterable[Point]) -> None:

@@ -18,6 +18,7 @@ LEAST = 0.01  # seconds that a group member's hook gets after the group's time i
 LONGEST = 10.0  # the most seconds to which a hook's timeout is extended
 _MOST_DOUBLINGS = 16  # of a timeout; this only keeps the power from overflowing
 PASSED = "the lease deadline passed"
+KILLING = "{}: {} has not stopped, and its lease is about to end; killing its units"
 SLACK = 0.1  # seconds after the timeout by which a live guard has sent SIGKILL
 
 
@@ -71,6 +72,7 @@ class RunningCall:
     :ivar limit: the time by which that program will have been killed.
     :ivar late: whether any program of the call timed out.
     :ivar disarmed: whether its data point was disarmed meanwhile, so that any deadline is newer.
+    :ivar replaced: whether it is a `down` that was ended in favour of one that kills the units.
     """
 
     __slots__ = (
@@ -83,6 +85,7 @@ class RunningCall:
         "limit",
         "number",
         "orders",
+        "replaced",
         "step",
     )  # fmt: skip
 
@@ -94,6 +97,7 @@ class RunningCall:
         self.group_call = GroupCall(call, LEAST)
         self.late = False
         self.disarmed = False
+        self.replaced = False
 
     def proceed(self, now: float) -> HookCall | None:
         """Advance to the next program and return it, or None if the call is complete."""
@@ -138,9 +142,23 @@ class GuardedPoint:
     :ivar failures: the number of consecutive failures of the forced release.
     :ivar running: the hook call in progress, if any.
     :ivar orders: the queued orders. A `down` joins a running `down` instead of queueing.
+    :ivar stop_time: the seconds that its units have to stop; None if they are never killed.
+    :ivar kill_at: when they are killed, unless that time has come already.
+    :ivar is_overdue: whether it has, so that each `down` kills them.
     """
 
-    __slots__ = ("at", "down", "failures", "orders", "release_cause", "release_duration", "running")
+    __slots__ = (
+        "at",
+        "down",
+        "failures",
+        "is_overdue",
+        "kill_at",
+        "orders",
+        "release_cause",
+        "release_duration",
+        "running",
+        "stop_time",
+    )  # fmt: skip
 
     def __init__(self) -> None:
         self.at: float | None = None
@@ -150,6 +168,19 @@ class GuardedPoint:
         self.failures = 0
         self.running: RunningCall | None = None
         self.orders: list[Run] = []
+        self.stop_time: float | None = None
+        self.kill_at: float | None = None
+        self.is_overdue = False
+
+    def plan_kill(self, start: float, stop_time: float | None) -> None:
+        """Have the units killed `stop_time` seconds after `start`, or never."""
+        self.stop_time = stop_time
+        self.kill_at = None if stop_time is None else start + stop_time
+        self.is_overdue = False
+
+    def cancel_kill(self) -> None:
+        """Let the units take any time to stop."""
+        self.plan_kill(0.0, None)
 
     @property
     def guarded(self) -> bool:
@@ -167,6 +198,7 @@ class GuardedPoint:
         self.release_cause = None
         self.release_duration = None
         self.failures = 0
+        self.cancel_kill()
         if self.running is not None:
             self.running.disarmed = True
 

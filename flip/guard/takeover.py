@@ -140,6 +140,12 @@ class LockWaiter:
         self.ended(point)
         return None
 
+    def cut_short(self, point: Point, now: float) -> None:
+        """End the time of a data point's orphaned hook, so that `blocked_until` kills it."""
+        orphan = self._orphans.get(point)
+        if orphan is not None:
+            self._orphans[point] = orphan._replace(until=min(orphan.until, now))
+
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
         """Record a starting or running hook that may outlive this guard."""
         self._lock.extend(point, until, pid)

@@ -21,14 +21,15 @@ import os
 import sys
 import time
 
-from flip.base.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, instance
+from flip.base.unit_names import BETWEEN_RUNS, KILL, ORDERING_TARGET, RESTART, instance
 from flip.hooks.failure import FAILED, HookError
 from flip.hooks.guarded_mounts import evictor_of, gate_of, record_of
 
 # Lists of properties, for `systemctl show`.
 STATE = "LoadState,ActiveState,Result,Job,TasksCurrent,ControlGroup"
 RESTART_RULES = "Restart,RestartForceExitStatus"
-PROPERTIES = f"{STATE},{RESTART_RULES},Triggers,Upholds,ConsistsOf,BoundBy,Before"
+PROCESSES = "Type,MainPID,SubState"
+PROPERTIES = f"{STATE},{RESTART_RULES},{PROCESSES},Triggers,Upholds,ConsistsOf,BoundBy,Before"
 ACTIVE_STATES = ("active", "reloading", "refreshing")  # values of ActiveState
 # Seconds between two queries while a unit stops.
 FIRST_POLL = 0.01
@@ -44,6 +45,8 @@ UNKNOWN_COUNT = str(2**64 - 1)  # TasksCurrent, if systemd does not count tasks
 # An automount is left out, because its stop unmounts a file system that may still be in use.
 TRIGGER_TYPES = (".socket", ".timer", ".path", ".target")
 ALONE = "--job-mode=ignore-dependencies"  # the job neither waits for other units nor stops them
+NO_BLOCK = "--no-block"
+KILL_INTERVAL = 1.0  # seconds that a killed service has for its ExecStopPost= commands
 
 TYPE_CHECKING = False  # importing `typing` would slow down every check
 if TYPE_CHECKING:
@@ -60,7 +63,6 @@ class Unit:
 
     def __init__(self, name: str, shown: str) -> None:
         self.name = name
-        self._shown = shown
         self.properties: dict[str, str] = {}
         for line in shown.splitlines():
             key, _, value = line.partition("=")
@@ -82,10 +84,6 @@ class Unit:
     def names(self, key: str) -> list[str]:
         """Return the units that a property lists; systemctl quotes names with a backslash."""
         return self[key].replace('"', "").replace("\\\\", "\\").split()
-
-    def count_commands(self, key: str) -> int:
-        """Return the number of commands in a property such as ExecStop, one on each line."""
-        return sum(line.startswith(f"{key}={{") for line in self._shown.splitlines())
 
     @property
     def parts(self) -> list[str]:
@@ -154,6 +152,17 @@ class Unit:
         return idle and not self.populated
 
     @property
+    def killable(self) -> bool:
+        """True for a service whose processes still run, unless only its stop command can end it.
+
+        A oneshot service without a main process stands for something outside its control group,
+        such as a container. Killing its stop command would leave that active for good.
+        """
+        is_wrapper = self["Type"] == "oneshot" and self["MainPID"] == "0"
+        needs_stop_command = is_wrapper and self["SubState"] in ("exited", "stop", "stop-post")
+        return self.name.endswith(".service") and not self.stopped and not needs_stop_command
+
+    @property
     def populated(self) -> bool:
         """True if processes remain in the unit's control group."""
         tasks = self["TasksCurrent"]
@@ -173,13 +182,13 @@ class Unit:
 
 def main(event: str, datum: str, arguments: list[str]) -> int:
     """Handle `alive`, `down` or `check`, and return the exit status."""
-    units = [unit for unit in arguments if unit != RESTART]
+    units = [unit for unit in arguments if unit not in (KILL, RESTART)]
     if event == "down" and _spared().issuperset(units):
         return 0
     if RESTART in arguments and _spared().issuperset(units):
         arguments = units  # `vip_first` misses their VIPs, but the cutover has kept those up
     try:
-        run(handle(event, datum, arguments))
+        run(handle(event, datum, arguments), kills=KILL in arguments)
     except HookError as failure:
         print(failure, file=sys.stderr)
         return failure.status
@@ -195,19 +204,23 @@ def _spared() -> set[str]:
         return set()
 
 
-def run(steps: Steps[T]) -> T:
+def run(steps: Steps[T], *, kills: bool = False) -> T:
     """Run the commands of `steps` on this host, and return its result.
 
-    A "stop" without `ALONE` is not run literally. `systemctl stop` does not wait for the unit's
+    A "stop" without options is not run literally. `systemctl stop` does not wait for the unit's
     parts, and during a shutdown its job waits for flip's exit, so `_await_stop` takes its place.
+
+    :param kills: whether such a stop keeps killing the unit while it waits.
     """
     try:
         command = next(steps)
         while True:
-            is_ordinary_stop = command[0] == "stop" and ALONE not in command
+            is_ordinary_stop = command[:2] == ("stop", "--")
             if is_ordinary_stop:
                 unit_name = command[-1]
-                command = steps.send(_await_stop(unit_name))
+                command = steps.send(_await_stop(unit_name, kills=kills))
+            elif command[0] == "kill":
+                command = steps.send(_kill_and_report(command))
             else:
                 command = steps.send(systemctl(*command))
     except StopIteration as end:
@@ -215,13 +228,27 @@ def run(steps: Steps[T]) -> T:
         return result
 
 
+def _kill_and_report(command: tuple[str, ...]) -> tuple[int, str]:
+    """Run `systemctl kill`, and print its outcome for the log."""
+    status, output = systemctl(*command)
+    names = ", ".join(command[command.index("--") + 1 :])
+    if status:
+        print(f"cannot kill {names}: {first_line(output)}", file=sys.stderr, flush=True)
+    else:
+        print(f"killed {names}", file=sys.stderr, flush=True)
+    return status, output
+
+
 def handle(event: str, datum: str, arguments: list[str]) -> Steps[None]:
     """Handle `alive`, `down` or `check`; raise `HookError` on failure.
 
     :param datum: the data point, which becomes the instance name of each template.
-    :param arguments: the units in start order. Those after `RESTART` are stopped first.
+    :param arguments: the units in start order. Those after `RESTART` are stopped first. With
+        `KILL`, all are killed first.
     """
-    names = [instance(unit, datum) for unit in arguments if unit != RESTART]
+    names = [instance(unit, datum) for unit in arguments if unit not in (KILL, RESTART)]
+    if KILL in arguments:
+        yield from kill(names)
     if event == "down":
         yield from stop(names)
     elif RESTART in arguments:
@@ -277,6 +304,21 @@ def _start_unit(unit: Unit) -> Steps[None]:
     status, output = yield "start", "--", unit.name
     if status:
         raise HookError(f"cannot start {unit.name}: {first_line(output)}")
+
+
+def kill(names: list[str]) -> Steps[None]:
+    """Kill the services among the units, their parts and what they trigger, all at once.
+
+    There is no time left to keep the order. A refusal is no error, because the ordinary stop that
+    follows may still succeed.
+    """
+    units = yield from states(names)
+    related = [name for unit in units for name in (*unit.parts, *unit.names("Triggers"))]
+    units += yield from states([name for name in related if name not in names])
+    services = [unit.name for unit in reversed(units) if unit.killable]
+    if services:
+        yield "stop", NO_BLOCK, "--", *services  # first, or systemd might restart them
+        yield "kill", "--signal=SIGKILL", "--", *services
 
 
 def stop(names: list[str]) -> Steps[None]:
@@ -369,16 +411,19 @@ def _first_unstopped(name: str) -> Steps[Unit | None]:
     return next((candidate for candidate in (unit, *parts) if not candidate.stopped), None)
 
 
-def _await_stop(name: str) -> tuple[int, str]:
+def _await_stop(name: str, *, kills: bool) -> tuple[int, str]:
     """Do what `systemctl stop` does, but also wait for the parts, and work during a shutdown.
 
     If systemctl has refused the request, wait only while a stop is running, because a job that is
     merely queued may be waiting for flip's exit.
+
+    :param kills: whether to kill the unit after each `KILL_INTERVAL`.
     """
     (requested,) = show([name])
     names = [name, *requested.parts, ORDERING_TARGET]
     delay = FIRST_POLL
-    result = systemctl("stop", "--no-block", "--", name)
+    next_kill = time.monotonic() + KILL_INTERVAL
+    result = systemctl("stop", NO_BLOCK, "--", name)
     while True:
         *units, target = show(names)
         if not any(unit.busy for unit in units):
@@ -389,6 +434,9 @@ def _await_stop(name: str) -> tuple[int, str]:
                 result = newer_result
         if _has_failed(result) and not _stop_is_running(units):
             return result
+        if kills and time.monotonic() >= next_kill:
+            run(kill([name]))
+            next_kill = time.monotonic() + KILL_INTERVAL
         time.sleep(delay)
         delay = min(_POLL_GROWTH * delay, LONGEST_POLL)
 
@@ -405,7 +453,7 @@ def _overtake_shutdown(units: list[Unit]) -> tuple[int, str] | None:
     for unit in units:
         queued = unit.busy and not unit.stopping
         if queued and not any(later.stopping for later in show(unit.followers)):
-            results.append(systemctl("stop", "--no-block", ALONE, "--", unit.name))
+            results.append(systemctl("stop", NO_BLOCK, ALONE, "--", unit.name))
     for result in results:
         if not _has_failed(result):
             return result

@@ -16,6 +16,7 @@ from flip.cluster.leases.claim_numbers import ClaimNumberSource
 from flip.cluster.leases.hold_down import VoterHoldDown
 from flip.cluster.leases.lease_client import LeaseClient
 from flip.cluster.leases.lease_server import LeaseServer
+from flip.cluster.leases.older_voters import may_kill
 from flip.cluster.leases.transport import LeaseTransport
 from flip.cluster.leases.voter import Voter
 from flip.cluster.leases.voter_poll import VoterPoll
@@ -125,7 +126,15 @@ class Assembly:
             config.id, membership.protocol, config.max_packet - self.seal.overhead
         )
         leases = LeaseClient(
-            config, reactor, rng, transport, numbers, guards, wall=env.wall, note=log.warn
+            config,
+            reactor,
+            rng,
+            transport,
+            numbers,
+            guards,
+            wall=env.wall,
+            note=log.warn,
+            may_kill=partial(may_kill, membership.roster),
         )
         self.voter_poll = VoterPoll(reactor, transport, membership.roster, boot)
         reconciler = Reconciler(

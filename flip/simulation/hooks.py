@@ -18,7 +18,7 @@ from collections.abc import Callable, Container
 from twisted.internet.defer import Deferred, fail, succeed
 
 from flip.base.abbreviation import few
-from flip.base.unit_names import RESTART, instance
+from flip.base.unit_names import KILL, RESTART, instance
 from flip.config.changes.disclosure import public_program
 from flip.config.values import UNLIMITED
 from flip.errors import HookFailed
@@ -247,7 +247,7 @@ def run_units(
 
 def _unit_names(call: HookCall) -> tuple[str, ...]:
     """Return the units that a call acts on, in starting order."""
-    units = (instance(unit, call.datum) for unit in call.hook.units if unit != RESTART)
+    units = (instance(unit, call.datum) for unit in call.hook.units if unit not in (KILL, RESTART))
     return tuple(units) or (call.datum,)
 
 

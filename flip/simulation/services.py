@@ -15,6 +15,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import dataclass, field
 
 from flip.base.points import Point
+from flip.hooks.units import NO_BLOCK
 from flip.process.programs.call import HookCall
 from flip.simulation.clock import Clock
 from flip.simulation.distributions import Uniform
@@ -82,6 +83,7 @@ class Services:
         the hook call that began it, if one did.
     :ivar failing: the (verb, unit) pairs whose jobs fail.
     :ivar slow: the seconds that the jobs of some (verb, unit) pairs take.
+    :ivar may_kill: whether polkit lets flip kill units.
     :ivar boots: the number of power losses.
     :ivar crash_observer: is told of crashes; the most recently started process sets it.
     """
@@ -95,6 +97,7 @@ class Services:
         self.units: dict[str, SimulatedUnit] = {}
         self.failing: set[tuple[str, str]] = set()
         self.slow: dict[tuple[str, str], float] = {}
+        self.may_kill = True
         self.boots = 0
         self.crash_observer: CrashObserver = lambda service, result: None
         self._clock = clock
@@ -148,7 +151,7 @@ class Services:
     ) -> None:
         """Run a command; `reply` may be called at once.
 
-        :param arguments: the verb, any options, "--" and the units; only one for a start or stop.
+        :param arguments: the verb, any options, "--" and the units; only one for an awaited job.
         :param call: the hook call that runs it, and `stack` its units; None for an operator.
         """
         verb = arguments[0]
@@ -160,10 +163,27 @@ class Services:
                 if unit.state is UnitState.FAILED:
                     unit.state = UnitState.INACTIVE
             reply((0, ""))
+        elif verb == "kill":
+            reply(self._kill(units, call))
+        elif NO_BLOCK in arguments:
+            for unit in units:
+                self._callers[unit.name] = call, stack
+                self._enqueue(unit, verb, lambda _: None)
+            reply((0, ""))
         else:
             (unit,) = units
             self._callers[unit.name] = call, stack
             self._enqueue(unit, verb, reply)
+
+    def _kill(self, units: Iterable[SimulatedUnit], call: HookCall | None) -> tuple[int, str]:
+        """End the processes of units at once, even those that have survived a stop."""
+        if not self.may_kill:
+            return 1, "Access denied"
+        for unit in units:
+            if unit.runs:
+                self.set(unit, UnitState.FAILED, call)
+                self._proceed(unit)
+        return 0, ""
 
     def _enqueue(self, unit: SimulatedUnit, verb: str, reply: Reply) -> None:
         """Join a job of the same kind, or replace the opposite one."""

@@ -31,10 +31,10 @@ def resolve(systemd: Systemd, names: Iterable[str]) -> tuple[dict[str, tuple[str
     """
     verbs: dict[str, tuple[str, ...]] = {}
     problems = []
-    for name, unit in systemd.show(names, "LoadState,Triggers,Accept").items():
+    for name, unit in systemd.show(names, "LoadState,Triggers,Accept,ConsistsOf,BoundBy").items():
         if unit["LoadState"] == "not-found":
             problems.append(f"{name} is not installed; install it, and run 'flip allow {name}'")
-        elif unit["Id"].partition("@")[0] in OWN_UNITS or is_helper(unit["Id"]):
+        elif _is_own(unit["Id"]):
             problems.append(f'{name} is flip\'s own unit; remove it from "units"')
         else:
             verbs[_general(unit["Id"], name)] = CONTROL
@@ -44,7 +44,14 @@ def resolve(systemd: Systemd, names: Iterable[str]) -> tuple[dict[str, tuple[str
                 triggered = [f"{stem}@.service"]
             for service in triggered:  # the hook stops them with their trigger, but starts none
                 verbs.setdefault(service, STOP)
+            for part in unit.parts:  # systemd stops them, but the hook may have to kill them
+                if part.endswith(".service") and not _is_own(part):
+                    verbs.setdefault(_general(part, name), STOP)
     return verbs, problems
+
+
+def _is_own(name: str) -> bool:
+    return name.partition("@")[0] in OWN_UNITS or is_helper(name)
 
 
 def _general(name: str, origin: str) -> str:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import pwd
+import re
+import signal
 from collections.abc import Collection, Iterable
 from pathlib import Path
 from typing import NamedTuple
@@ -18,6 +20,7 @@ MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1")  # bus name,
 _BUS_NAME, _OBJECT_PATH = MANAGER
 # What `busctl call` takes before the method, its D-Bus signature and its arguments.
 _CALLEE = (_BUS_NAME, _OBJECT_PATH, f"{_BUS_NAME}.Manager")
+_CALL_WITHOUT_PASSWORD = ("busctl", "--allow-interactive-authorization=no", "call")
 DENIED = ("access denied", "permission denied", "interactive authentication", "polkit")
 PROCESSES = Path("/proc")
 
@@ -60,14 +63,31 @@ class Systemd(NamedTuple):
         This takes a reference to the unit, which ends with the call. polkit decides on it as it
         does on a start, and nothing else happens.
         """
-        if self.user == "root" or (self.user is None and os.geteuid() == 0):
+        if self._is_root():
             return True
         method = (*_CALLEE, "RefUnit", "s", instance(name, ANY_INSTANCE))
-        command = ("busctl", "--allow-interactive-authorization=no", "call", *method)
-        status, _, error = self._run(command, self.user)
+        status, _, error = self._run((*_CALL_WITHOUT_PASSWORD, *method), self.user)
         if status and not any(phrase in error.lower() for phrase in DENIED):
             raise SystemdUnavailable(first_line(error))
         return not status
+
+    def may_kill(self, name: str) -> bool:
+        """Return whether `user` may kill an installed unit.
+
+        This sends SIGCONT, which changes nothing, to the unit's control process. There is rarely
+        one, but systemd asks polkit before it says so.
+        """
+        if self._is_root():
+            return True
+        # The manager's KillUnit fails for a unit that is not in memory; a unit's own path loads it.
+        label = re.sub(r"^\d|[^A-Za-z\d]", _escape_in_path, instance(name, ANY_INSTANCE))
+        callee = (_BUS_NAME, f"{_OBJECT_PATH}/unit/{label}", f"{_BUS_NAME}.Unit")
+        method = (*callee, "Kill", "si", "control", str(signal.SIGCONT.value))
+        _, _, error = self._run((*_CALL_WITHOUT_PASSWORD, *method), self.user)
+        return not any(phrase in error.lower() for phrase in DENIED)
+
+    def _is_root(self) -> bool:
+        return self.user == "root" or (self.user is None and os.geteuid() == 0)
 
     def control(self, verb: str, name: str) -> None:
         """Start or stop a unit, and wait for the result."""
@@ -114,6 +134,10 @@ class Systemd(NamedTuple):
         except NoExitStatus as error:
             raise SystemdUnavailable(error.details) from error
         return result.returncode, result.stdout, result.stderr
+
+
+def _escape_in_path(match: re.Match[str]) -> str:
+    return f"_{ord(match[0]):02x}"
 
 
 def former_user_id(service: Unit) -> int | None:

@@ -21,11 +21,11 @@ from flip.config.changes.rules import obstacles
 from flip.config.sections.points import id_of
 from flip.errors import ConfigError
 from flip.simulation.faults import read
-from flip.simulation.faults.units import SlowStop
+from flip.simulation.faults.units import FailStop, SlowStop
 from flip.simulation.scaling import configured
 from flip.simulation.schedules.schedule import Schedule
 from tests.campaign.clusters import INTERFACE, STATE_HOOKS
-from tests.campaign.services import SERVICE_CHANGES, main_system
+from tests.campaign.services import SERVICE_CHANGES, is_killable, main_system
 
 MOST = 3  # maximum number of changes per schedule
 CALM = 0.4  # share of the schedules that keep at most two other faults
@@ -180,6 +180,8 @@ def _breaks_assumptions(fault: str, systems: list[Settings]) -> bool:
     kind, _, target = fault.partition(" ")
     if kind in ("fail-hook", "hang-hook"):  # exclusivity assumes that `down` succeeds
         return "/down" in target and any(system.get("exclusive") for system in systems)
+    if kind in ("fail-stop", "slow-stop") and _names_killable_unit(fault):
+        return False
     if kind == "fail-stop":
         return any(map(_needs_quick_stops, systems))
     if kind == "slow-stop":
@@ -192,6 +194,11 @@ def _breaks_assumptions(fault: str, systems: list[Settings]) -> bool:
 def _needs_quick_stops(system: Settings) -> bool:
     """Return whether exclusivity depends on stops, because no fence would reset the host."""
     return bool(system.get("exclusive")) and "fence" not in system
+
+
+def _names_killable_unit(fault: str) -> bool:
+    stop = read(fault)
+    return isinstance(stop, FailStop | SlowStop) and is_killable(stop.name or "")
 
 
 def _is_slow(fault: str) -> bool:

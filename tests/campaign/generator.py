@@ -47,7 +47,7 @@ from tests.campaign.lost_quorum import with_lost_quorum
 from tests.campaign.maintenance import MaintenancePlan, service_cluster
 from tests.campaign.outdated import with_outdated_nodes
 from tests.campaign.roles import with_roles
-from tests.campaign.services import add_service, fence_faults, service_faults
+from tests.campaign.services import add_service, fence_faults, kill_faults, service_faults
 from tests.campaign.silence import SilentService, add_silent_role
 
 SHORTEST = 3.0  # minimum seconds during which faults occur
@@ -164,6 +164,9 @@ def _with_service(seed: int, servers: int | None) -> Schedule:
     faults += service_faults(rng, config, duration, map(_begin, faults))
     commands = {draw.upgrade: 0.25, draw.pause: 0.3, draw.move: 0.1}
     faults += [command() for command, share in commands.items() if rng.random() < share]
+    settings = config["cluster"]["system"]["s"]
+    if exclusive and "units" in settings and "fence" not in settings:
+        faults += kill_faults(random.Random(f"{seed} kills"), config, duration)
     schedule = Schedule(config, seed, duration, tuple(faults))
     if rng.random() < 0.4:
         schedule = with_roles(rng, schedule)

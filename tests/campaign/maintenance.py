@@ -11,6 +11,8 @@ from __future__ import annotations
 
 import random
 
+from flip.config import System
+from flip.simulation.placement import units_of
 from flip.simulation.scaling import configured
 from tests.campaign.changing import (
     CHANGES,
@@ -25,6 +27,7 @@ from tests.campaign.services import (
     SERVICE_CHANGES,
     Settings,
     add_service,
+    is_killable,
     main_system,
 )
 
@@ -122,10 +125,19 @@ class MaintenancePlan:
         if "units" in system:
             seconds = QUICK_STOP if must_be_quick else self._stop / len(system["units"])
             self.faults.append(f"slow-stop {holders}:{seconds:.3f}s@{span}")
+            if must_be_quick:
+                self._slow_killable_units(config.systems["s"], holders, span)
             return
         if not must_be_quick:
             system["hook_timeout"] = round(1000 * self._stop)
         self.faults.append(f"slow-hook {holders}/down@{span}")
+
+    def _slow_killable_units(self, system: System, holders: str, span: str) -> None:
+        """Give the drawn time to the units that flip kills if their lease ends."""
+        seconds = self._stop / len(system.units)
+        units = (unit for datum in system.data for unit in units_of(system, datum))
+        for unit in filter(is_killable, units):
+            self.faults.append(f"slow-stop {holders}/{unit}:{seconds:.3f}s@{span}")
 
     def _add_changes(self) -> None:
         """Add up to two changes and a removal. Their files never mention `disabled`."""

@@ -174,6 +174,30 @@ def fence_faults(rng: random.Random, config: Mapping[str, Any], duration: float)
     )
 
 
+def kill_faults(rng: random.Random, config: Mapping[str, Any], duration: float) -> list[str]:
+    """Return faults of an unfenced owner that only a kill covers, or that must cause none."""
+    system = configured(config).systems["s"]
+    units = (unit for datum in system.data for unit in units_of(system, datum))
+    services = list(filter(is_killable, units))
+    if not services:
+        return []
+    holders = [id for id, server in config["servers"].items() if "systems" in server]
+    id = rng.choice((holders[0], *holders))
+    at = round(rng.uniform(0.5, 1), 3)  # early, so that the faults outlast a lease
+    lasting = f"{at}-{duration}"
+    target = f"{','.join(holders)}/{rng.choice(services)}"
+    stop = rng.choice((f"fail-stop {target}", f"slow-stop {target}:{2 * SLOW[-1]:g}s"))
+    causes = rng.choice(
+        (["cut"], ["kill"], ["freeze"], ["cut", "slow-guard"], ["drain"], ["leave"])
+    )
+    return [f"{stop}@{lasting}", *(f"{cause} {id}@{lasting}" for cause in causes)]
+
+
+def is_killable(unit: str) -> bool:
+    """Return whether flip can end a unit's stop; that of a mount has to finish by itself."""
+    return unit.endswith(".service")
+
+
 def main_system(description: Settings) -> Settings:
     """Return the settings of the system that every schedule has."""
     systems: dict[str, Settings] = description["cluster"]["system"]

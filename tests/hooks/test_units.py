@@ -9,7 +9,7 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.base.unit_names import BETWEEN_RUNS, ORDERING_TARGET, RESTART, escape
+from flip.base.unit_names import BETWEEN_RUNS, KILL, ORDERING_TARGET, RESTART, escape
 from flip.hooks import units
 from tests.required import require
 from tests.units.fake import FakeSystemd
@@ -38,6 +38,26 @@ class HookTests(SynchronousTestCase):
     def test_units_start_in_order_and_stop_in_reverse(self):
         results = [self.hook(event) for event in ("alive", "alive", "check", "down", "check")]
         assert_that(results, equal_to([(0, STARTS), (0, []), (0, []), (0, STOPS), (1, [])]))
+
+    def test_kill_ends_the_services_and_their_parts_at_once_and_then_unmounts(self):
+        self.activate()
+        self.systemd.install("part.service", ActiveState="active")
+        self.systemd.set("c.service", ConsistsOf="part.service")
+        services = "part.service c.service b.service"
+        jobs = [f"stop {services}", f"kill {services}", "stop a.mount"]
+        assert_that(self.hook("down", KILL, *STACK), equal_to((0, jobs)))
+
+    def test_kill_spares_the_stop_command_of_a_wrapper(self):
+        wrapper = {"Type": "oneshot", "MainPID": 0, "SubState": "exited"}
+        self.systemd.install("b.service", ActiveState="active", **wrapper)
+        assert_that(self.hook("down", KILL, "b.service"), equal_to((0, ["stop b.service"])))
+
+    def test_refused_kill_is_reported_and_the_stop_goes_on(self):
+        self.activate()
+        self.systemd.on("kill", "c.service", Fails=1)
+        status, jobs = self.hook("down", KILL, *STACK)
+        assert_that((status, jobs[-1]), equal_to((0, "stop a.mount")))
+        assert_that(sys.stderr.getvalue(), contains_string("cannot kill c.service, b.service"))
 
     def test_restart_stops_everything_first(self):
         self.activate()

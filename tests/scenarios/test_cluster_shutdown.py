@@ -189,8 +189,9 @@ class UndisturbedTests(ShutdownCase):
         assert_that(self.await_exit("n1"), less_than(STOP))
         self.expect_no_reset()
 
-    def test_exclusive_system_without_a_fence_keeps_running(self):
-        job = JOB | {"type": "failover", "exclusive": True, "voters": ["n0", "n1"]}
+    def test_exclusive_system_with_hooks_keeps_running(self):
+        job = {"type": "failover", "data": ["job"], "alive": "start", "down": "stop"}
+        job |= {"exclusive": True, "voters": ["n0", "n1"]}
         self.serve(job=job, job_servers=["n0"])
         self.world.run_until(lambda: self.world["n0"].held("job"), 30)
         self.steps.seen.clear()

@@ -90,7 +90,7 @@ class SlowReleaseTests(UnitWatchCase):
         assert_that(self.remedy(), contains_string("flip retry web"))
 
     def test_release_within_the_margin_or_without_one_is_no_alarm(self):
-        for settings in ({"hook_timeout": 9000}, {"exclusive": False}, {"fence": "watchdog"}):
+        for settings in ({"hook_timeout": 12000}, {"exclusive": False}, {"fence": "watchdog"}):
             self.with_slow_unit(9, **settings)
             assert_that(self.alarms("n0"), empty(), str(settings))
 

@@ -34,6 +34,7 @@ done
 """
 BUSCTL = r"""#!/bin/sh
 for name; do :; done
+case $* in *" Kill "*) name=kill ;; esac
 [ ! -e "${0%/*}/units/$name.denied" ] && exit
 read -r why < "${0%/*}/units/$name.denied"; echo "Call failed: ${why#*=}" >&2; exit 1
 """
@@ -79,7 +80,7 @@ class FakeSystemd:
         self._write(f"{name}.{verb}", properties)
 
     def deny(self, name, why="Interactive authentication required."):
-        """Withhold the permission for a unit or template."""
+        """Withhold the permission for a unit or template; "kill" withholds that verb for all."""
         self._write(f"{instance(name, systemd.ANY_INSTANCE)}.denied", {"Why": why})
 
     def break_down(self):

@@ -4,8 +4,7 @@ import json
 
 from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to, is_not
 
-from flip.units.hazards import hazards, seconds
-from flip.units.mount_guard import guard_files
+from flip.units.hazards import hazards
 from flip.units.survey import survey
 from flip.units.systemd import Systemd
 from tests.units.case import UnitsCase
@@ -82,61 +81,6 @@ class HazardTests(UnitsCase):
         self.systemd.install("a.timer", Persistent="yes")  # has no effect without a calendar
         self.expect("a.timer")
 
-    def test_slow_stop_matters_only_in_an_exclusive_system_without_a_fence(self):
-        self.systemd.install("a.service", TimeoutStopUSec="1min 30s")
-        self.systemd.install("a.mount", TimeoutUSec="infinity")
-        guard_files.remember(wanted=False)
-        self.expect("a.service", "a.service (1min 30s) is longer", exclusive=True)
-        self.expect("a.mount", '"fence": "watchdog"', exclusive=True)
-        self.systemd.install("a.timer", Triggers="a.service")
-        self.expect("a.timer", "a.service (1min 30s) is longer", exclusive=True)
-        self.expect("a.service", exclusive=True, hook_timeout=90_000)
-        self.expect("a.service", exclusive=True, fence="watchdog")
-        self.expect("a.service")
-        assert_that([*map(seconds, ("", "500ms", "1h 2min 1.5s"))], equal_to([0, 0.5, 3721.5]))
-
-    def test_advice_for_a_slow_stop_names_a_lease_that_is_valid_and_ends_the_warning(self):
-        self.systemd.install("a.service", TimeoutStopUSec="1min 30s")
-        vip = {"provider": "address", "config": {"interface": "eth0"}, "data": ["192.0.2.20"]}
-        cases = ((vip | {"lease": 14_000}, 94_000), (vip, 103_000), ({}, 183_000))
-        for settings, lease in cases:
-            advice = f"raise hook_timeout to 90000 and lease to {lease},"
-            self.expect("a.service", advice, exclusive=True, **settings)
-            raised = settings | {"hook_timeout": 90_000, "lease": lease}
-            self.expect("a.service", exclusive=True, **raised)
-
-    def test_stop_timeout_counts_for_each_command_and_for_the_signal(self):
-        self.systemd.install("a.service", TimeoutStopUSec="4s", ExecStop=TRUE)
-        self.expect("a.service", exclusive=True)
-        for command, steps in (("ExecStop", 3), ("ExecStopPost", 4)):
-            self.systemd.install("a.service", TimeoutStopUSec="4s", ExecStop=TRUE)
-            self.systemd.set("a.service", **{command: TRUE})
-            self.expect("a.service", f"(4s for each of {steps} steps) is longer", exclusive=True)
-            self.expect("a.service", f"raise hook_timeout to {steps * 4000}", exclusive=True)
-
-    def test_slowest_instance_of_a_template_counts(self):
-        self.systemd.install("w@.service", "w@a.service", TimeoutStopUSec="6s")
-        self.expect("w@.service", exclusive=True, data="ab")
-        self.systemd.install("w@b.service", TimeoutStopUSec="80s")
-        self.expect("w@.service", "of w@b.service (80s) is longer", exclusive=True, data="ab")
-
-    def test_unit_with_two_names_counts_once(self):
-        self.systemd.install("a.service", "alias.service", Id="a.service", TimeoutStopUSec="6s")
-        self.systemd.install("a.timer", Triggers="a.service")
-        systems = self.configure("alias.service", "a.timer", exclusive=True)
-        assert_that(hazards(Systemd(), systems), empty())
-
-    def test_stop_timeouts_of_several_units_add_up(self):
-        self.systemd.install("a.service", "b.service", TimeoutStopUSec="6s")
-        systems = self.configure("a.service", "b.service", exclusive=True)
-        ((_, text),) = hazards(Systemd(), systems)
-        assert_that(text, contains_string("a.service (6s) plus b.service (6s) is longer"))
-
-    def test_unlimited_stop_gets_no_advice_to_raise_hook_timeout(self):
-        self.systemd.install("a.service", TimeoutStopUSec="infinity")
-        ((_, text),) = hazards(Systemd(), self.configure("a.service", exclusive=True))
-        assert_that(text, is_not(contains_string("raise")))
-
 
 class CheckTests(UnitsCase):
     UID = 0
@@ -158,6 +102,20 @@ class CheckTests(UnitsCase):
         assert_that(text, contains_string("does not stay active"))
         assert_that(text, is_not(contains_string("hooks/_units")))
         assert_that(self.systemd.queries.count(("busctl", "flip")), equal_to(1))
+
+    def test_lack_of_the_verb_kill_matters_only_in_an_exclusive_system_without_a_fence(self):
+        self.systemd.install("flip.service", User="flip")
+        self.systemd.install("a.service", ConsistsOf="part.service")
+        self.systemd.deny("kill")
+        warning = "may not kill a.service, part.service"
+        for settings, is_expected in (
+            ({}, False),
+            ({"exclusive": True, "fence": "watchdog"}, False),
+            ({"exclusive": True}, True),
+        ):
+            self.configure("a.service", **settings)
+            assert_that(self.flip("check", "--json", "-c", str(self.path)), equal_to(0))
+            assert_that(warning in self.out.getvalue(), equal_to(is_expected))
 
     def test_plan_lists_the_units(self):
         self.configure("a.mount", "b.service")

@@ -208,6 +208,7 @@ def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each unit that the service may not control, or that is unsafe to use."""
     from flip.node.reconfiguration.inspection import with_units
     from flip.units.hazards import hazards
+    from flip.units.kills import denied_kills
     from flip.units.mount_guard.coverage import exclusive_mounts, installed
 
     systems = with_units(config)  # this node's systems that have units
@@ -215,10 +216,14 @@ def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
     if systems:
         with suppress(SystemdUnavailable):  # `unit_faults` reports it
             systemd = systemd.as_service()
-    faults = unit_faults(config, systemd, permissions=True)
+    faults = list(unit_faults(config, systemd, permissions=True))
     # For an absent unit, `_validate_units` raises an error instead.
     yield from (issue for issue, fault in faults if not fault.absent)
-    for name, text in hazards(Systemd(), systems):  # as this user, not as the service's
+    warnings = hazards(Systemd(), systems)  # as this user, not as the service's
+    if not faults:  # their remedies also grant the permission to kill
+        with suppress(SystemdUnavailable):
+            warnings += denied_kills(systemd, systems)
+    for name, text in warnings:
         yield ValidationIssue(("cluster", "system", name, "units"), f"on {config.id}, {text}")
     if is_local(config.me.ip) and not config.joining:
         for mount in sorted(installed() - exclusive_mounts(systems)):

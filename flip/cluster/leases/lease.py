@@ -18,9 +18,11 @@ from flip.config import System
 from flip.config.kernel_expiry import lateness
 from flip.guard.fence import SERVING
 from flip.guard.interface import RESOLUTION
+from flip.guard.running import PART
 
 DRIFT = 0.05  # maximum rate error of any clock, relative to real time
 NOTICE = 0.05  # seconds before the guard's deadline at which the daemon starts the release itself
+KILL_TIME = 2.0  # the most seconds of the margin that are reserved for killing units
 RENEWALS = 4  # renewals per `LeaseTerms.permit` period
 
 
@@ -78,6 +80,12 @@ class LeaseTerms:
     def permit(self) -> float:
         """Seconds for which a grant permits serving, counted from when the request was sent."""
         return self.lease - self.margin
+
+    @property
+    def stop_time(self) -> float:
+        """Seconds after the deadline at which units are killed, unless there is a fence (E18)."""
+        available = self.margin - RESOLUTION
+        return available - min(KILL_TIME, available / PART)
 
     @property
     def renewal(self) -> float:

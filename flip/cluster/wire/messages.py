@@ -34,7 +34,8 @@ LONGEST_LEASE = 24 * 3600 * 1000  # milliseconds; the maximum that a configurati
 
 # The bits of `Record.features`, which docs/internals/protocol.md lists. Each says that a member
 # understands a message or some settings. 0.4.0 has the first ten, and requires them of its peers.
-FEATURES = 0b111_1111_1111
+FEATURES = 0b1111_1111_1111
+KILLS_UNITS = 0b1000_0000_0000  # it follows E18, and E17 also for units without a fence
 READS_ADDITIONS = 0b100_0000_0000  # the settings of `flip.config.changes.additions`
 ALERTS = 0b10_0000_0000  # the bit that every build before 0.4.0 lacks
 
@@ -56,7 +57,7 @@ class RestartState(enum.IntEnum):
     UNSUPPORTED = 0
     SUPPORTED = 1
     RESTARTING = 2  # it will be silent for up to `RESTART_GRACE`, and keeps its resources
-    EXITING = 3  # it is a lease voter that stays only while a fenced system needs it (E17)
+    EXITING = 3  # it is a lease voter that stays only while a peer's stop needs it (E17)
 
 
 class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):

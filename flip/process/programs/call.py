@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from flip.base.container import Remedy
 from flip.base.durations import backoff
+from flip.base.unit_names import KILL
 from flip.process.programs import sudo
 
 DEFAULT_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
@@ -147,6 +148,18 @@ class HookCall(NamedTuple):
     def is_partial_stop(self) -> bool:
         """True for a `partial_stop`."""
         return self.event == "down" and self.undo is not None
+
+    @property
+    def with_kill(self) -> HookCall:
+        """The `down` of units that first kills them; any other call is returned unchanged."""
+        if self.event != "down" or not self.hook.units or self.kills:
+            return self
+        return self._replace(hook=self.hook._replace(arguments=(KILL, *self.hook.units)))
+
+    @property
+    def kills(self) -> bool:
+        """True for the result of `with_kill`, if that has changed the call."""
+        return KILL in self.hook.units
 
     @property
     def without_service(self) -> HookCall:

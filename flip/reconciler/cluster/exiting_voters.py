@@ -1,4 +1,4 @@
-"""Which lease voters are about to exit, and whether a fenced system can do without them (E17).
+"""Which lease voters are about to exit, and whether a system's stop can do without them (E17).
 
 A voter is *exiting* once its shutdown has nothing left to release. Until then it counts like any
 other, because a release that is stuck can keep it in the cluster indefinitely.
@@ -31,8 +31,8 @@ def remaining_voters(system: System, roster: Roster, reachable: Mapping[str, boo
 def needed_exiting_voters(
     system: System, roster: Roster, reachable: Mapping[str, bool]
 ) -> list[str]:
-    """Return the exiting voters of a fenced system, unless a majority remains without them."""
-    if system.fence is None:
+    """Return the exiting voters that a system's stop needs, because no other majority remains."""
+    if not system.stop_needs_lease:
         return []
     if len(remaining_voters(system, roster, reachable)) >= majority(len(system.voters)):
         return []

@@ -1,9 +1,9 @@
 """Remembers the releases that took longer than the lease of their exclusive system allows.
 
 An owner that is cut off starts its release one *margin* before its lease expires. Without a fence,
-a release that needs longer overlaps with the next owner. A later, quicker release does not show
-that the slow one cannot recur, so the state database keeps each system's longest until an operator
-runs ``flip retry``. It is an alarm whenever the active margin does not cover it.
+units that need longer are killed, and hooks overlap with the next owner. A later, quicker release
+does not show that the slow one cannot recur, so the state database keeps each system's longest
+until an operator runs ``flip retry``. It is an alarm whenever the active margin does not cover it.
 """
 
 from __future__ import annotations
@@ -64,9 +64,12 @@ def alarms(journal: Journal, config: Config) -> Iterator[Alarm]:
             continue
         system = config.systems[name]
         if _exceeds_margin(system, seconds):
+            consequence = "leave two owners"
+            if system.units:
+                consequence = "get its units killed, or leave two owners if that does not end them"
             message = (
                 f"{name}: a release on this node took {seconds:.1f} s, but the lease reserves only"
-                f" {LeaseTerms.of(system).margin:g} s, so a network partition can leave two owners"
+                f" {_reserved(system):g} s, so a network partition can {consequence}"
             )
             yield Alarm(AlarmCode.RELEASE_TOO_SLOW, message, name, name, _remedy(system, seconds))
 
@@ -77,7 +80,13 @@ def _exceeds_margin(system: System, seconds: float) -> bool:
     It cannot if a fence resets the host, or if there are only VIPs, which the kernel removes.
     """
     relies_on_margin = system.exclusive and system.runs_programs and system.fence is None
-    return relies_on_margin and seconds > LeaseTerms.of(system).margin
+    return relies_on_margin and seconds > _reserved(system)
+
+
+def _reserved(system: System) -> float:
+    """Return the seconds that an owner without a lease has for an orderly release."""
+    terms = LeaseTerms.of(system)
+    return terms.stop_time if system.units else terms.margin
 
 
 def _remedy(system: System, seconds: float) -> str:

@@ -16,7 +16,7 @@ flag          true if this node                           effect
 ============  ==========================================  ================================
 
 A node must stop a system if it is leaving, if it releases because it is isolated, if the system is
-disabled, or if it is fenced and its lease depends on voters that are exiting (E17).
+disabled, or if its stop needs a lease from voters that are exiting (E17).
 """
 
 from __future__ import annotations

@@ -15,12 +15,14 @@ NOTICE = 1.0  # seconds for a voter to consult its peers, and for an owner to be
 
 
 class PromptExit(Invariant):
-    """A voter stays only while a peer is starting or stopping something under its armed device.
+    """A voter stays only while a peer is starting or stopping something that needs its grants.
+
+    That is whatever is under an armed device, and the units of an exclusive system.
 
     It has `NOTICE` seconds beyond that. After a fault, a change, or the start or end of a process,
     it may also wait for its grants to expire. The time restarts during a partition or packet loss,
-    and while configurations differ. With `vip_first`, a peer's `down` under a fenced claim counts
-    even before its device is armed, because a voter cannot tell it from a real stop.
+    and while configurations differ. With `vip_first`, a peer's `down` under such a claim counts
+    even before anything has started, because a voter cannot tell it from a real stop.
     """
 
     def process_changed(self, machine: Machine) -> None:
@@ -51,26 +53,32 @@ class PromptExit(Invariant):
         return awaits_peer(self.world, voter) or any(map(self._stops_possible_stray, peers))
 
     def _stops_possible_stray(self, machine: Machine) -> bool:
-        """Return whether a node runs `down` for a fenced claim in a system with `vip_first`."""
+        """Return whether a node runs `down` for such a claim in a system with `vip_first`."""
         claims = machine.beliefs.claims
         systems = (
             self.truth.configs.system(machine, call.system)
             for call in machine.current_hooks.values()
             if call.event == "down" and call.datum in claims.get(call.system, {})
         )
-        return any(system.fence and system.vip_first for system in systems if system)
+        return any(system.stop_needs_lease and system.vip_first for system in systems if system)
 
     def _longest_grant(self) -> float:
         systems = (system for old in self.world.configurations for system in old.systems.values())
-        return kept(max((system.lease for system in systems if system.fence), default=0.0))
+        leases = (system.lease for system in systems if system.stop_needs_lease)
+        return kept(max(leases, default=0.0))
 
 
 def awaits_peer(world: World, voter: Machine) -> bool:
-    """Return whether a voter stays, and a peer's armed device protects a start or a stop."""
+    """Return whether a voter stays, and a peer's start or stop needs its lease."""
     peers = (peer for peer in world.machines.values() if peer is not voter and peer.node)
     return voter.beliefs.stays_as_voter and any(
         peer.beliefs.claim(point) is not Phase.HELD or peer.beliefs.is_running_hook(point, "alive")
         for peer in peers
-        if peer.watchdog.armed
         for point in peer.served
+        if peer.watchdog.armed or _has_exclusive_units(peer, point[0])
     )
+
+
+def _has_exclusive_units(machine: Machine, name: str) -> bool:
+    system = machine.config.systems.get(name)
+    return system is not None and system.exclusive and bool(system.units)

@@ -1,8 +1,8 @@
-"""Invariants for fenced systems; `flip.simulation.invariants.owners.Exclusive` has the rest.
+"""Invariants for resets and kills; `flip.simulation.invariants.owners.Exclusive` has the rest.
 
 A system is *fenced* if it has a `fence`: while it has an active data point, the host's watchdog
 device is armed, and resets the host unless the lease is renewed. A *guard* is the lease watchdog
-process.
+process. Without a fence, it kills the units of an exclusive system instead (E18).
 """
 
 from __future__ import annotations
@@ -18,11 +18,12 @@ from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import CALLS, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import WORK
+from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World
 
 NOTICE = 0.5  # seconds for a running process to disarm a device that protects nothing
 SWITCH = 1.0  # seconds after a change in which an `alive` of the earlier configuration may start
-# The kinds of fault that must never cause a reset.
+# The kinds of fault that must never cause a reset or a kill.
 PLANNED: tuple[str, ...] = (
     "drain",
     "leave",
@@ -58,6 +59,8 @@ class Fenced(Invariant):
     - A voter that has shut down counts as reached, and neither its exit nor its return is a fault
       (E17). That does not hold if it was killed meanwhile, or has waited for its whole `LIMIT`.
     - A shutdown does not end while something fenced is active, unless the stop has failed.
+    - Planned work gets no unit killed either, except for a change of configuration: without a
+      fence, voters do not renew a claim that a change has ended.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -68,6 +71,7 @@ class Fenced(Invariant):
         self._shut_down: set[Machine] = set()  # in order, and not started since
         self._failed_stops: set[tuple[Machine, Point]] = set()  # of what is still active
         self._disturbed = -math.inf  # the time of the last unplanned fault or process change
+        self._reconfigured = -math.inf  # when any machine last changed its configuration
         self._any_endless = False  # whether one has no end time, so that `ALL_FAULTS` may end it
         self._unplanned = 0  # the unplanned faults that have begun, and have an end time to come
 
@@ -129,6 +133,21 @@ class Fenced(Invariant):
             self._could_renew(machine, lease, voters) for lease, voters in active.values()
         ):
             raise self.violated(f"{machine.id} is reset although nothing has failed")
+
+    def reconfigured(self, machine: Machine) -> None:
+        """Record a change that may end a claim."""
+        self._reconfigured = self.world.now
+
+    def unit_changed(
+        self, machine: Machine, unit: SimulatedUnit, point: Point | None, call: HookCall | None
+    ) -> None:
+        """Check that a kill has a reason."""
+        is_killed = unit.state is UnitState.FAILED and call is not None and call.kills
+        system = machine.config.systems.get(point[0]) if is_killed and point else None
+        if system is None or self.world.now - self._reconfigured <= 2 * system.lease:
+            return
+        if self._could_renew(machine, system.lease, system.voters):
+            raise self.violated(f"{machine.id} kills {unit.name} although nothing has failed")
 
     def _could_disarm(self, machine: Machine) -> bool:
         """Return whether a machine has had the time and the means to disarm its device."""

@@ -497,14 +497,14 @@ class LeaseStability(Invariant):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
-        self._failed: set[tuple[str, Point]] = set()  # (machine, point) whose last `down` failed
+        self._failed: set[tuple[str, Point]] = set()  # (machine, point) whose release has failed
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
         """Record whether the next `down` will be a retry."""
         key = machine.id, (call.system, call.datum)
         if call.event == "down" and not good:
             self._failed.add(key)
-        else:
+        elif call.event == "alive":  # a retry can follow the success of a step, or of the guard
             self._failed.discard(key)
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:

@@ -43,6 +43,7 @@ class ServiceOrder(Invariant):
     - A node that has lost its state database cannot know the order of a former data point.
     - In an exclusive system, the guard does not wait for the kernel to expire the VIPs of a daemon
       that is dead or frozen, or whose lease has run out.
+    - Services that are killed at the end of a lease go all at once (E18).
 
     With `vip_first`, the VIPs may be present in a start and a stop, and these rules apply instead:
 
@@ -108,6 +109,8 @@ class ServiceOrder(Invariant):
             crashed = unit.state is UnitState.FAILED and not unit.leftover
             if unit.hung or by_hand or crashed:
                 self._damaged.add((machine.id, point))
+            return
+        if call.kills and unit.name.endswith(".service"):
             return
         # After a change, a hook of one data point can reach a unit that ran for a different one.
         ran_for_former_point = (call.system, call.datum) != point

@@ -34,7 +34,7 @@ class Reached(enum.StrEnum):
     ENABLED = "disable: the service ran again after enable"
     NO_MAJORITY = "shutdown: at least half of the nodes were gone in order"
     ALL_GONE = "shutdown: all nodes were gone in order"
-    STAYED = "shutdown: a voter stayed for a peer's fenced stop"
+    STAYED = "shutdown: a voter stayed for a peer's stop"
     RETURNED = "shutdown: the service ran again afterwards"
     STARTED_UNDER_VIP = "vip_first: a service started under its VIP"
     STOPPED_UNDER_VIP = "vip_first: a service stopped under its VIP"

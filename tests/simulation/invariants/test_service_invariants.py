@@ -88,8 +88,9 @@ class PlantedFaultTests(ServiceCase):
         with self.violates("ClaimsPersisted"):
             self.fault(f"fail-stop n0/{MOUNT}", "drain n0")
 
-    def test_stop_that_outlasts_the_lease_without_a_fence(self):
+    def test_stop_that_outlasts_the_lease_without_a_fence_or_a_kill(self):
         self.running(**UNITS, **EXCLUSIVE)
+        self.world["n0"].services.may_kill = False
         with self.violates("Exclusive", "split brain"):
             self.fault(f"slow-stop n0/{DB}:20s", "cut n0")
 

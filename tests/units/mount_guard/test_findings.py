@@ -15,7 +15,6 @@ from flip.config import load, paths
 from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.node.reconfiguration.inspection import unusable_units
 from flip.simulation.host import SimulatedHost
-from flip.units.hazards import hazards
 from flip.units.mount_guard import guard_files
 from flip.units.permissions import SYSTEMD
 from flip.units.systemd import Systemd
@@ -57,12 +56,6 @@ class CheckTests(GuardCase):
         link.symlink_to(f"../{MOUNT}")
         self.guard()
         assert_that(self.check(), contains_string(f"'mount -a' mounts {MOUNT}"))
-
-    def test_gate_does_not_count_as_a_slow_stop(self):
-        self.guard()
-        self.systemd.set(MOUNT, ConsistsOf=GATE)
-        self.systemd.set(GATE, TimeoutStopUSec="1min 30s")
-        assert_that(hazards(Systemd(), self.configure(MOUNT, exclusive=True)), empty())
 
 
 class NodeTests(GuardCase):
