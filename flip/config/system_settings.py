@@ -183,7 +183,8 @@ SYSTEM = (
         "Whether a starting node runs `down` for every data point that is assigned to a"
         " different node. If false, it does so only for those that it held before. It always"
         " cleans up everything in an exclusive system, or if it has lost its state. With hooks"
-        " and [`vip_first`](units.md#vip-first), true also runs `down` before each acquisition.",
+        " and [`vip_first`](units.md#vip-first), true also runs `down` before each acquisition."
+        " With `units`, false also leaves [stray units](units.md#stray-units) running.",
     ),
     Setting(
         "on_isolation",

@@ -6,7 +6,6 @@ have a fault, such as a missing unit file or permission.
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Callable, Iterator, Sequence
 
 from twisted.internet.defer import Deferred
@@ -22,13 +21,13 @@ from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import ConfigSource, System
 from flip.monitoring.unit_restarts import RestartHistory, UnitRestarts
+from flip.monitoring.unit_strays import DependentsQuery, UnitStrays
 from flip.process.memories import Memory
 from flip.reconciler.reconciler import Reconciler
 from flip.units.findings import CrashSourceFactory, Survey, UnitFault
 
 PERIOD = 10.0  # seconds between two surveys
 PERMISSION_PERIOD = 60.0  # the same for permissions, which cost a process per unit
-_STRAYS_NAMED = 32  # units that the command in a remedy lists
 TOLERATED = 2  # consecutive surveys that a busy systemd may leave unanswered
 # Until the first survey, the node is excluded for the same cause as before a first health check.
 # The subject tells such exclusions apart; with its space, no health check has this name.
@@ -69,9 +68,7 @@ def excludes(survey: Survey, system: System, reconciler: Reconciler) -> bool:
 
 
 class UnitWatch:
-    """Keeps a node out of the systems whose units it cannot run, and reports stray units.
-
-    A *stray* runs on this host although no node on this host claims its data point.
+    """Keeps a node out of the systems whose units it cannot run, and has strays stopped.
 
     :param is_local: returns whether this host has an IP address.
     """
@@ -82,6 +79,7 @@ class UnitWatch:
         clock: IReactorTime,
         reconciler: Reconciler,
         surveyor: Surveyor | None,
+        dependents: DependentsQuery,
         is_local: Callable[[str], bool],
         crash_source: CrashSourceFactory | None,
     ) -> None:
@@ -89,14 +87,12 @@ class UnitWatch:
         self._clock = clock
         self._reconciler = reconciler
         self._surveyor = surveyor
-        self._is_local = is_local
+        self._strays = UnitStrays(config, reconciler, dependents, is_local)
         self._restarts = UnitRestarts(clock, reconciler, crash_source)
         self._timers = Timers(clock)
         self._systems: list[System] = []  # this node's systems that have units
         self._survey: Survey | None = None  # the latest that counts; None before the first
         self._excluded: frozenset[str] = frozenset()  # the systems that faults keep it out of
-        self._suspects: set[str] = set()  # the strays of the last survey, before confirmation
-        self._strays: dict[str, list[str]] = {}  # by system
         self._stopped: dict[str, list[str]] = {}  # by system: units of held data points
         self._stopped_since: dict[str, float] = {}  # by unit, for those found so during a pause
         self._unguarded: frozenset[str] = frozenset()  # mounts, by two surveys in a row
@@ -128,13 +124,14 @@ class UnitWatch:
         """Stop surveying, and ignore a pending result."""
         self._timers.stop()
         self._restarts.stop()
+        self._strays.stop()
 
     def memory(self) -> UnitsMemory:
         """Return the state for the next run."""
         survey = self._survey or Survey()
         return UnitsMemory(
             dict(survey.faults),
-            self._strays,
+            self._strays.confirmed,
             tuple(sorted(self._excluded)),
             restarts=self._restarts.histories,
             stopped=self._stopped,
@@ -147,11 +144,10 @@ class UnitWatch:
         self._survey = Survey(memory.faults, unguarded=memory.unguarded)
         self._unguarded = memory.unguarded
         self._excluded = frozenset(memory.excluded)
-        self._strays = memory.strays
+        self._strays.resume(memory.strays)
         self._stopped = memory.stopped
         self._stopped_since = memory.stopped_since
         self._restarts.histories = memory.restarts
-        self._suspects = {unit for units in memory.strays.values() for unit in units}
 
     def alarms(self) -> Iterator[Alarm]:
         """Yield the alarms of each system."""
@@ -162,16 +158,8 @@ class UnitWatch:
                 effect = "is not eligible" if name in self._excluded else "could not restart it"
                 message = f"{name}: this node {effect}: {few([fault.message for fault in faults])}"
                 yield Alarm(AlarmCode.UNIT_UNUSABLE, message, name, name, faults[0].remedy)
-            if strays := self._strays.get(name):
-                fault = (
-                    f"although {name} is disabled" if system.disabled else "which is not its owner"
-                )
-                message = f"{name}: {few(strays)} runs on this host, {fault}"
-                # The units are in start order, so they are stopped in reverse.
-                action = (
-                    f"Run as root: systemctl stop {shlex.join(reversed(strays[:_STRAYS_NAMED]))}"
-                )
-                yield Alarm(AlarmCode.UNIT_STRAY, message, name, name, action)
+            if stray_alarm := self._strays.alarm(system):
+                yield stray_alarm
             if mounts := [unit for unit in system.units if unit in self._unguarded]:
                 message = f"{name}: this host is to guard {few(mounts)}, but does not"
                 yield Alarm(AlarmCode.MOUNT_UNGUARDED, message, name, name)
@@ -180,12 +168,8 @@ class UnitWatch:
     def stray_points(self) -> Iterator[tuple[str, str]]:
         """Yield the system and the data point of each stray."""
         for system in self._systems:
-            strays = set(self._strays.get(system.name, ()))
-            if not strays:
-                continue
-            for datum in system.data:
-                if any(instance(unit, datum) in strays for unit in system.units):
-                    yield system.name, datum
+            for datum in self._strays.data(system):
+                yield system.name, datum
 
     def stopped(self, system: str) -> list[str]:
         """Return the units that the last survey found stopped, although held under a pause."""
@@ -261,7 +245,7 @@ class UnitWatch:
             )
         )
         if survey.running is not None:  # silence shows no change of any unit
-            self._find_strays(survey)
+            self._strays.surveyed(systems, survey)
             self._find_stopped(survey.running)
 
     def _find_stopped(self, running: frozenset[str]) -> None:
@@ -290,32 +274,3 @@ class UnitWatch:
             name for name in sorted(names) if not eligibility.has(ExclusionCause.UNITS, name)
         ]:
             eligibility.add(ExclusionCause.UNITS, added)
-
-    def _find_strays(self, survey: Survey) -> None:
-        """Report the units that two surveys in a row have found without a claim.
-
-        One is not enough, because a release may have ended since systemd answered.
-        """
-        unclaimed: dict[str, list[str]] = {}
-        # A unit that a change has given to a different data point still has its former claim.
-        if survey.running and not self._reconciler.holds_outdated:
-            for system in self._systems:
-                for datum in system.data:
-                    running = survey.running_units(system, datum)
-                    if running and not self._is_claimed_here(system.name, datum):
-                        unclaimed.setdefault(system.name, []).extend(running)
-        self._strays = {
-            name: [unit for unit in units if unit in self._suspects]
-            for name, units in unclaimed.items()
-        }
-        self._suspects = {unit for units in unclaimed.values() for unit in units}
-
-    def _is_claimed_here(self, name: str, datum: str) -> bool:
-        """Return whether this node, or a different one on this host, accounts for a data point."""
-        reconciler = self._reconciler.systems.get(name)
-        holding = None if reconciler is None else reconciler.holdings.get(datum)
-        if holding is not None and (holding.phase is not None or holding.hook.is_running):
-            return True
-        servers = self._config.current.servers
-        peers = self._reconciler.cluster_view.claimants(name, datum)
-        return any(id in servers and self._is_local(servers[id].ip) for id in peers)

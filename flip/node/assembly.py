@@ -207,6 +207,7 @@ class Assembly:
                 reactor,
                 reconciler,
                 partial(env.in_thread, env.host.units),
+                partial(env.in_thread, env.host.stopped_with),
                 env.host.has_address,
                 env.crash_source,
             ),

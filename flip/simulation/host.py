@@ -131,6 +131,9 @@ class SimulatedHost:
     def draining_survey(self, vips: Collection[str]) -> _DrainingSurvey:
         return _DrainingSurvey(self._machine)
 
+    def stopped_with(self, units: Sequence[str]) -> dict[str, frozenset[str]]:
+        return {unit: frozenset((unit,)) for unit in units}  # simulated units are independent
+
     def units(self, systems: Sequence[System], permissions: bool) -> Survey:
         machine = self._machine
         listed = (unit for system in systems for unit in system.units)

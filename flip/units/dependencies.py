@@ -1,4 +1,4 @@
-"""Follows the dependencies by which one unit starts another. It blocks."""
+"""Follows the dependencies by which one unit starts or stops another. It blocks."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from flip.units.systemd import Systemd
 STARTS = ("Wants", "Requires", "Upholds", "BindsTo", "Triggers")
 # Their reverses, which list the units that start it.
 STARTERS = ("WantedBy", "RequiredBy", "UpheldBy", "BoundBy", "TriggeredBy")
+# The properties that list the units which systemd stops together with a unit.
+STOPS = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 # The targets that count as the boot.
 BOOT = frozenset(("sysinit.target", "basic.target", "multi-user.target", "graphical.target"))
 
@@ -62,3 +64,23 @@ def pulled_in(systemd: Systemd, units: Collection[Unit]) -> dict[str, str]:
         started_by |= newly_started
         units = systemd.show(newly_started, ",".join(STARTS)).values()
     return started_by
+
+
+def stopped_with(systemd: Systemd, names: Collection[str]) -> dict[str, frozenset[str]]:
+    """Return, for each unit, all names of itself and of the units that would stop with it.
+
+    Besides what systemd stops, flip stops the units that a socket, timer or path triggers.
+    """
+    properties = ",".join(("Names", "Triggers", *STOPS))
+    known = systemd.show(names, properties)
+    affected = {}
+    for name in names:
+        reached: set[str] = set()
+        pending = {name, *known[name].names("Triggers")}
+        while pending:
+            known |= systemd.show(sorted(pending - known.keys()), properties)
+            reached |= pending
+            pending = {other for unit in pending for other in related(known[unit], STOPS)} - reached
+        aliases = (alias for unit in reached for alias in known[unit].names("Names"))
+        affected[name] = frozenset(reached.union(aliases))
+    return affected

@@ -276,7 +276,6 @@ class FencedTests(ServiceCase):
         standby.run(f"systemctl start {gate_of(MOUNT) if self.guarded else ''} {MOUNT}")
         wait_until(lambda: self.observer.overlaps, "the observer sees two hosts")
         self.wait_for_alarm(standby, "unit-stray")
-        standby.run("systemctl restart flip")
         wait_until(lambda: not is_mounted(standby), "flip has stopped the stray mount")
 
     def test_failures_of_the_host_and_the_network(self):

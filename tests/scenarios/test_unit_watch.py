@@ -173,18 +173,18 @@ class StrayTests(UnitWatchCase):
         services.set(services[UNIT], UnitState.ACTIVE)
         return services[UNIT]
 
-    def test_stray_is_an_alarm_and_is_stopped_at_the_next_start(self):
+    def test_stray_is_an_alarm_and_is_stopped_after_two_surveys(self):
         for exclusive in (False, True):
             world = self.serving(exclusive=exclusive)
             unit = self.stray("n1")
             world.run(PERIOD)
-            assert_that(self.alarms("n1"), empty())  # one survey may predate a release
+            # One survey may predate a release.
+            assert_that((unit.runs, self.alarms("n1")), equal_to((True, {})))
             world.run(PERIOD)
             assert_that(self.alarms("n1")["unit-stray"], contains_string(UNIT))
-            assert_that((unit.runs, self.alarms("n0")), equal_to((True, {})))
-            world.run(4)
+            assert_that((unit.runs, self.alarms("n0")), equal_to((False, {})))
             assert_that(self.problems("n0"), equal_to(["unit-stray"]))
-            self.restart("n1")
+            world.run(PERIOD)
             assert_that((unit.runs, self.alarms("n1")), equal_to((False, {})))
 
     def test_stray_stays_an_alarm_while_systemd_does_not_answer(self):

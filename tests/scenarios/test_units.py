@@ -254,7 +254,7 @@ class WatchingTests(ServiceCase):
         self.fault("hang-unit n0")
         self.expect_steps(5, f"n0 +{VIP}")
 
-    def test_stray_unit_is_stopped_at_startup_only(self):
+    def test_stray_unit_is_stopped_at_once_only_at_startup(self):
         self.start(f"start-unit n1/{DB}", **UNITS)
         assert_that(f"n1 -{DB}", is_in(self.steps.seen))
         self.steps.seen.clear()

@@ -110,6 +110,12 @@ class HostAccess(Protocol):
     def units(self, systems: Sequence[System], permissions: bool) -> Survey:
         """Survey the units of some systems, and optionally this process's permissions for them."""
 
+    def stopped_with(self, units: Sequence[str]) -> Mapping[str, frozenset[str]]:
+        """Return, for each unit, all names of the units that would stop if flip stopped it.
+
+        :raises SystemdUnavailable: systemd does not answer.
+        """
+
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
         """Return warnings about units, each with its system; see `flip.units.hazards`."""
 
@@ -266,6 +272,12 @@ class LocalHost:
         systemd = Systemd(SYSTEMD_TIMEOUT)
         findings = survey(systemd, systems, permissions=permissions)
         return findings._replace(unguarded=unguarded(systemd, systems))
+
+    def stopped_with(self, units: Sequence[str]) -> Mapping[str, frozenset[str]]:
+        from flip.units.dependencies import stopped_with
+        from flip.units.systemd import Systemd
+
+        return stopped_with(Systemd(SYSTEMD_TIMEOUT), units)
 
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
         from flip.units.hazards import hazards

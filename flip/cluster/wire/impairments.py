@@ -2,7 +2,7 @@
 
 Members gossip these *impairments* in their records, so that every node gives the same health
 verdict. Only `no_grants` and `no_voters` affect decisions, about handovers and eligibility in
-exclusive systems.
+exclusive systems, and `paused`, which keeps peers from stopping stray units.
 
 The field has a byte of flags, a byte with the number of entries, the entries, and a bitmap of
 `indirect` over the sorted server IDs. An entry is the index of a field of `Defects` in one byte,

@@ -70,9 +70,6 @@ def _conflicts(path: JsonPath, system: Section) -> Iterator[ValidationIssue]:
         if event in system:
             message = 'not allowed with "units"; remove it, or run the program from a unit'
             yield ValidationIssue((*path, event), message)
-    if system.get("remove_on_start") is False:
-        message = 'not allowed with "units", which must not run on two nodes; remove it'
-        yield ValidationIssue((*path, "remove_on_start"), message)
     if "provider" in system:
         return
     for at, written in written_points(system):

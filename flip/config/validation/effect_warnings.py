@@ -43,7 +43,7 @@ def _of_system(config: Config, system: System, written: Section) -> Iterator[tup
             ' "quorum", and give a pair an arbiter or a witness'
         )
         yield "on_isolation", message
-    if system.exclusive and not system.remove_on_start:
+    if system.exclusive and not (system.remove_on_start or system.units):
         message = "has no effect in an exclusive system, which always cleans up; remove it"
         yield "remove_on_start", message
     # The provider watches the links of its VIPs without any check.

@@ -54,6 +54,10 @@ def _named_failure(event: Event, config: Config) -> Finding | None:
         case "alarm" if about.system and about.code == AlarmCode.SERVICE_DOWN:
             message = f"{about.system}: the service worked on no node"
             return _failure(outage(about.system), message, about.code)
+        case "alarm" if about.system and about.code == AlarmCode.UNIT_STRAY:
+            # flip may stop the unit at once, but it has run twice.
+            key = Key(about.code, about.system, is_critical=True, is_local=True)
+            return _failure(key, event.text)
     return None
 
 

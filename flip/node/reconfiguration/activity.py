@@ -60,6 +60,8 @@ def _unreleased(parts: NodeParts, name: str) -> set[str]:
     # A cleanup that is left to a peer on this host stays due indefinitely.
     cleans = system.hooks["down"].runnable and not reconciler.cluster_view.cohosts.of(name)
     for datum, holding in system.holdings.items():
+        if holding.stray:
+            continue  # its units count as strays until they have stopped
         if holding.hook.is_running or holding.superseded or (holding.cleaning and cleans):
             data.add(datum)
     return data | system.overlapped

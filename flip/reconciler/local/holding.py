@@ -5,7 +5,7 @@ part              answers                                     when the claim ent
 ================  ==========================================  ===================================
 `claim`           what is claimed, and must `down` run?       begins again
 `evidence`        was the resource ever live here?            stays, and notes the claim
-`cleanup`         is a `down` due without a claim?            stays due
+`cleanup`         is a `down` due without a claim?            stays due, except for a stray
 `hook`            what is running, and what has failed?       forgets the failures and the retry
 `verification`    is the resource still there?                forgets all but `missing`
 `service`         what does the service need?                 forgets the repair
@@ -51,6 +51,7 @@ class Cleanup(enum.Enum):
     DUE = enum.auto()  # in case something is left; it may be given up
     # The claim gave way to a peer's, although the resource may be active. It is never given up.
     SUPERSEDED = enum.auto()
+    STRAY = enum.auto()  # its units were found running; it is due only while they may be stopped
 
 
 @dataclass(slots=True)
@@ -90,13 +91,18 @@ class Holding:
 
     @property
     def cleaning(self) -> bool:
-        """True if a cleanup of either kind is due or running."""
+        """True if a cleanup of any kind is due or running."""
         return self.cleanup is not Cleanup.NONE
 
     @property
     def superseded(self) -> bool:
         """True if the claim gave way to a peer's, and its cleanup is outstanding."""
         return self.cleanup is Cleanup.SUPERSEDED
+
+    @property
+    def stray(self) -> bool:
+        """True if the cleanup of stray units is due or running."""
+        return self.cleanup is Cleanup.STRAY
 
     @property
     def failed_event(self) -> str | None:
@@ -119,6 +125,8 @@ class Holding:
         self.evidence.claimed(before, phase)
         if self.cleanup is Cleanup.SUPERSEDED:
             self.cleanup = Cleanup.DUE
+        elif self.cleanup is Cleanup.STRAY:
+            self.cleanup = Cleanup.NONE
         self.hook.forget_failures()
         self.verification.forget_misses()
         self.verification.forget_loss()
@@ -194,7 +202,7 @@ class Holding:
 
     def unconfigure(self) -> None:
         """Drop the cleanup of a removed data point, unless its resource may still be active."""
-        if self.cleanup is Cleanup.DUE:
+        if self.cleanup in (Cleanup.DUE, Cleanup.STRAY):
             self.cleanup = Cleanup.NONE
 
     def outdate_cleanup(self, record: Held) -> None:

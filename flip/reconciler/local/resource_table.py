@@ -180,6 +180,10 @@ class ResourceTable:
                 if holding.phase is not None:
                     self._record(datum, holding.phase)
 
+    def clean_stray(self, datum: str) -> bool:
+        """Make a stray's cleanup due; return False if the data point has other local state."""
+        return self.holdings.setdefault(datum, Holding(cleanup=Cleanup.STRAY)).stray
+
     def _assumed(self) -> Holding:
         """Return the holding for a resource that may be active here without a record."""
         # Without its hooks, a claim would block the peers until the programs appear.

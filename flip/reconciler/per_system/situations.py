@@ -124,11 +124,27 @@ class Situations:
 
     def cleanable(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
         """Return whether a pending cleanup may run now."""
+        if holding.stray:
+            return self.may_stop_stray(datum, table)
         is_pending = holding.cleaning and holding.phase is None
         # In a disabled system, no `alive` takes the place of the intended owner's cleanup.
         is_unwanted = self.system.disabled or not (self.ending or datum in self.placement.wanted)
         due = is_pending and is_unwanted and self.acting
         return due and not self.left_to_cohost(datum, holding, table)
+
+    def may_stop_stray(self, datum: str, table: ResourceTable) -> bool:
+        """Return whether units that run here without a claim are certainly a second instance.
+
+        Unless a peer on a different host holds the data point, an operator may be running the only
+        one. An operator who has paused this node or that peer, or disabled the system, is at work.
+        """
+        view = self.cluster_view
+        name = self.system.name
+        claims = view.present_claimants(name, datum)
+        holders = [id for id, phase in claims.items() if phase is Phase.HELD]
+        is_held_elsewhere = bool(holders) and not view.cohosts.serve(name, datum)
+        is_suspended = self.system.disabled or table.paused or any(map(view.has_pause, holders))
+        return self.system.remove_on_start and self.ready and is_held_elsewhere and not is_suspended
 
     def left_to_cohost(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
         """Return whether a possible leftover may be the VIP of a peer on this host (R4)."""

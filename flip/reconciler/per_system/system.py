@@ -395,6 +395,12 @@ class SystemReconciler:
         self._resource_table.claim_unsure(data)
         self.mark(data)
 
+    def stop_stray(self, datum: str) -> bool:
+        """Clean up units that run without a claim; return False if they must be left alone."""
+        table = self._resource_table
+        self.mark((datum,))
+        return self._situations().may_stop_stray(datum, table) and table.clean_stray(datum)
+
     def pending(self, datum: str) -> bool:
         """Return whether this node should hold a data point but does not yet."""
         if self.system.disabled:
@@ -546,6 +552,8 @@ class SystemReconciler:
         if step is Step.RELEASE and situations.left_to_cohost(datum, holding, table):
             step = Step.WITHDRAW  # `down` could remove the VIP of a peer on this host
             holding.defer_cleanup()
+        if step is Step.REST and holding.stray and not situations.may_stop_stray(datum, table):
+            step = Step.WITHDRAW
         if step in CLAIMING:
             self._acquire(datum, holding, step)
         elif step is Step.RELEASE:

@@ -81,8 +81,8 @@ class UnitTests(ServiceCase):
         assert_that(self.problems(), contains_exactly(starts_with("cluster.system.db.units[0]: ")))
 
     def test_settings_that_contradict_units_are_rejected(self):
-        self.system |= {"alive": "true", "remove_on_start": False}
-        self.expect("alive", "remove_on_start")
+        self.system |= {"alive": "true"}
+        self.expect("alive")
 
     def test_file_cannot_name_the_bundled_program(self):
         del self.system["units"]
