@@ -47,11 +47,13 @@ class PlacedCluster(NamedTuple):
 
     :ivar file: the settings that `config` was built from.
     :ivar source: a description of where the configuration and placement come from.
+    :ivar committed: the settings of the revision, without the file's edits; None without one.
     """
 
     config: Config
     file: Values
     source: str
+    committed: Values | None = None
 
 
 class NodeSearch(NamedTuple):
@@ -106,9 +108,9 @@ def as_committed(path: str, config: Config, file: Values) -> PlacedCluster:
             continue
         wanted, explanation = _wanted(shared(file), state, revision, is_node_file=is_node_file)
         with suppress(ConfigError):  # the edits are invalid for this node's revision; try the next
-            revision = _with_edits(path, revision, wanted)
+            edited = _with_edits(path, revision, wanted)
             source = f"revision {state.number} from node {id}{explanation}"
-            return _cluster(path, file, revision, source)
+            return _cluster(path, file, edited, source)._replace(committed=revision.file)
     reason = "no local node has a revision"
     if closed := _closed_directory(place.path / AGREEMENT for place in places):
         reason = f"this user may not read {closed}, which may hold a revision"

@@ -136,10 +136,12 @@ class Services:
         """Count the units that already run for a data point whose `alive` begins."""
         for name in stack:
             unit = self[name]
-            if unit.runs and (unit.point, unit.stack) != (point, tuple(stack)):
-                before = unit.point
-                unit.point = point
-                unit.stack = tuple(stack)
+            if not unit.runs:
+                continue
+            before = unit.point
+            unit.point = point
+            unit.stack = tuple(stack)
+            if before != point:
                 self._changed(unit, before, None)
 
     def systemctl(

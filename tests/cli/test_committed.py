@@ -74,6 +74,19 @@ class CommittedTests(CommandCase):
     def text(self):
         return " ".join(self.output("plan").split())
 
+    def test_plan_says_what_an_edit_of_units_starts_and_stops(self):
+        system = {"type": "failover", "data": ["db"], "units": ["db.service"]}
+        self.description["cluster"]["system"]["ip"] = system
+        file = shared(self.description)
+        revision = first(file, dict.fromkeys(file["servers"], "disk"))
+        state = AcceptorState("disk", 1, encode(revision), base=encode(file))
+        (self.state / AGREEMENT).write_bytes(serialized(state))
+        assert_that(self.text(), not_(contains_string("Note:")))
+        system["units"] = ["db.service", "backup.timer"]
+        assert_that(self.text(), contains_string("starts only backup.timer"))
+        system["units"] = ["backup.timer", "db.service"]
+        assert_that(self.text(), contains_string("first stops db.service"))
+
     def use_default_state_dir(self, of_service):
         """Run as an ordinary user, whose default `state_dir` is not that of the system service."""
         del self.description["state_dir"]

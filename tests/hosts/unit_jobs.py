@@ -6,9 +6,11 @@ import time
 
 from hamcrest import assert_that, contains_string, equal_to, is_not
 
+from flip.hooks.guarded_mounts import gate_of
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import NEXT_RELEASE, build_base
 from tests.hosts.services import ServiceCase
+from tests.hosts.traffic import Removals
 from tests.waiting import wait_until
 
 VIP = VIPS[0]
@@ -30,6 +32,14 @@ TRIGGERED = {
     "proxy.service": f"[Unit]\nRequires=proxy.socket\nAfter=proxy.socket\n{IDLE}",
     "job.service": IDLE,
     "spool.service": IDLE,
+}
+TIMERS = ("backup.timer", "report.timer")
+DATABASE = {
+    "srv-db.mount": "[Mount]\nWhat=/srv/source\nWhere=/srv/db\nOptions=bind\n",
+    "db.service": f"[Unit]\nRequiresMountsFor=/srv/db\n{IDLE}TimeoutStopSec=3\n",
+    "backup.service": "[Service]\nExecStart=true\nTimeoutStopSec=1\n",
+    "report.service": "[Service]\nExecStart=true\nTimeoutStopSec=1\n",
+    **dict.fromkeys(TIMERS, "[Timer]\nOnActiveSec=1h\n"),
 }
 
 
@@ -68,6 +78,48 @@ class JobTests(ClusterCase):
 
     def restarts(self, host):
         return int(host.run("systemctl show --value --property=NRestarts app"))
+
+    def starts(self, host, *units):
+        """Return a different ID for each run of the units; nothing for one that never ran."""
+        return host.run(f"systemctl show --value --property=InvocationID {' '.join(units)}")
+
+    def test_appended_timer_starts_alone_and_strays_are_stopped(self):
+        stack = ["srv-db.mount", "db.service"]
+        self.install(DATABASE)
+        self.everywhere("mkdir /srv/source")
+        self.serve(stack)
+        for timer, (owner, standby) in zip(TIMERS, self.each_owner(), strict=True):
+            owner.run(f"flip move service {owner}")
+            self.wait_until_healthy()
+            before = self.starts(owner, *stack)
+            removals = Removals(self.network, [owner])
+
+            self.everywhere(f"flip allow {timer}")
+            edited = json.loads(owner.run("flip config 2> /dev/null"))
+            edited["cluster"]["system"]["service"]["units"].append(timer)
+            owner.write("/root/edited.json", json.dumps(edited))
+            preview = owner.run("flip apply --yes /root/edited.json")
+            assert_that(preview, contains_string(f"starts only {timer}"))
+            self.wait_for_state(owner, [timer], "active")
+
+            standby.attempt(f"systemctl start {gate_of(stack[0])}")  # if the mount is guarded
+            standby.run("systemctl start db.service")
+            self.wait_for_state(standby, stack, "inactive")
+            wait_until(
+                lambda host=standby: "flip is stopping it" in host.run("flip events"),
+                "the alarm is recorded",
+                interval=1,
+            )
+            self.wait_until_healthy()
+            assert_that((self.starts(owner, *stack), removals.stop()), equal_to((before, [])))
+        owner.run("systemctl stop flip")
+        self.wait_for_state(owner, TIMERS, "inactive")
+
+    def wait_for_state(self, host, units, state):
+        def states():
+            return set(host.attempt(f"systemctl is-active {' '.join(units)}").stdout.split())
+
+        wait_until(lambda: states() == {state}, f"{units} are {state} on {host}", interval=0.5)
 
     def test_clean_exits_warn_and_crashes_fail_over(self):
         self.install({"app.service": APP})

@@ -11,6 +11,7 @@ from tests.scenarios.failed_stop_case import FENCED, FailedStopCase
 from tests.scenarios.service_case import MOUNT, described
 
 CONFIRMATION = 25  # seconds in which two surveys find a stray
+KEEPS_STRAYS = FENCED | {"remove_on_start": False}
 
 
 class StrayTests(FailedStopCase):
@@ -31,7 +32,7 @@ class StrayTests(FailedStopCase):
             assert_that(self.serving(), equal_to(["n1"]))
 
     def test_former_owner_counts_until_its_stray_is_stopped(self):
-        self.service(FENCED)
+        self.service(KEEPS_STRAYS)
         assert_that(self.on("n2", "move ip n1"), equal_to(0))
         self.fault(f"start-unit n0/{MOUNT}", CONFIRMATION)
         assert_that(self.on("n2", "move ip n1 --json"), equal_to(NOT_SERVED))
@@ -42,7 +43,7 @@ class StrayTests(FailedStopCase):
         assert_that(self.on("n2", "move ip n1"), equal_to(0))
 
     def test_stray_that_the_target_takes_over_does_not_count(self):
-        self.service(FENCED)
+        self.service(KEEPS_STRAYS)
         self.fault(f"start-unit n1/{MOUNT}", CONFIRMATION)
         self.answer_as_an_old_release("n1")
         assert_that(self.on("n2", "move ip n1"), equal_to(0))
@@ -60,7 +61,7 @@ class StrayTests(FailedStopCase):
         assert_that(self.on("n0", "move ip n1"), equal_to(0))
 
     def test_gossip_replaces_a_missing_answer(self):
-        self.service(FENCED)
+        self.service(KEEPS_STRAYS)
         self.answer_as_an_old_release("n2")
         self.fault(f"start-unit n2/{MOUNT}", CONFIRMATION)
         assert_that(self.on("n0", "move ip n1"), equal_to(NOT_SERVED))

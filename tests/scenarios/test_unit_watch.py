@@ -136,10 +136,10 @@ class ReviewTests(UnitWatchCase):
         file = with_system(self.file, units=[UNIT, "new.service"])
         refusal = self.refused(self.apply, file)
         assert_that(refusal, contains_string("n2: cluster.system.ip.units: new.service is not"))
-        assert_that(
-            self.apply(file, dry=True)["changes"],
-            equal_to([f'cluster.system.ip.units: ["{UNIT}"] -> ["{UNIT}", "new.service"]']),
-        )
+        setting, effect = self.apply(file, dry=True)["changes"]
+        edit = f'cluster.system.ip.units: ["{UNIT}"] -> ["{UNIT}", "new.service"]'
+        assert_that(setting, equal_to(edit))
+        assert_that(effect, contains_string("starts only new.service"))
         world = self.serving()
         world["n1"].lacks.add(UNIT)
         world.run(PERIOD + 1)

@@ -102,6 +102,7 @@ def run(args: argparse.Namespace) -> int:
     if unknown:
         return BAD_CONFIGURATION
     scenarios, basis = _scenarios(args, cluster, [frozenset(), down, down | then_down])
+    basis = basis._replace(warnings=[*basis.warnings, *_unit_notes(cluster)])
     # No failure, the failures of --down, and those of both options.
     active, before, after = scenarios
     if args.json:
@@ -121,6 +122,20 @@ def run(args: argparse.Namespace) -> int:
         cases.append(after)
     _print_plan(cluster, cases, basis, transition=(before, after) if then_down else None)
     return 0
+
+
+def _unit_notes(cluster: PlacedCluster) -> list[str]:
+    """Say what the file's edits of `units` would start and stop."""
+    from flip.config.build import layout
+    from flip.node.reconfiguration.summary import unit_change_line
+
+    former_systems = {} if cluster.committed is None else layout(cluster.committed).systems
+    lines = (
+        unit_change_line(former_systems[name], system)
+        for name, system in cluster.config.systems.items()
+        if name in former_systems
+    )
+    return [f"{line}. 'flip diff' lists every release." for line in lines if line]
 
 
 def _print_plan(

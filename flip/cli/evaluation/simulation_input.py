@@ -85,7 +85,7 @@ def _from_options(args: argparse.Namespace) -> SimulationInput:
     """Build the input from the configuration of ``-c`` and the faults on the command line."""
     # The file's node ID and this host's capabilities do not matter in a simulation.
     # With --nodes, the committed placement would not fit the servers.
-    loaded, settings, source = load_placed(args, file_only=args.nodes is not None)
+    loaded, settings, source, _committed = load_placed(args, file_only=args.nodes is not None)
     if args.nodes is not None:
         settings = _grown(settings, args.nodes)
     settings = simulated(settings)

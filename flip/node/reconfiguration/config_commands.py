@@ -70,6 +70,7 @@ from flip.node.reconfiguration.review_report import (
     review_warnings,
     risks_old_leases,
     server_changes,
+    unit_changes,
 )
 from flip.node.reconfiguration.stop_progress import explain_wait
 
@@ -374,6 +375,7 @@ class ConfigCommands:
         # This node's active configuration may still have the lost servers.
         lost = now.lost.keys() - now.members.keys()
         changed = changes(before, after, {*wanted.leaving, *lost})
+        changed += unit_changes(before, after, prediction.releases)
         answer: Answer = {
             "changes": changed + order_changes(before, after) + server_changes(now, wanted),
             "doubts": warnings,

@@ -7,7 +7,7 @@ own `wanted` lists the servers of its file, including those that are only invite
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from flip.cluster.consensus.objections import Objection
 from flip.cluster.consensus.revision import Revision
@@ -19,7 +19,9 @@ from flip.config.changes.description import describe
 from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration import effects
 from flip.node.reconfiguration.peer_state import responsive_peers
-from flip.node.reconfiguration.prediction import Prediction
+from flip.node.reconfiguration.prediction import PredictedRelease, Prediction
+from flip.node.reconfiguration.summary import unit_change_line
+from flip.reconciler.local.acquisitions import appended_units
 
 
 def review_refusals(
@@ -76,6 +78,20 @@ def order_changes(before: Config, after: Config) -> list[str]:
         for name, system in after.systems.items()
         if name in before.systems and system.vip_first != before.systems[name].vip_first
     ]
+
+
+def unit_changes(before: Config, after: Config, releases: Iterable[PredictedRelease]) -> list[str]:
+    """Say for each system whose `units` change which of them its owners start or stop."""
+    released = {release.system for release in releases}
+    lines = []
+    for name in sorted(before.systems.keys() & after.systems.keys()):
+        former = before.systems[name]
+        system = after.systems[name]
+        if name in released and appended_units(former.units, system.units):
+            continue  # something else causes a release, which the review lists
+        if line := unit_change_line(former, system):
+            lines.append(line)
+    return lines
 
 
 def server_changes(current: Revision, wanted: Revision) -> list[str]:

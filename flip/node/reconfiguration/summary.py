@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from flip.base.abbreviation import few
+from flip.config import System
+from flip.reconciler.local.acquisitions import appended_units
 
 OUTCOMES = {
     "reacquired": "then acquired there again",
@@ -34,3 +36,15 @@ def release_lines(releases: Iterable[Mapping[str, Any]]) -> list[str]:
     return [
         f"{name}: {effect}: {', '.join(members)}" for (name, effect), members in grouped.items()
     ]
+
+
+def unit_change_line(before: System, after: System) -> str | None:
+    """Say which units the owner starts and stops because their list changes, if it does."""
+    if not before.units or before.units == after.units or before.disabled or after.disabled:
+        return None
+    if appended := appended_units(before.units, after.units):
+        return f"{after.name}: the owner starts only {few(appended)}, and restarts no unit"
+    return (
+        f"{after.name}: the owner first stops {few(before.units)}, so clients are interrupted;"
+        " only appending to units avoids that"
+    )

@@ -89,7 +89,7 @@ class Succession:
         view = self._cluster_view
         touched = self._touched
         self._touched = set()
-        peers = view.absent(), view.unknown(), set(view.ranks.differing())  # inputs of `_holders`
+        peers = view.absent(), view.unknown(), view.ranks.unaligned()  # inputs of `_holders`
         if peers == self._peers:
             return self._examine_touched(touched)
         self._peers = peers
@@ -172,6 +172,6 @@ class Succession:
         # A data point that has only lost a member is released, and then claimed again.
         remains = system is not None and former.datum in system.points
         for id, phase in view.present_claimants(former.system, former.datum).items():
-            if not remains or phase is Phase.RELEASING or id in view.ranks.differing():
+            if not remains or phase is Phase.RELEASING or id in view.ranks.unaligned():
                 yield id
         yield from sorted(view.unknown())

@@ -8,7 +8,7 @@ change, a resource stays active only if its acquisition *carries over* to the ne
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -27,19 +27,29 @@ class Acquisition(NamedTuple):
     :ivar config: as JSON.
     :ivar provided: whether the built-in provider activates it, rather than a hook.
     :ivar service: the units; empty for hooks beside the provider; None if there are neither.
+    :ivar behind_barrier: whether a lease barrier keeps the data point's lease from being renewed.
     """
 
     members: tuple[str, ...]
     config: str
     provided: bool
     service: tuple[str, ...] | None = None
+    behind_barrier: bool = False
 
 
 def acquisition(system: System, datum: str) -> Acquisition:
     """Return how a system activates one of its data points."""
     point = system.points[datum]
     provided = system.provider is not None
-    return Acquisition(point.members, as_json(point.config), provided, service_of(system))
+    config = as_json(point.config)
+    return Acquisition(point.members, config, provided, service_of(system), datum in system.fenced)
+
+
+def appended_units(old: Sequence[str] | None, new: Sequence[str] | None) -> Sequence[str]:
+    """Return the units that a change adds at the end of a list, if it changes nothing else."""
+    if not old or not new or new[: len(old)] != old:
+        return ()
+    return new[len(old) :]
 
 
 def service_of(system: System) -> tuple[str, ...] | None:
@@ -57,13 +67,15 @@ def carries_over(old: Acquisition, new: Acquisition) -> bool:
     """Return whether a resource can stay active although its configuration changes.
 
     A hook may depend on anything in its config. For the provider only the resulting addresses
-    count, and it moves an address itself if the detected interface is not the named one.
+    count, and it moves an address itself if the detected interface is not the named one. Appended
+    units start on top of the running ones.
     """
     if old.members != new.members:
         return False
     if old.provided and not new.provided:
         return False  # the provider maintains an address until its own release
-    if old.service != new.service:
+    is_extended = bool(appended_units(old.service, new.service)) and not new.behind_barrier
+    if old.service != new.service and not is_extended:
         return False  # only the recorded hook knows what to stop
     has_units = bool(old.service)
     if has_units and not new.provided:

@@ -37,6 +37,7 @@ from dataclasses import dataclass, field
 
 from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
+from flip.process.programs.call import Hook
 from flip.reconciler.local.claim_state import ClaimState, Progress
 from flip.reconciler.local.evidence import LiveEvidence, Recorded
 from flip.reconciler.local.hook_state import Activity, HookState
@@ -64,6 +65,8 @@ class Holding:
         the active ones. It must be released with the recorded settings.
     :ivar timeout: the `hook_timeout` of those settings, which the release may still need.
     :ivar unadopted: the record of the hook that acquired it, until the provider has taken it over.
+    :ivar shorter_down: the `down` from before units were appended, until an `alive` that has them
+        begins. Until then, they may still belong to a different data point.
     """
 
     claim: ClaimState = field(default_factory=ClaimState)
@@ -75,6 +78,7 @@ class Holding:
     outdated: Held | None = None
     timeout: float = 0.0
     unadopted: Held | None = None
+    shorter_down: Hook | None = None
 
     @property
     def phase(self) -> Phase | None:
@@ -162,6 +166,9 @@ class Holding:
         """Record that the resource may be live from now on, which ends any pending cleanup."""
         self.claim.begin_alive()
         self.cleanup = Cleanup.NONE
+        if self.shorter_down is not None:
+            self.service.alive_replaced()  # an `alive` that ran during the change has reset this
+            self.shorter_down = None
 
     def hook_succeeded(self) -> None:
         """Record the success of `alive` or `down`."""
@@ -228,6 +235,10 @@ class Holding:
             self.service.alive_replaced()
         if self.claim.begun or self.phase is Phase.HELD:
             self.claim.announce_again()
+
+    def append_units(self, former_down: Hook) -> None:
+        """Record that the next `alive` starts further units, which `former_down` lacks."""
+        self.shorter_down = self.shorter_down or former_down
 
     # Graceful restarts
 

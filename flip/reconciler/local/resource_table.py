@@ -36,6 +36,7 @@ from flip.config.values import UNLIMITED
 from flip.process.programs.call import VERIFY_SERVICE, Hook, HookCall
 from flip.reconciler.local.acquisitions import (
     Acquisition,
+    appended_units,
     as_json,
     carries_over,
     recorded,
@@ -297,6 +298,8 @@ class ResourceTable:
             case ChangeEffect.CHANGE_HOOKS:
                 unadopted = self._left_by_replaced_hook(holding.unadopted or record)
                 holding.change_hooks(unadopted, new_alive=new_alive)
+                if appended_units(before.units, self.system.units):
+                    holding.append_units(Hook.of_record(record.down))
                 self._record(datum, record.phase)
             case ChangeEffect.RECORD:
                 self._record(datum, record.phase)
@@ -331,7 +334,9 @@ class ResourceTable:
         old = recorded(Hook.of_record(down), members, config)
         if not down:  # its program was missing
             old = old._replace(service=service)
-        return carries_over(old, Acquisition(*self.present(datum), provided, service))
+        behind_barrier = datum in self.system.fenced
+        new = Acquisition(*self.present(datum), provided, service, behind_barrier)
+        return carries_over(old, new)
 
     def claim(self, datum: str, holding: Holding, phase: Phase) -> None:
         """Create a claim or change its phase, and reset its failure count."""
@@ -356,6 +361,13 @@ class ResourceTable:
             members, config = self.present(datum)
             records.append(Held(name, datum, phase, self._down, config, members))
         self._journal.hold_all(records)
+
+    def begin_alive(self, datum: str, holding: Holding) -> None:
+        """Record that `alive` is about to run, so that `down` must stop appended units too."""
+        starts_appended = holding.shorter_down is not None
+        holding.begin_alive()
+        if starts_appended and holding.phase is not None:
+            self._record(datum, holding.phase)
 
     def hold(self, datum: str) -> None:
         """Mark a data point as held after `alive` succeeded."""
@@ -451,7 +463,7 @@ class ResourceTable:
         members, config = self.present(datum)
         record = holding.outdated
         if record is None:
-            return self._call("down", datum, hook, members, config)
+            return self._call("down", datum, holding.shorter_down or hook, members, config)
         uses_current = _tries_current_config(holding) and record.down == hook.recorded
         if record.down and not uses_current:  # it is empty if the program was missing
             hook = Hook.of_record(record.down)
@@ -478,7 +490,7 @@ class ResourceTable:
         self._changed[datum] = holding.published
         down = self._down
         members, config = self.present(datum)
-        if holding.outdated is not None:  # record what the next `down` would use
+        if holding.outdated or holding.shorter_down:  # record what the next `down` would use
             call = self.down(datum, holding)
             down = call.hook.recorded
             members = call.members

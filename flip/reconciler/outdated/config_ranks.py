@@ -87,12 +87,14 @@ class ConfigRanks:
         # Cached because they are read for every data point or pass; None means not computed.
         self._planning: bool | None = None
         self._differing: list[str] | None = None
+        self._unaligned: frozenset[str] | None = None
         self._highest: Rank | None = None
 
     def learn(self, change: Change) -> None:
         """Apply a membership change."""
         self._planning = None
         self._differing = None
+        self._unaligned = None
         self._highest = None
         if change.state is State.DOWN:  # a peer that has left holds nothing when it returns
             self._down.add(change.member)
@@ -159,6 +161,17 @@ class ConfigRanks:
                 and self._roster.present(member.id)
             ]
         return self._differing
+
+    def unaligned(self) -> frozenset[str]:
+        """Return the present nodes that have a different digest, or lack this node's revision.
+
+        The digest omits settings such as `units`, so an equal one may hide other resources.
+        """
+        if self._unaligned is None:
+            ranks = self._present_ranks() if self._config.revision else {}
+            earlier = (id for id, peer_rank in ranks.items() if peer_rank < self.own)
+            self._unaligned = frozenset((*self.differing(), *earlier))
+        return self._unaligned
 
     def is_converging(self) -> bool:
         """Return whether the nodes that differ can be expected to agree without an operator.

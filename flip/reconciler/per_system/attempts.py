@@ -405,7 +405,7 @@ class Attempts:
 
     def _begin(self, datum: str, holding: Holding) -> HookCall:
         """Prepare an `alive` call, and register the matching `down` call with the permit."""
-        holding.begin_alive()
+        self._resource_table.begin_alive(datum, holding)
         call = self._resource_table.alive(datum)
         if isinstance(self._permit, UnrestrictedPermit) and len(call.members) == 1:
             return call  # without a lease or a rollback, nothing needs the `down` call

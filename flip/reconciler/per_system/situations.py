@@ -80,7 +80,10 @@ class Situations:
         permitted = self.permit.permitted(datum)
         checked = self.conflict_check.is_complete(name, datum)
         if not self._uniform:
-            return decide(self._situation(datum, holding, self._rivals(datum), permitted, checked))
+            rival_claims = self._rivals(datum)
+            decided = decide(self._situation(datum, holding, rival_claims, permitted, checked))
+            must_wait = decided is Step.TAKE and self.awaits_appended_units(datum, holding)
+            return Step.REST if must_wait else decided
         phase = holding.claim.phase
         if permitted and phase is Phase.UNSURE and self._awaits_readiness(datum, holding):
             return Step.REST
@@ -121,6 +124,12 @@ class Situations:
         """
         once_held = replace(holding, claim=replace(holding.claim, phase=Phase.HELD))
         return all(self.step(datum, state) is Step.RELEASE for state in (holding, once_held))
+
+    def awaits_appended_units(self, datum: str, holding: Holding) -> bool:
+        """Return whether `alive` would start units that a former data point may still run (R2)."""
+        if holding.shorter_down is None:
+            return False
+        return self.cluster_view.obstacle(self.system.name, datum) is not None
 
     def cleanable(self, datum: str, holding: Holding, table: ResourceTable) -> bool:
         """Return whether a pending cleanup may run now."""

@@ -561,7 +561,7 @@ class SystemReconciler:
         elif step is Step.WITHDRAW:
             self._drop(datum, holding)
             self.mark((datum,))
-        elif self._announcing(datum, holding) and holding.hook.may_start:
+        elif self._announcing(datum, holding, situations) and holding.hook.may_start:
             self._hook_queue.add(datum, HookPriority.ALIVE)
         elif runnable and situations.cleanable(datum, holding, table) and holding.hook.may_start:
             self._hook_queue.add(datum, HookPriority.CLEANING)
@@ -609,11 +609,13 @@ class SystemReconciler:
             voter_poll=self._voter_poll,
         )
 
-    def _announcing(self, datum: str, holding: Holding) -> bool:
+    def _announcing(self, datum: str, holding: Holding, situations: Situations) -> bool:
         """Return whether `alive` is due again for a held data point, and may run now."""
         if not holding.claim.again or holding.phase is not Phase.HELD:
             return False
         if self._resource_table.paused and starts_service(self.system):
+            return False
+        if situations.awaits_appended_units(datum, holding):
             return False
         # Retries and re-announcements do not change ownership, so R1 allows them. Waiting until
         # this node is ready would leave the resource unreachable.
@@ -666,7 +668,7 @@ class SystemReconciler:
             return None
         step = situations.step(datum, holding)
         acquires = step is Step.TAKE and holding.phase is Phase.TAKING
-        if acquires or (step is Step.REST and self._announcing(datum, holding)):
+        if acquires or (step is Step.REST and self._announcing(datum, holding, situations)):
             return "alive"
         releases = step is Step.RELEASE and holding.phase is Phase.RELEASING
         if releases or situations.cleanable(datum, holding, self._resource_table):

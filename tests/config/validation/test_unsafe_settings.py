@@ -124,7 +124,7 @@ class EffectTests(WarningCase):
     def test_exclusive_system_always_removes_on_start(self):
         self.expect("", HOOKS, remove_on_start=False)
         self.expect("remove_on_start", HOOKS, remove_on_start=False, exclusive=True)
-        self.expect("", {"units": ["job@.service"]}, remove_on_start=False, exclusive=True)
+        self.expect("", BASE, units=["job@.service"], remove_on_start=False, exclusive=True)
 
     def test_all_unfit_requires_a_way_to_become_unhealthy(self):
         self.expect("all_unfit", HOOKS, all_unfit="release")

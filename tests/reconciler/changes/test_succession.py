@@ -52,6 +52,9 @@ class View:
     def differing(self):
         return ["peer"] if self.behind else []
 
+    def unaligned(self):
+        return frozenset(self.differing())
+
 
 class SuccessionTests(SynchronousTestCase):
     def changed(self, first, *later):
