@@ -20,7 +20,8 @@ def describe(**settings):
     """Return two database servers, of which n0 has priority and is primary, and an arbiter."""
     description = larger(3, 1)
     description["servers"]["n2"]["systems"] = []
-    settings = {"type": "failover", "check": [ROLE, LIVE], **settings}
+    accepted = ["role-without-standby"]
+    settings = {"type": "failover", "check": [ROLE, LIVE], "accept_unsafe": accepted, **settings}
     description["cluster"]["system"]["ip"] |= copy.deepcopy(settings)
     return description
 

@@ -20,9 +20,11 @@ from tests.scenarios.command_line_case import CommandLineCase
 from tests.scenarios.role_case import ROLE, describe
 from tests.scenarios.service_case import DB, MOUNT, UNITS, described
 
-UNSAFE = describe(check=ROLE)
-SAFE = describe(check=ROLE | {"expect": "role:master", "standby": "role:slave"})
-ACCEPTED = describe(check=ROLE, accept_unsafe=["role-without-standby"])
+ACCEPTED = describe(check=ROLE)
+UNSAFE = copy.deepcopy(ACCEPTED)
+del UNSAFE["cluster"]["system"]["ip"]["accept_unsafe"]
+SAFE = copy.deepcopy(UNSAFE)
+SAFE["cluster"]["system"]["ip"]["check"] |= {"expect": "role:master", "standby": "role:slave"}
 SERVICE = described(**UNITS)
 
 
@@ -195,6 +197,15 @@ class ChangeTests(UnsafeCase):
         self.restart("n0", "n1", "n2")
         assert_that(self.world["n0"].running_node.config.unsafe, empty())
         assert_that(self.owners(), equal_to(["n0"]))
+
+    def test_file_that_a_node_applies_by_itself_does_not_introduce_a_setup(self):
+        self.launch(SAFE)
+        for id in ("n1", "n2"):
+            self.world[id].reboot()
+        self.world.agree(UNSAFE)
+        self.restart("n0", "n1")
+        self.world.run(30)
+        assert_that(self.world["n0"].running_node.config.unsafe, empty())
 
     def test_unrelated_change_commits_but_a_further_unsafe_unit_does_not(self):
         self.unsafe_units = dict.fromkeys((DB, "b.service"), UnsafeKind.WRAPPER_WITHOUT_VERIFY)
