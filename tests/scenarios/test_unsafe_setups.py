@@ -266,6 +266,14 @@ class LastReleaseTests(UnsafeCase):
         self.restart("n2")
         self.expect_changed(ACCEPTED)
 
+    def test_units_keep_their_strays_only_after_the_last_upgrade(self):
+        keeping = described(**UNITS, remove_on_start=False)
+        self.launch(SERVICE)
+        self.downgrade("n2")
+        self.expect_refused(keeping, "needs a newer flip on n2")
+        self.restart("n2")
+        self.expect_changed(keeping)
+
 
 class AlertTests(AlertCase):
     def test_cluster_alerts_once(self):

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
 
 from flip.config.locations import JsonPath
 
@@ -11,10 +12,14 @@ from flip.config.locations import JsonPath
 ADDITIONS = ("cluster.system.*.accept_unsafe",)
 
 
-def additions_in(file: object) -> Iterator[JsonPath]:
-    """Yield each place at which a file uses one of `ADDITIONS`."""
+def additions_in(file: Mapping[str, Any]) -> Iterator[JsonPath]:
+    """Yield each place at which a valid file uses one of `ADDITIONS`, or a new combination."""
     for addition in ADDITIONS:
         yield from _matches(file, addition.split("."), ())
+    systems = file["cluster"]["system"] if "cluster" in file else {}  # a joining node has none
+    for name, system in systems.items():
+        if "units" in system and system.get("remove_on_start") is False:
+            yield "cluster", "system", name, "remove_on_start"
 
 
 def _matches(value: object, steps: Sequence[str], path: JsonPath) -> Iterator[JsonPath]:
