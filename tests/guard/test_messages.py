@@ -43,9 +43,10 @@ def several(strategy: st.SearchStrategy[object]) -> st.SearchStrategy[tuple[obje
     return st.lists(strategy, max_size=3).map(tuple)
 
 
+TIMES = several(st.tuples(POINT, SECONDS))
 ORDERS = st.one_of(
     st.builds(Begin, SECONDS),
-    st.builds(Arm, several(st.tuples(POINT, SECONDS)), several(CALL)),
+    st.builds(Arm, TIMES, several(CALL), TIMES),
     st.builds(Disarm, several(POINT)),
     st.builds(Run, NUMBER, CALL),
     st.builds(Kill, POINT),

@@ -59,6 +59,7 @@ EXPECTED = {
     "UNPROVEN": (21, "UNFIT", "check", "the health check does not count as passing yet"),
     "NO_VOTERS": (22, "EXCLUDED", "lapsed", "no answer from a majority of the lease voters"),
     "STOPPING": (23, "DRAINED", "stopped", "handing over before it stops"),
+    "UNSAFE": (24, "EXCLUDED", "unfit", "a new node does not start with an unsafe set-up"),
 }
 
 

@@ -55,7 +55,8 @@ class UpgradeTests(GuardCase):
         assert_that(self.upgrade(), equal_to([MOUNT]))
 
     def test_mount_that_the_upgrade_itself_uses_is_left_to_the_operator(self):
-        self.patch(own_shell, "mounts", lambda: [MountEntry(b"2", b"1", (b"", b""), "/srv", False)])
+        mount = MountEntry("2", "1", "0:1", "/", "/srv", "tmpfs", "none", is_private=False)
+        self.patch(own_shell, "mounts", lambda: [mount])
         self.patch(Process, "uses", lambda process, mount: process.pid == os.getpid())
         assert_that(self.upgrade(), empty())
         assert_that(self.err.getvalue(), contains_string("NOT guarded yet. This shell or command"))
