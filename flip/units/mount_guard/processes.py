@@ -145,13 +145,13 @@ class Process:
         return mounts(self._directory / "mountinfo")
 
     def uses(self, mount: MountEntry) -> bool:
-        """Return whether it uses a mount, or a copy in its sandbox that an unmount reaches."""
-        links = (link for link in self.links() if _leads_into(link, mount))
-        return any(_is_on(link, {mount.id, *self._copies_of(mount)}) for link in links)
-
-    def _copies_of(self, mount: MountEntry) -> list[str]:
-        copies = (other for other in self.mounts() if other.view == mount.view)
-        return [copy.id for copy in copies if not copy.is_private]
+        """Return whether it uses a mount, or a copy that an unmount reaches."""
+        reached = [mount, *_copies_of(mount, self.mounts())]
+        ids = {entry.id for entry in reached}
+        return any(
+            any(_leads_into(link, entry) for entry in reached) and _is_on(link, ids)
+            for link in self.links()
+        )
 
     def links(self) -> Iterator[Path]:
         """Yield links to its directories, its program, its open and mapped files, and its sockets.
@@ -191,6 +191,23 @@ class Process:
 
     def _read(self, name: str) -> str:
         return os.fsdecode((self._directory / name).read_bytes())
+
+
+def _copies_of(mount: MountEntry, entries: list[MountEntry]) -> Iterator[MountEntry]:
+    """Yield the propagated copies of a mount. Below a bind of its parent, their path differs."""
+    for entry in entries:
+        if entry.is_private or (entry.device, entry.root) != (mount.device, mount.root):
+            continue
+        if entry.path == mount.path or _covered(entry, entries) == _covered(mount, mounts()):
+            yield entry
+
+
+def _covered(mount: MountEntry, entries: list[MountEntry]) -> tuple[str, Path]:
+    """Return the file system and the directory in it on which a mount lies, if that is visible."""
+    for parent in entries:
+        if parent.id == mount.parent:
+            return parent.device, Path(parent.root, os.path.relpath(mount.path, parent.path))
+    return "", Path(mount.path)
 
 
 def _leads_into(link: Path, mount: MountEntry) -> bool:

@@ -52,6 +52,18 @@ class EvictionTests(NamespaceCase):
         assert_that(output.count(", which keeps /mnt/my disk busy"), equal_to(5), output)
         assert_that(output, contains_string("(shell)"))
 
+    def test_user_of_a_copy_below_a_bind_of_the_parent_is_ended(self):
+        output = self.run_script(f"""
+            mkdir export view; {MOUNT}; mount --bind "$disk" other
+            user sandboxed 'exec unshare -m --propagation slave sh -c "
+                mount --rbind /mnt /mnt/view; cd /mnt/view/my?disk; {SLEEP}"'
+            mount --rbind /mnt /mnt/export
+            user exported 'cd "/mnt/export/my disk"; {SLEEP}'
+            user bound 'cd other; {SLEEP}'
+            evict; survivors; test ! -e "$disk/data"
+        """)
+        assert_that(self.survivors(output), equal_to({"bound"}))
+
     def test_interactive_shell_needs_no_sigkill_and_its_name_is_escaped(self):
         output = self.run_script(f"""
             {MOUNT}; mkfifo idle
@@ -271,7 +283,7 @@ class OwnShellTests(NamespaceCase):
     def test_only_an_operator_at_a_terminal_gets_time_to_cancel(self):
         waits = []
         self.patch(sys, "stderr", io.StringIO())
-        self.patch(own_shell, "_used_mount_point", lambda: "/srv")
+        self.patch(own_shell, "used_mount_point", lambda units: "/srv")
         self.patch(own_shell, "time", SimpleNamespace(sleep=waits.append))
         for is_terminal in (False, True):
             self.patch(
