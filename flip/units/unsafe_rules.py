@@ -16,7 +16,11 @@ from flip.units.mounts import kept_mounts, listed_disks, place_for_mounts
 from flip.units.systemd import Systemd
 
 PROPERTIES = ",".join(
-    (*STARTERS, "LoadState,UnitFileState,SourcePath,Type,RemainAfterExit,ExecStart,BindsTo")
+    (
+        *STARTERS,
+        "LoadState,UnitFileState,SourcePath,Type,RemainAfterExit,ExecStart",
+        "BindsTo,Triggers,ConsistsOf",
+    )
 )
 
 Units = dict[str, Unit]  # the listed ones, and the loaded instances of templates
@@ -71,8 +75,11 @@ def _boot_starts(systemd: Systemd, system: System, units: Units) -> Findings:
         return
     names = (instance(name, datum) for name in system.units for datum in system.data)
     # An instance that starts at boot is in systemd's memory, and so among the loaded units.
-    for unit in (units[name] for name in dict.fromkeys(names) if name in units):
-        starter = boot_starter(systemd, unit) if unit["LoadState"] == "loaded" else None
+    listed = {name: units[name] for name in names if name in units}
+    workers = (name for unit in listed.values() for name in _workers(unit) if name not in listed)
+    for unit in (listed | systemd.show(workers, PROPERTIES)).values():
+        # A start through a listed unit is reported for that unit.
+        starter = boot_starter(systemd, unit, listed) if unit["LoadState"] == "loaded" else None
         if starter is None:
             continue
         danger = f"{unit.name} starts at boot, even while a different host runs it"
@@ -81,9 +88,17 @@ def _boot_starts(systemd: Systemd, system: System, units: Units) -> Findings:
         yield unit.name, f"{danger}; {_boot_remedy(unit, starter)}"
 
 
+def _workers(unit: Unit) -> list[str]:
+    """Return the units that do the work of a socket, timer, path, automount or target."""
+    return unit.names("ConsistsOf" if unit.name.endswith(".target") else "Triggers")
+
+
 def _boot_remedy(unit: Unit, starter: str) -> str:
-    if unit["UnitFileState"] == "enabled":
-        return f"run: systemctl disable {shlex.quote(unit.name)}"
+    if unit["UnitFileState"] == "enabled" or unit["SourcePath"].startswith("/etc/init.d/"):
+        command = f"run: systemctl disable {shlex.quote(unit['Id'])}"
+        if unit["Id"] != unit.name:  # the command deletes the alias
+            return f"list {unit['Id']} instead of this alias, and {command}"
+        return command
     if postgresql := re.fullmatch(r"postgresql@([^-]+)-(.+)\.service", unit.name):
         version, cluster = postgresql.groups()
         return (
@@ -92,6 +107,8 @@ def _boot_remedy(unit: Unit, starter: str) -> str:
         )
     if unit["SourcePath"] == "/etc/fstab" and starter.endswith("-fs.target"):
         return "add noauto to its options in /etc/fstab, and run: systemctl daemon-reload"
+    if starter.endswith((".socket", ".timer", ".path")):
+        return f"list {starter} too, and run: systemctl disable {shlex.quote(starter)}"
     return f"keep {starter} from starting it"
 
 

@@ -32,6 +32,27 @@ class UnsafeUnitTests(UnitsCase):
         install("postgresql.service", WantedBy="postgresql@15-main.service")  # disabled; a cycle
         self.expect("postgresql@15-main.service")
 
+    def test_start_at_boot_is_found_behind_a_trigger_or_a_target(self):
+        install, boot = self.systemd.install, "multi-user.target"
+        install("a.socket", Triggers="a.service")
+        install("a.target", BindsTo="a.service", ConsistsOf="a.service")
+        install("a.service", TriggeredBy="a.socket", BoundBy="a.target")
+        self.expect("a.socket")
+        self.expect("a.target")
+        self.systemd.set("a.service", WantedBy=boot, UnitFileState="enabled")
+        self.expect("a.socket", "systemctl disable a.service")
+        self.expect("a.target", "a.service starts at boot")
+
+    def test_remedy_for_a_start_at_boot_names_what_to_disable(self):
+        install, boot = self.systemd.install, "multi-user.target"
+        install("old.service", WantedBy=boot, SourcePath="/etc/init.d/old")
+        self.expect("old.service", "systemctl disable old.service")
+        install("a.socket", WantedBy=boot, UnitFileState="enabled")
+        install("a.service", TriggeredBy="a.socket")
+        self.expect("a.service", "systemctl disable a.socket")
+        install("alias.service", Id="real.service", WantedBy=boot, UnitFileState="enabled")
+        self.expect("alias.service", "list real.service instead of this alias, and run: systemctl")
+
     def test_unit_that_stays_active_after_a_crash_needs_verify(self):
         self.systemd.install("a.service", Type="oneshot", RemainAfterExit="yes", ExecStart=TRUE)
         self.expect("a.service", "only a wrapper")
