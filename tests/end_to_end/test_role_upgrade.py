@@ -5,7 +5,16 @@ import math
 import time
 from signal import SIGTERM
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not, less_than, not_
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_item,
+    is_not,
+    less_than,
+    not_,
+)
 
 from flip.cli.demo.scenario import IDS, SYSTEM
 from flip.guard.fence import SERVING

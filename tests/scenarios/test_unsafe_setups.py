@@ -1,6 +1,7 @@
 """A cluster refuses a new unsafe set-up, and keeps running one that it has."""
 
 import copy
+from dataclasses import replace
 import json
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
@@ -8,6 +9,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is
 from flip.cluster.membership import service
 from flip.cluster.wire.messages import FEATURES, READS_ADDITIONS
 from flip.config.unsafe import UnsafeKind
+from flip.errors import ConfigError
 from flip.errors import SystemdUnavailable
 from flip.monitoring import unsafe_watch
 from flip.monitoring.alerts import ledger
@@ -206,6 +208,13 @@ class ChangeTests(UnsafeCase):
         self.restart("n0", "n1")
         self.world.run(30)
         assert_that(self.world["n0"].running_node.config.unsafe, empty())
+
+    def test_reload_of_one_node_alone_does_not_introduce_a_setup(self):
+        self.launch(SAFE)
+        node = self.world["n0"].running_node
+        unsafe = replace(node.config, unsafe=self.cluster(UNSAFE)["n0"].config.unsafe)
+        error = self.assertRaises(ConfigError, node.reload, unsafe)
+        assert_that(str(error), contains_string("unsafe: the"))
 
     def test_unrelated_change_commits_but_a_further_unsafe_unit_does_not(self):
         self.unsafe_units = dict.fromkeys((DB, "b.service"), UnsafeKind.WRAPPER_WITHOUT_VERIFY)

@@ -25,11 +25,19 @@ RESTORE = Problem(
     "To restore a cluster that has had this set-up, start its nodes with this file anyway, and run"
     " 'flip force-start' on one of them",
 )
+UNDECIDED = Problem(
+    "", "This new node serves nothing unless a peer already runs the same kind of unsafe set-up"
+)
+BY_HAND = Problem(
+    "", "This command has no option for such a setting. To use one, write the file by hand"
+)
 
 
 def unsafe_problems(config: Config) -> tuple[Problem, ...]:
-    """Return the unsafe set-ups of a configuration for a new cluster, as errors."""
-    return _problems(_setups(config))
+    """Return the unsafe set-ups of a file that a command is about to write, as errors."""
+    setups = _setups(config)
+    has_setting = any(setup.kind.legitimate_use for setup in setups)
+    return (*_problems(setups), BY_HAND) if has_setting else _problems(setups)
 
 
 def reviewed(config: Config) -> Config:
@@ -40,10 +48,8 @@ def reviewed(config: Config) -> Config:
     setups = _setups(config)
     if not setups:
         return config
-    refused = _refused(config, setups)
-    if refused:
-        raise ConfigError(str(config.path), refused)
-    return replace(config, warnings=(*config.warnings, *_problems(setups)))
+    remarks = _review(config, setups)
+    return replace(config, warnings=(*config.warnings, *_problems(setups), *remarks))
 
 
 def _problems(setups: Sequence[UnsafeSetup]) -> tuple[Problem, ...]:
@@ -57,26 +63,32 @@ def _setups(config: Config) -> Sequence[UnsafeSetup]:
         return config.unsafe
 
 
-def _refused(config: Config, setups: Sequence[UnsafeSetup]) -> tuple[Problem, ...]:
-    """Return the errors for the set-ups that the node has neither stored nor running."""
+def _review(config: Config, setups: Sequence[UnsafeSetup]) -> tuple[Problem, ...]:
+    """Return further warnings about set-ups that the node may already have.
+
+    :raises ConfigError: it has some neither stored nor running.
+    """
     try:
         # `fresh` makes the ID of a new state. That is never written here, so "" will do.
         state = stored(str(config.path), config.state_dir, fresh=str)
     except ConfigError:
         return ()  # the node has run here, but this user cannot tell with what
-    founding = (*_problems(setups), RESTORE)
+    founding = ConfigError(str(config.path), (*_problems(setups), RESTORE))
     if state.unadmitted:
-        return founding
+        raise founding
     former = decode(state.document).file if state.number else base_of(state) or _running(config)
     if former is None:
-        # A replaced host cannot know what its peers run. Its node asks them before it serves.
-        return () if _has_running_peer(config) else founding
+        if _has_running_peer(config):
+            return (UNDECIDED,)  # only the node can ask its peers what they run
+        raise founding
     host = LocalHost(str(config.path))
     try:
-        setups = introduced(host, configure(host, former, config.id), config, setups)
+        new = introduced(host, configure(host, former, config.id), config, setups)
     except (ConfigError, SystemdUnavailable):
         return ()  # the node reviews the file itself before it uses it
-    return _problems(setups)
+    if new:
+        raise ConfigError(str(config.path), _problems(new))
+    return ()
 
 
 def _running(config: Config) -> Values | None:

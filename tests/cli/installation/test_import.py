@@ -17,6 +17,7 @@ from flip.process.programs import hooks
 from tests.cli.case import CommandCase
 from tests.migration.importer.case import instance
 from tests.patching import replaced
+from tests.units.fake import FakeSystemd
 
 NODES = "--node web1=192.0.2.1 --node web2=192.0.2.2"
 PAIR = f"{NODES} --witness 192.0.2.254"
@@ -217,6 +218,13 @@ class ImportTests(ImportCase):
         self.move_to("192.0.2.2", "ens3")
         assert_that(self.run_line(line), equal_to(0), self.err.getvalue())
         assert_that(load(self.file).systems["web"].units, equal_to(("web.service",)))
+
+    def test_unit_that_starts_at_boot_is_refused(self):
+        systemd = FakeSystemd(self, os.geteuid())
+        systemd.install("web.service", WantedBy="multi-user.target", UnitFileState="enabled")
+        scripts = 'notify_master "service web start"\nnotify_backup "service web stop"'
+        self.path.write_text(self.path.read_text().replace("smtp_alert", scripts))
+        self.assert_refused(f"{PAIR} --units", "systemctl disable web.service")
 
     def test_units_start_after_the_vips_on_every_host(self):
         scripts = 'notify_master "service web start"\nnotify_backup "service web stop"'

@@ -80,6 +80,12 @@ class FenceTests(UnitsInitCase):
         for name in (DISK, "app.service"):
             self.assert_refused(f"{PAIR} --unit {name}", "add a third host")
 
+    def test_other_unsafe_setups_are_refused(self):
+        self.systemd.set("app.service", WantedBy="multi-user.target", UnitFileState="enabled")
+        self.assert_refused(f"{THREE} --unit app.service", "systemctl disable app.service")
+        self.systemd.set("other.service", Type="oneshot", RemainAfterExit="yes")
+        self.assert_refused(f"{THREE} --unit other.service", "write the file by hand")
+
     def test_host_without_a_watchdog_device_is_refused(self):
         self.driver.restore()
         self.assert_refused(f"{THREE} --unit {DISK}", "does not exist; load a watchdog driver")

@@ -76,4 +76,6 @@ class CheckTests(UnitsCase):
     def test_replaced_host_is_only_warned_while_a_peer_runs(self):
         self.configure("a.service")
         self.peer.listen()
-        assert_that(self.check(0), contains_string("a.service is only a wrapper"))
+        output = self.check(0)
+        assert_that(output, contains_string("a.service is only a wrapper"))
+        assert_that(output, contains_string("serves nothing unless a peer already runs"))
