@@ -65,6 +65,17 @@ class AppendTests(ChangeCase):
             self.world.run(2)
             assert_that(self.steps.seen, has_item(f"n0 -{TIMER}"))
 
+    def test_paused_owner_starts_nothing_until_it_resumes(self):
+        self.launch(described(**UNITS))
+        owner = self.world["n0"]
+        owner.running_node.parts.reconciler.pauses.begin()
+        owner.services.systemctl(("stop", "--", DB), lambda _: None)
+        self.expect_steps(1, f"n0 -{DB}")
+        self.change(described(**LONGER))
+        self.expect_steps(30)
+        owner.running_node.parts.reconciler.pauses.end()
+        self.expect_steps(5, f"n0 +{DB}", f"n0 +{TIMER}")
+
     def test_guard_stops_the_new_unit_if_the_daemon_dies(self):
         self.launch(described(**UNITS, **EXCLUSIVE))
         self.change(described(**LONGER, **EXCLUSIVE))

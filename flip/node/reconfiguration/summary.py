@@ -43,7 +43,10 @@ def unit_change_line(before: System, after: System) -> str | None:
     if not before.units or before.units == after.units or before.disabled or after.disabled:
         return None
     if appended := appended_units(before.units, after.units):
-        return f"{after.name}: the owner starts only {few(appended)}, and restarts no unit"
+        return (
+            f"{after.name}: the owner starts only {few(appended)}, and restarts no unit; if it is"
+            " paused, it waits for 'flip resume'"
+        )
     return (
         f"{after.name}: the owner first stops {few(before.units)}, so clients are interrupted;"
         " only appending to units avoids that"

@@ -613,7 +613,8 @@ class SystemReconciler:
         """Return whether `alive` is due again for a held data point, and may run now."""
         if not holding.claim.again or holding.phase is not Phase.HELD:
             return False
-        if self._resource_table.paused and starts_service(self.system):
+        starts_all_units = holding.shorter_down is not None  # because some were appended
+        if self._resource_table.paused and (starts_all_units or starts_service(self.system)):
             return False
         if situations.awaits_appended_units(datum, holding):
             return False
