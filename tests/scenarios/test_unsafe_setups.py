@@ -1,16 +1,15 @@
 """A cluster refuses a new unsafe set-up, and keeps running one that it has."""
 
 import copy
-from dataclasses import replace
 import json
+from dataclasses import replace
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
 
 from flip.cluster.membership import service
 from flip.cluster.wire.messages import FEATURES, READS_ADDITIONS
 from flip.config.unsafe import UnsafeKind
-from flip.errors import ConfigError
-from flip.errors import SystemdUnavailable
+from flip.errors import ConfigError, SystemdUnavailable
 from flip.monitoring import unsafe_watch
 from flip.monitoring.alerts import ledger
 from flip.monitoring.reports.status import status
@@ -208,6 +207,11 @@ class ChangeTests(UnsafeCase):
         self.restart("n0", "n1")
         self.world.run(30)
         assert_that(self.world["n0"].running_node.config.unsafe, empty())
+
+    def test_refusal_predicts_no_outage_that_a_forced_change_would_not_have(self):
+        self.launch(SAFE)
+        assert_that(self.change(UNSAFE), is_not(0))
+        assert_that(self.printed(), is_not(contains_string("no node")))
 
     def test_reload_of_one_node_alone_does_not_introduce_a_setup(self):
         self.launch(SAFE)

@@ -18,6 +18,7 @@ class ObjectionCode(enum.StrEnum):
 
     OTHER = "other"
     LEASES_PENDING = "leases-pending"  # it ends by itself, when earlier leases have ended
+    UNSAFE = "unsafe"  # an unsafe set-up, which the node would run if the change were forced
 
 
 class PendingLease(ValidationIssue):
@@ -54,6 +55,12 @@ def with_objections(answer: ConsensusResponse, reasons: Iterable[str]) -> Consen
         texts.append(str(reason))
         codes.append(reason.code if isinstance(reason, Objection) else ObjectionCode.OTHER)
     return replace(answer, complaints=tuple(texts), complaint_codes=tuple(codes))
+
+
+def prevents_serving(reason: str) -> bool:
+    """Return False for an objection despite which the node can serve, at once or after a wait."""
+    harmless = ObjectionCode.LEASES_PENDING, ObjectionCode.UNSAFE
+    return not (isinstance(reason, Objection) and reason.code in harmless)
 
 
 def objections_in(answer: ConsensusResponse, prefix: str = "") -> list[str]:

@@ -45,7 +45,7 @@ from flip.cluster.consensus.base import (
 )
 from flip.cluster.consensus.bootstrap import Founders, diagnose, first_acceptors, first_revision
 from flip.cluster.consensus.catch_up import RevisionCatchUp
-from flip.cluster.consensus.objections import objections_in, with_objections
+from flip.cluster.consensus.objections import objections_in, prevents_serving, with_objections
 from flip.cluster.consensus.paxos import Paxos
 from flip.cluster.consensus.proposer import Decision, Members, Outcome, ignore_no_response
 from flip.cluster.consensus.replaced_files import Marks, extended, without_file
@@ -485,7 +485,7 @@ class ConsensusService:
         self, question: ConsensusRequest, answer: ConsensusResponse
     ) -> ConsensusResponse:
         """Add facts about this node to its response to TELL or EXAMINE; for `Paxos`."""
-        is_usable = all(map(awaits_leases, objections_in(answer)))  # at once, or after a wait
+        is_usable = not any(map(prevents_serving, objections_in(answer)))
         if question.matter is RequestType.EXAMINE and is_usable:
             try:
                 unservable, forecast = await self._host.foresee(decode(question.document))

@@ -43,7 +43,7 @@ from flip.cluster.consensus.active_config import (
     with_programs,
 )
 from flip.cluster.consensus.host import HostAccess, LocalHost
-from flip.cluster.consensus.objections import Objection
+from flip.cluster.consensus.objections import Objection, ObjectionCode
 from flip.cluster.consensus.revision import Barrier, Revision, Values, decode, fingerprint, local
 from flip.cluster.consensus.voters import blockers, follows, longer_leases
 from flip.cluster.leases.lease import kept
@@ -233,7 +233,8 @@ class Reload:
                 for inspect in (connectivity, unusable_routes, unusable_units):
                     reasons += await self.in_thread(inspect, self.host, self.loaded.config, after)
                 reasons += map(Objection.of, await self._unsafe_fences(after))
-                reasons += map(Objection.of, await self._new_unsafe_setups(after))
+                for issue in await self._new_unsafe_setups(after):
+                    reasons.append(Objection(str(issue.problem), ObjectionCode.UNSAFE))
                 reasons += map(Objection.of, self._longer_leases(after))
                 unrenewable = unrenewable_leases(
                     self.loaded.config, after, revision.wanted, self._parts
