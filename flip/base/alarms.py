@@ -248,7 +248,7 @@ class AlarmCode(enum.StrEnum):
         "See FAILED and WAITING in 'flip status' on each node",
         Traits(
             category=Category.OUTAGE,
-            health_rank=9,
+            health_rank=10,
             is_cause=True,
             awaits_quorum=True,
             doubts_service=True,
@@ -259,7 +259,7 @@ class AlarmCode(enum.StrEnum):
         "service-down",
         CRITICAL,
         "Fix the service on its owner, or restore a standby",
-        Traits(category=Category.OUTAGE, is_suspendable=True, health_rank=10),
+        Traits(category=Category.OUTAGE, is_suspendable=True, health_rank=11),
     )
     SPLIT_BRAIN = (
         "split-brain",
@@ -272,13 +272,13 @@ class AlarmCode(enum.StrEnum):
         "disabled-active",
         CRITICAL,
         "See 'flip status' on that node",
-        Traits(health_rank=12, is_cluster_wide=True),
+        Traits(health_rank=13, is_cluster_wide=True),
     )
     DISABLED_UNCONFIRMED = (
         "disabled-unconfirmed",
         WARNING,
         "Start that node, or confirm it down",
-        Traits(health_rank=13, is_cluster_wide=True),
+        Traits(health_rank=14, is_cluster_wide=True),
     )
     REPLICA_MISSING = (
         "replica-missing",
@@ -296,7 +296,7 @@ class AlarmCode(enum.StrEnum):
         "primary-barred",
         CRITICAL,
         "Demote it, or accept its data with 'flip move'",
-        Traits(is_cluster_wide=True),
+        Traits(health_rank=9, is_cluster_wide=True),
     )
     PRIMARY_SILENT = (
         "primary-silent",
@@ -435,7 +435,7 @@ class AlarmCode(enum.StrEnum):
         "address-unanswered",
         CRITICAL,
         "Check the owner's firewall and ARP settings, and the switch, or drain the owner",
-        Traits(health_rank=11, doubts_service=True),
+        Traits(health_rank=12, doubts_service=True),
     )
     ADDRESS_YIELDED = (
         "address-yielded",

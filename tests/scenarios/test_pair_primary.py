@@ -57,7 +57,7 @@ class WaitTests(PairCase):
         for settings in (WITNESS, {"quorum": 1}):
             self.begin(settings)
             self.power_cut()
-            self.on("n0", "status")
+            self.on("n0", "health")
             shown = " ".join(self.out.getvalue().split())
             (command,) = set(re.findall(r"'flip (confirm-down \w+)' on n0", shown))
             assert_that(self.on("n0", f"{command} --force"), equal_to(0), self.err.getvalue())
