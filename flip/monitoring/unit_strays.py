@@ -19,9 +19,7 @@ from flip.base.unit_names import instance
 from flip.config import ConfigSource, System
 from flip.errors import SystemdUnavailable
 from flip.reconciler.reconciler import Reconciler
-from flip.units.findings import Survey
-
-_NAMED = 32  # units that the command in a remedy lists
+from flip.units.findings import Survey, name_strays, stray_remedy
 
 # Takes names of units; see `HostAccess.stopped_with`.
 DependentsQuery = Callable[[Sequence[str]], Deferred[Mapping[str, frozenset[str]]]]
@@ -70,7 +68,7 @@ class UnitStrays:
         if not strays:
             return None
         fault = f"although {name} is disabled" if system.disabled else "which is not its owner"
-        message = f"{name}: {few(strays)} runs on this host, {fault}"
+        message = f"{name}: {name_strays(strays)} runs on this host, {fault}"
         if name in self._needed_by:
             message += f"; flip does not stop it, because {few(self._needed_by[name])} needs it"
             action = "Remove that dependency, or list these units in the same system"
@@ -78,7 +76,7 @@ class UnitStrays:
             message += "; flip is stopping it"
             action = f"Find and disable what starts it: journalctl -u {shlex.quote(strays[-1])}"
         else:
-            action = f"Run as root: systemctl stop {shlex.join(reversed(strays[:_NAMED]))}"
+            action = f"Run as root: {stray_remedy(strays)}"
         return Alarm(AlarmCode.UNIT_STRAY, message, name, name, action)
 
     def data(self, system: System) -> Iterator[str]:

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+import shlex
+from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
+from flip.base.abbreviation import few
 from flip.base.alarms import with_remedy
 from flip.base.unit_names import instance
 from flip.config import System
-from flip.hooks.guarded_mounts import gate_of
+from flip.hooks.guarded_mounts import EVICTOR, evictor_of, gate_of
+
+_NAMED = 32  # units that the command in a remedy lists
 
 
 class UnitFault(NamedTuple):
@@ -52,8 +56,8 @@ class Survey(NamedTuple):
     """The units of some systems on one host.
 
     :ivar faults: by unit, as the configuration names it.
-    :ivar running: the units, instances and gates that have not stopped; None if systemd did not
-        answer.
+    :ivar running: the units, instances and gates that have not stopped, and the evictors that have
+        yet to run; None if systemd did not answer.
     :ivar restarting: the units and instances that have `Restart=`.
     :ivar unguarded: the mounts that the host is to guard, but does not.
     """
@@ -72,13 +76,31 @@ class Survey(NamedTuple):
         """Return what is known to run for a data point, in start order.
 
         An open gate stands in for its stopped mount, because any unit could then start that.
+        Once the gate is closed too, the evictor does, because something may still hold the disk.
         """
         running = self.running or ()
-        names = (instance(unit, datum) for unit in system.units)
-        gated = (name if name in running else gate_of(name) for name in names)
-        return [name for name in gated if name in running]
+        found = []
+        for name in (instance(unit, datum) for unit in system.units):
+            signs = (name, gate_of(name), evictor_of(name))
+            found += [sign for sign in signs if sign in running][:1]
+        return found
 
     def runs(self, system: System, datum: str) -> bool:
         """Return False if a unit of a data point is known to have stopped."""
         running = self.running
         return running is None or all(instance(unit, datum) in running for unit in system.units)
+
+
+def name_strays(units: Sequence[str]) -> str:
+    """Name a result of `Survey.running_units` in a message."""
+    holder = "whatever still holds a disk"
+    return few([*dict.fromkeys(holder if name.startswith(EVICTOR) else name for name in units)])
+
+
+def stray_remedy(units: Sequence[str]) -> str:
+    """Return the command that ends a result of `Survey.running_units`, or begins to."""
+    evictors = [name for name in units if name.startswith(EVICTOR)]
+    others = [name for name in units if name not in evictors]
+    # An evictor refuses to end a listed service, so the units come first.
+    verb, names = ("stop", others) if others else ("start", evictors)
+    return f"systemctl {verb} {shlex.join(reversed(names[:_NAMED]))}"

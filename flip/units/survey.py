@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import getpass
+import os
 import shlex
 from collections.abc import Iterator, Sequence
 
@@ -10,7 +11,7 @@ from flip.base.container import Remedy
 from flip.base.unit_names import instance, is_template
 from flip.config import System
 from flip.errors import SystemdUnavailable
-from flip.hooks.guarded_mounts import gate_of
+from flip.hooks.guarded_mounts import evictor_of, gate_of, record_of
 from flip.hooks.units import RESTART_RULES, STATE, Unit
 from flip.units.findings import RestartingUnit, Survey, UnitFault
 from flip.units.mount_guard.coverage import blocked_units, installed
@@ -23,7 +24,8 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
     :param permissions: whether to find what polkit or a mount's guard would refuse.
     """
     names = [name for system in systems for name in system.units]
-    gates = map(gate_of, sorted(installed().intersection(names)))
+    guarded = sorted(installed().intersection(names))
+    gates = map(gate_of, guarded)
     try:
         units = systemd.show([*names, *gates], f"{STATE},{RESTART_RULES},NRestarts", instances=True)
         faults = {name: fault for name in names if (fault := _load_fault(units[name]))}
@@ -36,6 +38,7 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
         fault = UnitFault(f"systemd cannot be queried: {error.details}", str(Remedy.SYSTEMD))
         return Survey(dict.fromkeys(names, fault), running=None)
     running = frozenset(name for name, unit in units.items() if not unit.stopped)
+    running |= {evictor_of(mount) for mount in guarded if os.path.exists(record_of(mount))}
     return Survey(faults, running, restarting=_restarting(units))
 
 

@@ -5,7 +5,6 @@ A change *wakes* a disabled system if it enables it, or gives its resources to a
 
 from __future__ import annotations
 
-import shlex
 from collections.abc import Iterator, Mapping, Sequence
 
 from flip.base.abbreviation import few
@@ -19,8 +18,7 @@ from flip.config.changes.withdrawn import withdrawn_in
 from flip.config.resources import resources_by_system, sources
 from flip.errors import CannotAgree
 from flip.monitoring.assessment.failed_stops import blames_mount, stop_remedy
-
-STRAYS_NAMED = 32  # units that the command in a remedy lists
+from flip.units.findings import name_strays, stray_remedy
 
 
 def unasked_switches(
@@ -129,5 +127,5 @@ async def ask_activity(
 
 def describe_strays(units: Sequence[str]) -> str:
     """Describe a host's stray units, which are in start order, with the remedy."""
-    command = f"systemctl stop {shlex.join(reversed(units[:STRAYS_NAMED]))}"
-    return f"it runs {few(units)} outside flip's control. Run there as root: {command}"
+    command = stray_remedy(units)
+    return f"it runs {name_strays(units)} outside flip's control. Run there as root: {command}"

@@ -1,10 +1,13 @@
 """What `flip check`, the review of a change and a node say about the guards of a host."""
 
+from pathlib import Path
+
 from hamcrest import (
     assert_that,
     contains_exactly,
     contains_string,
     empty,
+    ends_with,
     equal_to,
     has_key,
     is_not,
@@ -12,7 +15,9 @@ from hamcrest import (
 
 from flip.cluster.consensus.host import LocalHost
 from flip.config import load, paths
+from flip.hooks import guarded_mounts
 from flip.monitoring.assessment.failed_stops import stop_remedy
+from flip.node.reconfiguration.disabled_review import describe_strays
 from flip.node.reconfiguration.inspection import unusable_units
 from flip.simulation.host import SimulatedHost
 from flip.units.mount_guard import guard_files
@@ -98,6 +103,16 @@ class NodeTests(GuardCase):
         for unit in (GATE, MOUNT):
             self.systemd.set(unit, ActiveState="active")
             assert_that(self.survey(MOUNT).running_units(system, "x"), equal_to([unit]))
+
+    def test_incomplete_release_counts_as_running_until_the_evictor_has_run(self):
+        self.guard()
+        self.patch(guarded_mounts, "RECORDS", str(self.root))
+        Path(guarded_mounts.record_of(MOUNT)).touch()
+        (system,) = self.configure(MOUNT, exclusive=True)
+        strays = self.survey(MOUNT).running_units(system, "x")
+        assert_that(describe_strays(strays), ends_with(f"as root: systemctl start {EVICTOR}"))
+        self.systemd.set(MOUNT, ActiveState="active")
+        assert_that(self.survey(MOUNT).running_units(system, "x"), equal_to([MOUNT]))
 
     def test_survey_names_the_guards_that_are_wanted_but_missing_or_incomplete(self):
         assert_that(self.survey(MOUNT).unguarded, equal_to({MOUNT}))
