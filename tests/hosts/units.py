@@ -104,7 +104,8 @@ class UnitTests(ClusterCase):
             "stop job.service": True,
             "start job.service": False,
             "start other.service": False,
-            "kill db.service": False,
+            "kill --signal=CONT db.service": True,
+            "kill --signal=CONT other.service": False,
             "mask db.service": False,
         }.items():
             result = self.host.attempt(f"{AS_FLIP} {command}")
