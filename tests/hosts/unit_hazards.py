@@ -78,7 +78,7 @@ class WarningTests(HostCase):
         self.init()
         self.host.run(ENABLE)
         for output in self.apply("files.service", "worker@.service", "backup.timer"):
-            mounts = set(re.findall(r"(\S+)\.mount", output))
+            mounts = set(re.findall(r"([\w-]+)\.mount", output))
             assert_that(mounts, equal_to({"srv-data", "srv-backup", "srv-x"}), output)
             assert_that(output, contains_string("backup.timer has Persistent=true"))
         self.wait_for("backup.timer", "active")
