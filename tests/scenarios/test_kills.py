@@ -2,7 +2,17 @@
 
 import copy
 
-from hamcrest import assert_that, close_to, empty, equal_to, greater_than, has_length, less_than
+from hamcrest import (
+    assert_that,
+    close_to,
+    contains_string,
+    empty,
+    equal_to,
+    greater_than,
+    has_item,
+    has_length,
+    less_than,
+)
 
 from flip.cluster.membership import service
 from flip.cluster.wire.messages import FEATURES, KILLS_UNITS
@@ -112,7 +122,8 @@ class LostLeaseTests(KillCase):
         self.serve()
         changed = copy.deepcopy(self.file)
         changed["cluster"]["system"]["ip"]["data"] = []
-        apply(self.world, "n1", changed, force=True)
+        answer = apply(self.world, "n1", changed, force=True)
+        assert_that(answer["doubts"], has_item(contains_string("first run 'flip disable ip'")))
         assert_that(self.world.run_until(lambda: not self.runs("n0"), STOP), less_than(7))
 
     def test_stop_that_fits_is_left_alone(self):

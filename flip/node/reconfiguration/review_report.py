@@ -7,15 +7,17 @@ own `wanted` lists the servers of its file, including those that are only invite
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 from flip.cluster.consensus.objections import Objection
 from flip.cluster.consensus.revision import Revision
 from flip.cluster.consensus.service import ConsensusService, complaints
 from flip.cluster.consensus.voters import awaits_leases
+from flip.cluster.leases.lease import LeaseTerms
 from flip.cluster.wire.messages import ConsensusResponse
 from flip.config import Config
 from flip.config.changes.description import describe
+from flip.config.resources import exclusive_slots
 from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration import effects
 from flip.node.reconfiguration.peer_state import responsive_peers
@@ -60,7 +62,20 @@ def review_warnings(change: effects.Proposal, prediction: Prediction) -> list[st
     existing = change.before.warnings
     warnings = [str(warning) for warning in change.final.warnings if warning not in existing]
     warnings += effects.degradations(change) + prediction.warnings
-    return warnings
+    return [*warnings, *_kill_warnings(change.before, change.final)]
+
+
+def _kill_warnings(before: Config, after: Config) -> Iterator[str]:
+    """Warn of each lease that a change ends, if that limits the stop of units (E18)."""
+    vacated = exclusive_slots(before.systems) - exclusive_slots(after.systems)
+    for name in sorted({slot.system for slot in vacated}):
+        system = before.systems[name]
+        if system.units and system.fence is None and not system.disabled:
+            yield (
+                f"{name}: this change ends a lease, so a service that takes more than"
+                f" {LeaseTerms.of(system).stop_time:.0f} s to stop may be killed; to give it any"
+                f" time, first run 'flip disable {name}'"
+            )
 
 
 def key_warnings(current: Revision, wanted: Revision) -> list[str]:
