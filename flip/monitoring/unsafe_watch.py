@@ -87,6 +87,11 @@ class UnsafeWatch:
         """True while an unsafe set-up keeps this node from serving."""
         return not self._is_admitted and bool(self._unprecedented())
 
+    @property
+    def has_refused(self) -> bool:
+        """True if this node is refusing, and no longer expects a peer to admit it."""
+        return self.is_refusing and (self._has_asked or self._is_alone())
+
     def start(self) -> None:
         """Examine the configuration; a node that is not admitted also begins to ask its peers."""
         self.switch()
@@ -119,7 +124,7 @@ class UnsafeWatch:
             is_reported = self._setups and older_nodes.all_upgraded(self._membership.roster)
             if is_reported:
                 yield from (_alarm(AlarmCode.UNSAFE_SETUP, setup) for setup in self._setups)
-        elif self._has_asked or self._is_alone():
+        elif self.has_refused:
             yield from (_alarm(AlarmCode.START_REFUSED, setup) for setup in self._unprecedented())
 
     def _is_alone(self) -> bool:

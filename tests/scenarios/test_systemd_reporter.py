@@ -6,9 +6,11 @@ from hamcrest import assert_that, close_to, contains_string, empty, equal_to, ha
 
 from flip.cluster.wire.messages import Status
 from flip.monitoring.reports.systemd_reporter import QUORUM_WAIT, STARTUP_LIMIT, SystemdReporter
+from flip.simulation.world import World
 from tests.samples import sampled
 from tests.scenarios.case import ALL_ACTIVE, SETTLING, ClusterTestCase, holdings, larger, system
 from tests.scenarios.recorders import RecordingLink
+from tests.scenarios.role_case import ROLE
 
 
 class ReporterTests(ClusterTestCase):
@@ -72,6 +74,37 @@ class ReporterTests(ClusterTestCase):
         """A lease voter that cannot vote yet could not replace the next node in a quorum."""
         world = self.cluster(system(exclusive=True))
         world.start()
+        world.run(30)
+        world["flip2"].reboot()
+        world["flip2"].lose_disk()
+        self.await_ready(world, self.start(world, "flip2"), STARTUP_LIMIT / 2)
+        assert_that(world["flip2"].running_node.parts.hold_down.alarm, equal_to(""))
+
+    def unsafe_cluster(self):
+        """Return lease voters with an unsafe set-up, without the invariant that one serves."""
+        description = system(exclusive=True, type="failover", check=ROLE)
+        world = World(description, 1)
+        world.agree(description)
+        self.addCleanup(world.close)
+        for machine in world.machines.values():
+            machine.forces_start = False
+        return world
+
+    def test_node_that_refuses_its_start_does_not_keep_the_operator_waiting(self):
+        """After a restore, nothing is served until the command that follows `systemctl start`."""
+        world = self.unsafe_cluster()
+        world.start("flip", "flip1")
+        link = self.start(world, "flip2")
+        self.await_ready(world, link, STARTUP_LIMIT)
+        parts = world["flip2"].running_node.parts
+        assert_that(parts.hold_down.alarm, contains_string("hold-down"))
+        parts.unsafe.force_start()
+
+    def test_replaced_voter_with_an_unsafe_setup_still_waits_for_its_hold_down(self):
+        world = self.unsafe_cluster()
+        world.start()
+        world.run(SETTLING)
+        world["flip"].running_node.parts.unsafe.force_start()
         world.run(30)
         world["flip2"].reboot()
         world["flip2"].lose_disk()

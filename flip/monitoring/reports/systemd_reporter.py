@@ -156,6 +156,8 @@ class StartupProgress:
         reconciler = parts.reconciler
         if reconciler.readiness.leaving:
             return None  # it was removed or locked out, and will acquire nothing
+        if parts.unsafe.has_refused:
+            return None  # it waits for an operator, who may be waiting for `systemctl start`
         if not membership.has_quorum:
             return "a quorum"
         if not reconciler.readiness.open:
