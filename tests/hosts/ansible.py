@@ -38,6 +38,8 @@ OTHER_INSTALLATION = "cp -a $(realpath /usr/lib/flip-ha/runtimes/library/../../.
 class PlaybookCase(ClusterCase):
     """Fresh hosts, and an inventory for them."""
 
+    examples = EXAMPLES  # the directory with the playbook and the role
+
     def set_up_inventory(self, count, members):
         """Boot hosts, of which the first `members` are in the inventory."""
         require("ansible-playbook")
@@ -51,6 +53,11 @@ class PlaybookCase(ClusterCase):
 
     def enlist(self, host):
         """Add a host to the inventory and to the configuration."""
+        self.connect(host)
+        self.config["servers"][host.name] = {"ip": host.address, "systems": ["ip"]}
+
+    def connect(self, host):
+        """Add a host to the inventory, until it reboots."""
         ssh = self.network.directory / f"ssh-{host}"
         ssh.write_text(SSH.format(pid=host.init()))
         ssh.chmod(0o755)
@@ -60,17 +67,17 @@ class PlaybookCase(ClusterCase):
             "ansible_user": "root",
             "ansible_python_interpreter": "/usr/bin/python3",
         }
-        self.config["servers"][host.name] = {"ip": host.address, "systems": ["ip"]}
 
     def attempt(self, *options, **variables):
         """Run the playbook, and keep its output in trial's temporary directory."""
         run = run_playbook(
             self.network.directory,
-            EXAMPLES / "playbook.yml",
+            self.examples / "playbook.yml",
             self.members,
             self.variables | variables,
             *options,
             secrets=(KEY, NEW_KEY),
+            environ={"ANSIBLE_ROLES_PATH": str(self.examples / "roles")},
         )
         self.runs += 1
         Path(f"{self.id()}.{self.runs}.log").write_text(run.output)

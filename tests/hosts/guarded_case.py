@@ -39,16 +39,16 @@ STUBBORN_JOB = (
 )
 
 
-def add_loop_disk(case):
+def add_loop_disk(case, name="disk"):
     """Give the hosts of a test one disk with ext4, and return the settings of its mount."""
-    image = case.network.directory / "disk.img"
+    image = case.network.directory / f"{name}.img"
     with image.open("wb") as file:
         file.truncate(DISK_SIZE)
     output("mkfs.ext4", "-q", image)
     device = output("losetup", "--find", "--show", image)
     case.addCleanup(output, "losetup", "--detach", device)  # it waits for the last unmount
-    os.mknod(case.network.shared / "disk", stat.S_IFBLK | 0o600, os.stat(device).st_rdev)
-    return "What=/mnt/disk\nType=ext4"
+    os.mknod(case.network.shared / name, stat.S_IFBLK | 0o600, os.stat(device).st_rdev)
+    return f"What=/mnt/{name}\nType=ext4"
 
 
 class GuardedCase(ServiceCase):

@@ -122,6 +122,14 @@ class ProcedureCase(ClusterCase):
             assert_that(host.run(search), equal_to(f"{place} root:flip 640"))
         return key
 
+    @contextmanager
+    def silent_witness(self):
+        """Make the gateway ignore pings."""
+        sysctl = ["ip", "netns", "exec", self.network.name, "sysctl"]
+        output(*sysctl, "net.ipv4.icmp_echo_ignore_all=1")
+        yield
+        output(*sysctl, "net.ipv4.icmp_echo_ignore_all=0")
+
 
 class KeyTests(ProcedureCase):
     def rotate(self, saving):
@@ -266,11 +274,3 @@ class HostTests(ProcedureCase):
                 self.type(host, save)
         self.web1.cut_power()
         self.wait_for_failover(self.web1)
-
-    @contextmanager
-    def silent_witness(self):
-        """Make the gateway ignore pings."""
-        sysctl = ["ip", "netns", "exec", self.network.name, "sysctl"]
-        output(*sysctl, "net.ipv4.icmp_echo_ignore_all=1")
-        yield
-        output(*sysctl, "net.ipv4.icmp_echo_ignore_all=0")
