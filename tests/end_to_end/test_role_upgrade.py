@@ -5,16 +5,7 @@ import math
 import time
 from signal import SIGTERM
 
-from hamcrest import (
-    assert_that,
-    contains_string,
-    empty,
-    equal_to,
-    has_item,
-    is_not,
-    less_than,
-    not_,
-)
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, less_than, not_
 
 from flip.cli.demo.scenario import IDS, SYSTEM
 from flip.guard.fence import SERVING
@@ -175,11 +166,11 @@ class UnsafeSetupTests(RoleTestCase):
             self.await_settled()
             self.await_owners(A)
             if id != C:
-                assert_that(self.nodes.alarms(id), is_not(has_item("unsafe-setup")))
+                assert_that(self.nodes.alarms(id), not_(has_item("unsafe-setup")))
         for id in IDS:
             self.await_alarm(id, "unsafe-setup")
             assert_that(json.loads(self.flip(id, "status", "--json"))["troubles"], empty())
-            assert_that(self.nodes.logged(id), is_not(contains_string("start-refused")))
+            assert_that(self.nodes.logged(id), not_(contains_string("start-refused")))
 
 
 class RollingUpgradeTests(RoleTestCase):
