@@ -212,7 +212,7 @@ class Scenarios:
         """Commit a system `files` with these units, and return what the command has printed."""
         configuration = self.configuration()
         system = {"type": "failover", "exclusive": True, "data": ["files"], "units": units}
-        configuration["cluster"]["system"]["files"] = system
+        configuration["cluster"]["system"]["files"] = system | {"accept_unsafe": ["unlisted-mount"]}
         for server in configuration["servers"].values():
             server["systems"] = ["service", "files"]
         self.hosts[0].write("/root/changed.json", json.dumps(configuration))
