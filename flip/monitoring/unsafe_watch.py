@@ -92,6 +92,11 @@ class UnsafeWatch:
         """True if this node is refusing, and no longer expects a peer to admit it."""
         return self.is_refusing and (self._has_asked or self._is_alone())
 
+    @property
+    def is_deciding(self) -> bool:
+        """True while a member of the cluster is neither admitted, nor has refused."""
+        return not (self._is_admitted or self.has_refused or self._config.current.joining)
+
     def start(self) -> None:
         """Examine the configuration; a node that is not admitted also begins to ask its peers."""
         self.switch()

@@ -212,7 +212,6 @@ class UnsafeCase(FromPackage, ProcedureCase, PlaybookCase):
 
     def force_start(self):
         """Run the command that the refusal prints, on one host."""
-        self.wait_for_alarm(self.first, "start-refused")
         with self.operator_at_work("read the refusal, and run its command"):
             (command,) = re.findall(r"flip force-\w+", self.alarms(self.first))
             assert_that([vip for vip in VIP_OF.values() if self.holders(vip)], empty())

@@ -162,6 +162,8 @@ class StartupProgress:
             return "a quorum"
         if not reconciler.readiness.open:
             return "the initial sync"
+        if parts.unsafe.is_deciding:
+            return "the check for unsafe set-ups"
         if parts.hold_down.alarm:
             return "the end of the lease voter hold-down"
         for system in reconciler.systems.values():
