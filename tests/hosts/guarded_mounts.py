@@ -63,6 +63,8 @@ class Scenarios:
             standby.shut_down("reboot")
             self.revive(standby)  # not into emergency mode
             assert_that(standby.run("journalctl --boot"), contains_string("Assertion failed"))
+            self.wait_for_alarm(standby, "unsafe-setup")
+            standby.run("systemctl disable backup.service; flip restart")
         with self.disturbance("a backup, a restart and a repair on the owner"):
             owner.run("systemctl start backup.service; tar -tf /var/tmp/db.tar main/PG_VERSION")
             owner.run(f"flip pause; systemctl stop {POSTGRESQL}; systemctl restart {MOUNT}")
