@@ -169,7 +169,10 @@ class StartupProgress:
         for system in reconciler.systems.values():
             if awaited := _awaited_in(system, reconciler.cluster_view, parts.config.id):
                 return awaited
-        peers = online_peers(parts)
+        return self._awaited_peers()
+
+    def _awaited_peers(self) -> str | None:
+        peers = online_peers(self._parts)
         # A peer that lost quorum while this node was away has to become ready again.
         if joining := [id for id in peers if self._is_joining(id)]:
             return f"{few(joining, NAMED)} to become ready"
