@@ -29,6 +29,7 @@ from flip.config import Config, ConfigSource
 from flip.config.unsafe import UnsafeKind, UnsafeSetup
 from flip.config.validation.unsafe_rules import issue_of
 from flip.errors import BadRequest, SystemdUnavailable
+from flip.process.memories import Memory
 from flip.reconciler.candidacy.eligibility import Eligibility
 
 PERIOD = 60.0  # seconds between two examinations of the units
@@ -38,6 +39,13 @@ POLLED = 3  # peers per round
 SUBJECT = " set-ups"  # of the exclusion before the first result; no health check has this name
 
 _log = Logger()
+
+
+class UnsafeMemory(Memory, frozen=True):
+    """The findings of the last examination, and when the next regular one is due."""
+
+    setups: tuple[UnsafeSetup, ...] = ()
+    due: float = 0.0
 
 
 class UnsafeWatch:
@@ -64,7 +72,9 @@ class UnsafeWatch:
         self._eligibility = eligibility
         self._examine = examine
         self._consensus = consensus
+        self._clock = clock
         self._timers = Timers(clock)
+        self._due = 0.0  # the time of the next regular examination
         self._setups: tuple[UnsafeSetup, ...] = ()
         self._is_examined = False  # whether `_setups` is complete for the active configuration
         self._precedents: set[str] = set()  # the kinds that peers are known to run
@@ -113,6 +123,15 @@ class UnsafeWatch:
         """Stop examining and asking, and ignore pending results."""
         self._timers.stop()
 
+    def memory(self) -> UnsafeMemory:
+        """Return the state for the next run."""
+        return UnsafeMemory(self._setups, self._due)
+
+    def resume(self, memory: UnsafeMemory) -> None:
+        """Keep the previous run's alarms until the first examination has ended."""
+        self._setups = memory.setups
+        self._due = memory.due
+
     def force_start(self) -> None:
         """Admit this node on the operator's word.
 
@@ -160,8 +179,16 @@ class UnsafeWatch:
             self._is_examined = True
         self._decide()
         if self._with_units():
-            is_settled = self._is_admitted and self._is_examined
-            self._timers.start(PERIOD if is_settled else WAITING_PERIOD, self._run)
+            self._timers.start(self._pause(), self._run)
+
+    def _pause(self) -> float:
+        """Return the seconds until the next examination."""
+        if not (self._is_admitted and self._is_examined):
+            return WAITING_PERIOD
+        now = self._clock.seconds()
+        if self._due < now + WAITING_PERIOD:
+            self._due = now + PERIOD
+        return self._due - now
 
     def _decide(self) -> None:
         """Admit a waiting node, or keep it out of its systems."""

@@ -341,7 +341,13 @@ class Node(OrderedService):
                 switch=units.switch,
                 remembers={"units": units}.copy,
             ),
-            Component("unsafe set-ups", start=unsafe.start, stop=unsafe.stop, switch=unsafe.switch),
+            Component(
+                "unsafe set-ups",
+                start=unsafe.start,
+                stop=unsafe.stop,
+                switch=unsafe.switch,
+                remembers={"unsafe set-ups": unsafe}.copy,
+            ),
             *self._consensus_components(),
             Component(
                 "notify scripts",
