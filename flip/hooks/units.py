@@ -156,7 +156,7 @@ class Unit:
         """True for a service whose processes still run, unless only its stop command can end it.
 
         A oneshot service without a main process stands for something outside its control group,
-        such as a container. Killing its stop command would leave that active for good.
+        such as a container. Killing its stop command would leave that active permanently.
         """
         is_wrapper = self["Type"] == "oneshot" and self["MainPID"] == "0"
         needs_stop_command = is_wrapper and self["SubState"] in ("exited", "stop", "stop-post")
