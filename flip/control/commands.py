@@ -55,7 +55,7 @@ def commands(
         "resume": node.resume,
         "release": node.release,
         "confirm-down": node.confirm_down,
-        "force-start": lambda request: running.parts.unsafe.force_start(),
+        "force-start": lambda request: running.parts.admission.force_start(),
         "reload": lambda request: reload(),
         **further,
     }

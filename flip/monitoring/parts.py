@@ -15,6 +15,7 @@ from flip.cluster.leases.lease_server import LeaseServer
 from flip.cluster.membership.service import Membership
 from flip.config import Config
 from flip.guard.interface import Guard
+from flip.monitoring.admission import Admission
 from flip.monitoring.history.alarm_registry import AlarmRegistry
 from flip.monitoring.history.events import EventLog
 from flip.monitoring.history.incidents import Incidents
@@ -50,7 +51,8 @@ class NodeParts:
     :ivar shutdown: knows what a stopping node waits for.
     :ivar notifiers: the notify scripts and, in a daemon, the notify programs.
     :ivar units: finds faulty and stray units.
-    :ivar unsafe: finds unsafe set-ups, and keeps a new node from serving with one.
+    :ivar unsafe: finds unsafe set-ups.
+    :ivar admission: keeps a new node from serving with one.
     :ivar hooked_addresses: in a daemon, what applies R10 to the VIPs of `ip_up`.
     :ivar voter_watch: knows which lease voters this node lacks.
     :ivar witness_routes: in a daemon, finds the witnesses that are behind a VIP or a peer.
@@ -80,6 +82,7 @@ class NodeParts:
     shutdown: Shutdown
     units: UnitWatch
     unsafe: UnsafeWatch
+    admission: Admission
     voter_watch: VoterWatch
     incidents: Incidents
     witness_routes: WitnessRoutes | None

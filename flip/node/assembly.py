@@ -23,6 +23,7 @@ from flip.cluster.leases.voter_poll import VoterPoll
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.messages import Status
 from flip.cluster.wire.seal import Seal
+from flip.monitoring.admission import Admission
 from flip.monitoring.conditions.absences import Absences
 from flip.monitoring.conditions.alarm_conditions import derived_alarms
 from flip.monitoring.conditions.expected_alarms import explain_alarms
@@ -154,6 +155,14 @@ class Assembly:
         view = reconciler.cluster_view
         eligibility = reconciler.eligibility
         self.summaries = self._exchange_summaries(boot, membership, reconciler)
+        admission = Admission(
+            equipment.source,
+            reactor,
+            membership,
+            eligibility,
+            None if consensus is None else (consensus, store),
+            is_first_run=is_first_run,
+        )
         self.parts: NodeParts = NodeParts(
             config=config,
             clock=reactor,
@@ -211,14 +220,13 @@ class Assembly:
                 env.host.has_address,
                 env.crash_source,
             ),
+            admission=admission,
             unsafe=UnsafeWatch(
                 equipment.source,
                 reactor,
                 membership,
-                eligibility,
+                admission,
                 partial(env.in_thread, unsafe_setups, env.host),
-                None if consensus is None else (consensus, store),
-                is_first_run=is_first_run,
             ),
             voter_watch=VoterWatch(
                 config, reactor, membership, reconciler, leases, self.voter_poll, journal

@@ -119,8 +119,8 @@ class SimulatedNode(Node):
     def startService(self) -> None:
         """Start the node, and report its address changes to observers as hook calls."""
         super().startService()
-        if self._machine.forces_start and self.parts.unsafe.is_refusing:
-            self.parts.unsafe.force_start()
+        if self._machine.forces_start and self.parts.admission.refused_setups:
+            self.parts.admission.force_start()
         if self.parts.addresses is not None:
             _report_as_hooks(self._machine, self.parts.addresses.provider)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hamcrest import assert_that, close_to, contains_string, empty, equal_to, has_item, less_than
 
 from flip.cluster.wire.messages import Status
-from flip.monitoring import unsafe_watch
+from flip.monitoring import admission
 from flip.monitoring.reports.systemd_reporter import QUORUM_WAIT, STARTUP_LIMIT, SystemdReporter
 from flip.simulation.world import World
 from tests.samples import sampled
@@ -99,20 +99,20 @@ class ReporterTests(ClusterTestCase):
         self.await_ready(world, link, STARTUP_LIMIT)
         parts = world["flip2"].running_node.parts
         assert_that(parts.hold_down.alarm, contains_string("hold-down"))
-        parts.unsafe.force_start()
+        parts.admission.force_start()
 
     def test_start_of_a_new_node_is_complete_only_once_it_has_decided(self):
         world = self.unsafe_cluster(exclusive=False)
-        self.patch(unsafe_watch, "POLL_PAUSE", 5.0)
+        self.patch(admission, "POLL_PAUSE", 5.0)
         world.start("flip", "flip1")
         self.await_ready(world, self.start(world, "flip2"), STARTUP_LIMIT / 2)
-        assert world["flip2"].running_node.parts.unsafe.has_refused
+        assert world["flip2"].running_node.parts.admission.has_refused
 
     def test_replaced_voter_with_an_unsafe_setup_still_waits_for_its_hold_down(self):
         world = self.unsafe_cluster()
         world.start()
         world.run(SETTLING)
-        world["flip"].running_node.parts.unsafe.force_start()
+        world["flip"].running_node.parts.admission.force_start()
         world.run(30)
         world["flip2"].reboot()
         world["flip2"].lose_disk()

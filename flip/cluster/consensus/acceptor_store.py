@@ -57,7 +57,7 @@ class AcceptorState(msgspec.Struct, frozen=True):
     Unsafe set-ups:
 
     :ivar unadmitted: whether the node began without state, and has not been allowed to serve since;
-        see `flip.monitoring.unsafe_watch`.
+        see `flip.monitoring.admission`.
     """
 
     disk: str

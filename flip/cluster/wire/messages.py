@@ -493,7 +493,7 @@ class ConsensusResponse(msgspec.Struct, array_like=True, tag=13, gc=False):
     :ivar complaint_codes: the code of each of `complaints`; see
         `flip.cluster.consensus.objections`.
     :ivar activity: by each of the request's `systems`, what runs of it on the node's host.
-    :ivar unsafe: the kinds of unsafe set-up that the node runs; see `flip.monitoring.unsafe_watch`.
+    :ivar unsafe: the kinds of unsafe set-up that the node runs; see `flip.monitoring.admission`.
     """
 
     incarnation: Incarnation

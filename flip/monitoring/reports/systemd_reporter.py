@@ -156,13 +156,13 @@ class StartupProgress:
         reconciler = parts.reconciler
         if reconciler.readiness.leaving:
             return None  # it was removed or locked out, and will acquire nothing
-        if parts.unsafe.has_refused:
+        if parts.admission.has_refused:
             return None  # it waits for an operator, who may be waiting for `systemctl start`
         if not membership.has_quorum:
             return "a quorum"
         if not reconciler.readiness.open:
             return "the initial sync"
-        if parts.unsafe.is_deciding:
+        if parts.admission.is_deciding:
             return "the check for unsafe set-ups"
         if parts.hold_down.alarm:
             return "the end of the lease voter hold-down"
