@@ -24,7 +24,9 @@ from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
+from flip.simulation.schedules import play
 from flip.simulation.world import Violation
+from tests.campaign.generator import generate
 from tests.scenarios import witness_pair
 from tests.scenarios.case import ADDRESSES, ONE, larger
 from tests.scenarios.verdict_case import VerdictCase, codes, troubles
@@ -281,6 +283,9 @@ class FigureTests(OutageCase):
         violation = self.assertRaises(Violation, self.fail_check_slowly)
         self.flushLoggedErrors(Violation)
         assert_that(violation, violation_of("OutagesReported", "reports up to"))
+
+    def test_invariant_ignores_an_outage_that_ended_just_before_the_owner_fell_silent(self):
+        play(generate(12953034))
 
     def test_wait_for_a_standby_counts(self):
         self.start(described(check=CHECK))

@@ -119,7 +119,7 @@ class OutagesReported(Invariant):
         slowest = self.truth.configs.slowest
         tolerance = rotation(slowest) + slowest.ping_timeout
         for datum in about.data:
-            outage = self._described(about, datum)
+            outage = self._described(about, datum, tolerance)
             if outage is None or outage.start <= self._last_lossy:
                 continue
             self.compared += 1
@@ -131,11 +131,14 @@ class OutagesReported(Invariant):
                     f" lasted {seconds:.1f} s"
                 )
 
-    def _described(self, about: EventDetails, datum: str) -> _Outage | None:
+    def _described(self, about: EventDetails, datum: str, tolerance: float) -> _Outage | None:
         """Return the shortest recent outage that an event can be about."""
         horizon = RECENT
         if about.source == about.target and about.reason == "down":
-            horizon = about.unserved or 0.0  # an owner can be voted down without any outage
+            # An owner can be voted down without any outage. The figure begins at the last news
+            # from it, and so can include the end of an outage that preceded its silence.
+            figure = about.unserved or 0.0
+            horizon = max(figure - tolerance, figure / 2)
         matching = (
             outage
             for outage in self._outages.get((about.system or "", datum), ())
