@@ -43,7 +43,7 @@ class ConfigError(FlipError):
     def __str__(self) -> str:
         if len(self.problems) == 1 and not self.problems[0].place:
             return f"{self.path}: {self.problems[0]}"
-        count = quantity(len(self.problems), "problem")
+        count = quantity(sum(not problem.is_advice for problem in self.problems), "problem")
         return "\n".join((f"{self.path}: {count}", *(f"  {problem}" for problem in self.problems)))
 
 

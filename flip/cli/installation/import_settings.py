@@ -235,7 +235,8 @@ def _located(problems: Iterable[Problem], conversion: Conversion) -> Iterator[Ob
             for name, system in conversion.systems.items()
             if f"{problem.place}.".startswith(f"{place(('cluster', 'system', name))}.")
         )
-        yield Obstacle(next(origins, None), f"the configuration would be invalid: {problem}")
+        lead = "" if problem.is_advice else "the configuration would be invalid: "
+        yield Obstacle(next(origins, None), f"{lead}{problem}")
 
 
 def _shared_addresses(settings: Mapping[str, Any]) -> Iterator[Obstacle]:

@@ -24,12 +24,15 @@ RESTORE = Problem(
     "",
     "To restore a cluster that has had this set-up, start its nodes with this file anyway, and run"
     " 'flip force-start' on one of them",
+    is_advice=True,
 )
 UNDECIDED = Problem(
     "", "This new node serves nothing unless a peer already runs the same kind of unsafe set-up"
 )
 BY_HAND = Problem(
-    "", "This command has no option for such a setting. To use one, write the file by hand"
+    "",
+    "This command has no option for such a setting. To use one, write the file by hand",
+    is_advice=True,
 )
 
 

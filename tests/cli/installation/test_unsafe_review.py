@@ -48,6 +48,10 @@ class CheckTests(UnitsCase):
         for phrase in ('"verify": {', '"accept_unsafe": ["wrapper-without-verify"]', "force-start"):
             assert_that(output, contains_string(phrase))
 
+    def test_way_to_restore_is_not_counted_as_a_problem(self):
+        self.configure("a.service")
+        assert_that(self.check(2), contains_string(": 1 problem "))
+
     def test_accepted_kind_is_not_mentioned(self):
         self.configure("a.service", accept_unsafe=["wrapper-without-verify"])
         assert_that(self.check(0), is_not(contains_string("wrapper")))
