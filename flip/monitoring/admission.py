@@ -8,6 +8,8 @@ stays so.
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
@@ -68,9 +70,13 @@ class Admission:
     @property
     def refused_setups(self) -> list[UnsafeSetup]:
         """The set-ups that keep this node from serving."""
+        return self.refused_among(self._setups)
+
+    def refused_among(self, setups: Iterable[UnsafeSetup]) -> list[UnsafeSetup]:
+        """Return those of some set-ups with which this node would not serve."""
         if self.is_admitted:
             return []
-        return [setup for setup in self._setups if setup.kind not in self._precedents]
+        return [setup for setup in setups if setup.kind not in self._precedents]
 
     @property
     def has_refused(self) -> bool:

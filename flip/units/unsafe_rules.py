@@ -67,6 +67,8 @@ def _unlisted_mounts(systemd: Systemd, system: System, units: Units) -> Findings
             f' mounted, which corrupts a shared disk; put "{name}" first in'
             f" {place_for_mounts(system)}"
         )
+        if system.fence is None:
+            message += ', and for a block device add "exclusive": true, "fence": "watchdog"'
         yield name, message
 
 

@@ -235,14 +235,49 @@ class ChangeTests(UnsafeCase):
             renamed["servers"][id]["systems"] = ["db"]
         self.expect_changed(renamed)
 
-    def test_disk_needs_a_fence_only_once_a_second_server_can_mount_it(self):
+    def launch_one_server_with_a_disk(self):
         self.unsafe_units = {MOUNT: UnsafeKind.UNFENCED_DISK}
         one_server = copy.deepcopy(SERVICE)
         for id in ("n1", "n2"):
             one_server["servers"][id]["systems"] = []
         self.launch(one_server)
         assert_that(self.owners(), equal_to(["n0"]))
+
+    def test_disk_needs_a_fence_only_once_a_second_server_can_mount_it(self):
+        self.launch_one_server_with_a_disk()
         self.expect_refused(SERVICE, f"unsafe: {MOUNT}")
+
+    def test_second_server_of_a_disk_is_refused_before_it_joins(self):
+        self.launch_one_server_with_a_disk()
+        addition = "server add n3 10.0.9.9 --systems ip --yes"
+        assert_that(self.on("n2", addition), is_not(0))
+        assert_that(self.printed(), contains_string(f"unsafe: {MOUNT}"))
+        assert_that(self.on("n2", f"{addition} --force"), equal_to(0), self.printed())
+        self.world.run(5)
+        assert_that(self.on("n2", "server add n4 10.0.9.8 --systems ip --yes"), equal_to(0))
+
+    def test_system_is_refused_before_its_servers_join(self):
+        self.launch(SAFE)
+        further = copy.deepcopy(SAFE)
+        system = UNSAFE["cluster"]["system"]["ip"] | {"data": ["192.0.2.77"]}
+        further["cluster"]["system"]["db"] = system
+        further["servers"]["n3"] = {"ip": "10.0.9.9", "systems": ["db"]}
+        self.expect_refused(further, '"standby": "role:slave"')
+
+    def test_unfenced_disk_must_not_lose_exclusive_too(self):
+        self.unsafe_units = {MOUNT: UnsafeKind.UNFENCED_DISK}
+        self.existing(SERVICE)
+        self.expect_changed(with_system(SERVICE, exclusive=True))
+        self.expect_refused(SERVICE, f"unsafe: {MOUNT}")
+
+    def test_preview_gives_nothing_to_a_node_that_still_refuses_its_start(self):
+        self.launch(UNSAFE)
+        self.expect_changed(with_system(UNSAFE, retry_after=7000))
+        assert_that(self.printed(), is_not(contains_string("to n0")))
+        self.expect_changed(ACCEPTED)
+        printed = self.printed()
+        assert_that(printed, contains_string("to n0"))
+        assert_that(printed, contains_string('["role-without-standby"]'))
 
     def test_further_server_may_share_a_setup_but_not_have_one_of_its_own(self):
         self.unsafe_units = {DB: UnsafeKind.WRAPPER_WITHOUT_VERIFY}

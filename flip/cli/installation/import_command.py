@@ -103,6 +103,9 @@ def run(args: argparse.Namespace) -> int:
     text = commented(cluster.settings, cluster.comments)
     if args.dry_run:
         print(text, report.full(cluster.conversion), sep="\n", end="")
+    if cluster.unsafe:
+        return invalid("import", ImportRefused(cluster.unsafe))
+    if args.dry_run:
         return 0
     key = init.earlier_key(key_file, file, text) or new_key()
     files = {file: text, key_file: f"{key}\n", report_file: report.full(cluster.conversion)}

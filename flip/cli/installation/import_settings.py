@@ -51,6 +51,7 @@ from flip.process.programs.hooks import find_hook
 
 UDP_HEADERS = 48  # bytes of the UDP and IPv6 headers; IPv4 needs fewer
 ETHERNET_MTU = 1500
+BY_HAND = "To change such a setting, save the file that --dry-run prints, and edit it"
 CONVERTERS = {
     FileFormat.KEEPALIVED: flip.migration.importer.keepalived.conversion.convert,
     FileFormat.VIPPY: vippy.convert,
@@ -64,6 +65,7 @@ class ImportedCluster:
     :ivar settings: the JSON value of the configuration file.
     :ivar here: the ID of this host, if it is a node.
     :ivar config: the configuration of this host, or else of the first node.
+    :ivar unsafe: its unsafe set-ups, with which it may be shown, but not written.
     """
 
     conversion: Conversion
@@ -71,6 +73,7 @@ class ImportedCluster:
     comments: Comments
     here: str | None
     config: Config
+    unsafe: tuple[Obstacle, ...]
 
 
 def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
@@ -103,14 +106,15 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
     obstacles = [*_shared_addresses(settings), *_missing_programs(conversion, here, file)]
     if here:
         tables = (issue.problem for issue in unknown_tables(config, table_number))
-        obstacles += _located((*tables, *unsafe_problems(config)), conversion)
+        obstacles += _located(tables, conversion)
     if obstacles:
         raise ImportRefused(obstacles)
     if here:
         conversion.actions += (ReportNote("warning", str(warning)) for warning in config.warnings)
     if note := advertisement_note(config):
         conversion.actions.append(ReportNote("router advertisements", note))
-    return ImportedCluster(conversion, settings, _comments(conversion), here, config)
+    unsafe = tuple(_located(unsafe_problems(config, BY_HAND), conversion)) if here else ()
+    return ImportedCluster(conversion, settings, _comments(conversion), here, config, unsafe)
 
 
 def _validated(

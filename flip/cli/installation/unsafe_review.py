@@ -11,7 +11,7 @@ from flip.cluster.consensus.active_config import configure, stored
 from flip.cluster.consensus.base import base_of
 from flip.cluster.consensus.host import LocalHost
 from flip.cluster.consensus.revision import Values, decode
-from flip.cluster.consensus.unsafe_setups import introduced, unsafe_setups
+from flip.cluster.consensus.unsafe_setups import evident_setups, introduced
 from flip.config import Config, Problem
 from flip.config.unsafe import UnsafeSetup
 from flip.config.validation.unsafe_rules import issue_of
@@ -29,18 +29,17 @@ RESTORE = Problem(
 UNDECIDED = Problem(
     "", "This new node serves nothing unless a peer already runs the same kind of unsafe set-up"
 )
-BY_HAND = Problem(
-    "",
-    "This command has no option for such a setting. To use one, write the file by hand",
-    is_advice=True,
-)
 
 
-def unsafe_problems(config: Config) -> tuple[Problem, ...]:
-    """Return the unsafe set-ups of a file that a command is about to write, as errors."""
+def unsafe_problems(config: Config, by_hand: str) -> tuple[Problem, ...]:
+    """Return the unsafe set-ups of a file that a command is about to write, as errors.
+
+    :param by_hand: the advice for a remedy that needs a setting.
+    """
     setups = _setups(config)
-    has_setting = any(setup.kind.legitimate_use for setup in setups)
-    return (*_problems(setups), BY_HAND) if has_setting else _problems(setups)
+    if any(setup.kind.legitimate_use for setup in setups):
+        return (*_problems(setups), Problem("", by_hand, is_advice=True))
+    return _problems(setups)
 
 
 def reviewed(config: Config) -> Config:
@@ -60,10 +59,7 @@ def _problems(setups: Sequence[UnsafeSetup]) -> tuple[Problem, ...]:
 
 
 def _setups(config: Config) -> Sequence[UnsafeSetup]:
-    try:
-        return unsafe_setups(LocalHost(str(config.path)), config)
-    except SystemdUnavailable:  # the survey of the units reports it
-        return config.unsafe
+    return evident_setups(LocalHost(str(config.path)), config)
 
 
 def _review(config: Config, setups: Sequence[UnsafeSetup]) -> tuple[Problem, ...]:

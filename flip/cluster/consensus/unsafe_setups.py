@@ -1,6 +1,6 @@
 """Finds the unsafe set-ups of a configuration on a host, and those that a change introduces.
 
-The functions may block, and raise `SystemdUnavailable` if the units cannot be examined.
+The functions may block, and most raise `SystemdUnavailable` if the units cannot be examined.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from flip.config import Config
 from flip.config.resources import system_origins
 from flip.config.unsafe import UnsafeKind, UnsafeSetup
 from flip.config.validation.unsafe_rules import unaccepted
+from flip.errors import SystemdUnavailable
 
 
 def unsafe_setups(
@@ -28,8 +29,21 @@ def unsafe_setups(
     return (*config.unsafe, *unaccepted(in_effect, config))
 
 
+def evident_setups(host: HostAccess, config: Config) -> tuple[UnsafeSetup, ...]:
+    """Return all set-ups, or only those of the file if systemd does not answer."""
+    try:
+        return unsafe_setups(host, config)
+    except SystemdUnavailable:  # the survey of the units reports it
+        return config.unsafe
+
+
+def is_shared(system: str, config: Config) -> bool:
+    """Return whether several servers can mount the disks of a system."""
+    return len(config.servers_of(system)) > 1
+
+
 def _is_unshared_disk(setup: UnsafeSetup, config: Config) -> bool:
-    return setup.kind is UnsafeKind.UNFENCED_DISK and len(config.servers_of(setup.system)) < 2
+    return setup.kind is UnsafeKind.UNFENCED_DISK and not is_shared(setup.system, config)
 
 
 def introduced(
@@ -38,7 +52,7 @@ def introduced(
     """Return those of the `setups` of `after` that `before` does not have.
 
     One is not new if its system is renamed. Nor is it if this node joins a system that has it,
-    unless the cause is on this host.
+    unless the cause is on this host. An unfenced disk is new if it also loses `exclusive`.
     """
     setups = list(setups)
     if not setups:
@@ -47,6 +61,8 @@ def introduced(
 
     def former_names(setup: UnsafeSetup) -> set[str]:
         names = {setup.system, *origins.get(setup.system, ())}
+        if setup.kind is UnsafeKind.UNFENCED_DISK and not after.systems[setup.system].exclusive:
+            names -= {name for name, system in before.systems.items() if system.exclusive}
         is_about_served_system = setup.kind.is_per_host and setup.system
         return names.intersection(before.me.systems) if is_about_served_system else names
 

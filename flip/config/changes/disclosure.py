@@ -159,6 +159,7 @@ _PUBLIC: dict[str, Callable[[str], str]] = {
         "id", "hook_dir", "state_dir", "control", "watchdog_device", "systems", "system", "units",
         "data", "members", "prefer", "order", "voters", "failback", "name", "link",
         "servers", "interface", "label", "virtual_mac", "unwatched_links", "ca_file", "clients",
+        "accept_unsafe",
     ), _public_name),
     **dict.fromkeys(
         ("ip", "bind", "ping", "listen", "names", "tcp", "http", "host", "server_name", "smtp"),

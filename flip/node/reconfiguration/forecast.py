@@ -29,6 +29,7 @@ from twisted.internet.defer import Deferred
 
 from flip.cluster.consensus.active_config import ActiveConfig
 from flip.cluster.consensus.host import HostAccess
+from flip.cluster.consensus.unsafe_setups import evident_setups
 from flip.cluster.wire.eligibility import (
     SETTING_PENALTY,
     EligibilityState,
@@ -39,6 +40,7 @@ from flip.cluster.wire.forecast import Forecast, Impediment, Outlook
 from flip.cluster.wire.messages import Unservable
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
+from flip.config.unsafe import UnsafeSetup
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.unit_watch import excludes
 from flip.node.reconfiguration.forecast_checks import FailingCheck, disqualifies, failing_checks
@@ -87,6 +89,7 @@ class Findings(NamedTuple):
     :ivar watchdog_problems: by system, why the watchdog device cannot protect it.
     :ivar units: the state of the new configuration's systemd units.
     :ivar hazards: the new warnings about units and VIPs, as pairs of system and text.
+    :ivar unsafe: the unsafe set-ups of the new configuration; only for a node that refuses some.
     """
 
     faults_before: Sequence[InterfaceFault]
@@ -99,6 +102,7 @@ class Findings(NamedTuple):
     units: Survey
     hazards: Sequence[tuple[str, str]]
     watchdog_problems: Mapping[str, str] = MappingProxyType({})
+    unsafe: Sequence[UnsafeSetup] = ()
 
 
 async def foresee(
@@ -117,6 +121,8 @@ async def foresee(
     before = parts.config
     after = loaded.config
     findings: Findings = await in_thread(_inspect, host, before, after)
+    if parts.admission.refused_setups:
+        findings = findings._replace(unsafe=await in_thread(evident_setups, host, after))
     failed = await failing_checks(parts, after, findings.links, prober, PROBE_LIMIT)
     unservable = tuple(_unservable(before, after, findings, failed))
     return unservable, _Forecaster(parts, loaded, findings, failed).forecast()
@@ -202,6 +208,7 @@ class _Exclusions:
     NO_WATCHDOG                reconciler/supervision/fence_supervisor.py    `_for_watchdog`
     UNITS                      monitoring/unit_watch.py          `_for_units`
     KERNEL                     addresses/service.py              `_for_provider`
+    UNSAFE                     monitoring/admission.py           `_for_admission`
     =========================  ================================  ====================
 
     Causes that only the node's history shows, such as a quarantine, are carried over by `_lasting`.
@@ -228,6 +235,7 @@ class _Exclusions:
         yield from self._for_watchdog(system)
         yield from self._for_units(system)
         yield from self._for_provider(system)
+        yield from self._for_admission()
         yield from self._lasting(system)
 
     def _for_interfaces(self, system: System) -> Iterator[_Excluded]:
@@ -281,6 +289,10 @@ class _Exclusions:
     def _for_provider(self, system: System) -> Iterator[_Excluded]:
         if system.provider is not None and self._findings.address_error:
             yield _Excluded(ExclusionCause.KERNEL, self._findings.address_error)
+
+    def _for_admission(self) -> Iterator[_Excluded]:
+        if self._parts.admission.refused_among(self._findings.unsafe):
+            yield _Excluded(ExclusionCause.UNSAFE, ExclusionCause.UNSAFE.message)
 
     def _lasting(self, system: System) -> Iterator[_Excluded]:
         """Yield the present exclusions, from whichever system, that would apply to a new one."""

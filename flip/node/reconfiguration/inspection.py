@@ -14,7 +14,7 @@ from flip.addresses.vips.managed import assignment
 from flip.base.abbreviation import few
 from flip.cluster.consensus.host import HostAccess
 from flip.cluster.consensus.revision import Revision
-from flip.cluster.consensus.unsafe_setups import introduced, unsafe_setups
+from flip.cluster.consensus.unsafe_setups import introduced, is_shared, unsafe_setups
 from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
 from flip.config.resources import system_origins
@@ -176,7 +176,9 @@ def new_unsafe_setups(host: HostAccess, before: Config, after: Config) -> list[V
     changed = [
         system.name
         for system in with_units(after)
-        if system.name not in before.me.systems or system != before.systems[system.name]
+        if system.name not in before.me.systems
+        or system != before.systems[system.name]
+        or is_shared(system.name, after) > is_shared(system.name, before)
     ]
     try:
         setups = introduced(host, before, after, unsafe_setups(host, after, changed))

@@ -233,7 +233,10 @@ class Reload:
                 for inspect in (connectivity, unusable_routes, unusable_units):
                     reasons += await self.in_thread(inspect, self.host, self.loaded.config, after)
                 reasons += map(Objection.of, await self._unsafe_fences(after))
-                for issue in await self._new_unsafe_setups(after):
+                # No review precedes the join of a server, so this one must count it already.
+                before = await self.in_thread(self._once_joined, self.loaded.config, self.shared)
+                final = await self.in_thread(self._once_joined, after, revision.file)
+                for issue in await self._new_unsafe_setups(before, final):
                     reasons.append(Objection(str(issue.problem), ObjectionCode.UNSAFE))
                 reasons += map(Objection.of, self._longer_leases(after))
                 unrenewable = unrenewable_leases(
@@ -243,6 +246,13 @@ class Reload:
         except ConfigError as error:
             return tuple(map(str, error.problems))
         return tuple(reasons)
+
+    def _once_joined(self, config: Config, settings: Values) -> Config:
+        """Return `config` with those servers of its `settings` that have yet to join; may block."""
+        wanted = settings["servers"].keys()
+        if self._id not in wanted or wanted <= config.servers.keys():
+            return config
+        return configure(self.host, {**settings, **local(self._file)}, self._id)
 
     def _file_to_examine(self, revision: Revision) -> Values:
         """Return this node's file; only its node-local settings if a revision changes its IP.
@@ -413,7 +423,7 @@ class Reload:
         ):
             problems.append(ValidationIssue(("bind",), reason))
         problems += await self._unsafe_fences(after)
-        problems += await self._new_unsafe_setups(after)
+        problems += await self._new_unsafe_setups(before, after)
         if problems:
             raise ConfigError(
                 str(after.path), tuple(dict.fromkeys(issue.problem for issue in problems))
@@ -443,10 +453,10 @@ class Reload:
             return []
         return list(await self.in_thread(unsafe_fences, self.host, self.loaded.config, after))
 
-    async def _new_unsafe_setups(self, after: Config) -> list[ValidationIssue]:
+    async def _new_unsafe_setups(self, before: Config, after: Config) -> list[ValidationIssue]:
         if not (after.unsafe or with_units(after)):
             return []
-        return list(await self.in_thread(new_unsafe_setups, self.host, self.loaded.config, after))
+        return list(await self.in_thread(new_unsafe_setups, self.host, before, after))
 
     async def _follow(self, revision: Revision) -> None:
         await self._activate(await self.load(revision))

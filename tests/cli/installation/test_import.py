@@ -226,6 +226,15 @@ class ImportTests(ImportCase):
         self.path.write_text(self.path.read_text().replace("smtp_alert", scripts))
         self.assert_refused(f"{PAIR} --units", "systemctl disable web.service")
 
+    def test_dry_run_prints_an_unsafe_file_to_be_corrected_by_hand(self):
+        FakeSystemd(self, os.geteuid()).install("web.service", RemainAfterExit="yes")
+        scripts = 'notify_master "service web start"\nnotify_backup "service web stop"'
+        self.path.write_text(self.path.read_text().replace("smtp_alert", scripts))
+        self.assert_refused(f"{PAIR} --units", "the file that --dry-run prints")
+        assert_that(self.convert(f"{PAIR} --units --dry-run"), equal_to(2))
+        assert_that(self.out.getvalue(), contains_string('"web.service"'))
+        assert_that(self.err.getvalue(), contains_string("unsafe: web.service"))
+
     def test_units_start_after_the_vips_on_every_host(self):
         scripts = 'notify_master "service web start"\nnotify_backup "service web stop"'
         self.path.write_text(self.path.read_text().replace("smtp_alert", scripts))
