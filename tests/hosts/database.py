@@ -147,8 +147,9 @@ class DatabaseCase(ClusterCase):
         first, *others = self.hosts
         first.run(*guide("Copy the database"))
         init, start, _ = (block.replace(" db", " web") for block in guide("Create the cluster"))
-        is_bind = BIND_MOUNT in self.preparation  # `flip init` fences only a real disk by itself
-        printed = first.run(f"{init.rstrip()} --fence watchdog" if fenced and is_bind else init)
+        if fenced and not self.is_fenced_by_init():
+            init = f"{init.rstrip()} --fence watchdog"
+        printed = first.run(init)
         (line,) = re.findall(r"^\s*(flip init .*)$", printed, re.M)
         for host in others:
             host.run(line)
@@ -161,6 +162,10 @@ class DatabaseCase(ClusterCase):
         self.apply(configuration)
         self.wait_until_healthy()
         self.rows = Rows(self.network)
+
+    def is_fenced_by_init(self):
+        """`flip init` fences only a real disk by itself."""
+        return BIND_MOUNT not in self.preparation
 
     def add_disk(self):
         """Let the hosts share a directory instead of a disk, and return the mount's settings."""

@@ -121,6 +121,9 @@ class GuardedMountScenarios(RoundTrip):
         self.install_last_release()
         self.everywhere(script.replace("./flip-ha_*.deb", ""))
 
+    def is_fenced_by_init(self):
+        return False
+
     def confirm(self, host, health):
         """The restart of an owner hands the database over, which takes a moment."""
         self.wait_until_healthy()

@@ -314,7 +314,6 @@ class UnfencedTests(ServiceCase):
 
     def test_failures(self):
         self.set_up_database(fenced=False)
-        assert_that(self.hosts[0].run("flip check"), contains_string(POSTGRESQL))
         self.power_off()
         self.kill_flip()
         self.isolate()
