@@ -74,7 +74,7 @@ setup(
     },
     data_files=[(str("share/flip" / file.parent), [str(file)]) for file in sorted(SHARED)],
     install_requires=[
-        "Twisted>=24.3",
+        "Twisted>=24.7",
         "cryptography>=42",
         "jeepney>=0.8",
         "jsonschema>=4.18",
