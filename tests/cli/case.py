@@ -6,6 +6,7 @@ import copy
 import io
 import json
 import os
+import shlex
 import sys
 from pathlib import Path
 from typing import Any
@@ -47,3 +48,11 @@ class CommandCase(SynchronousTestCase):
     def flip(self, *words: str) -> int:
         """Run a command and return its exit status; the output is in `out` and `err`."""
         return main(words)
+
+    def type(self, line: str) -> int:
+        """Run the arguments in a line of the shell, which may give standard input with ``<<<``."""
+        words = shlex.split(line)
+        for word in words:
+            if word.startswith("<<<"):
+                self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(word[3:].encode())))
+        return self.flip(*(word for word in words if not word.startswith("<<<")))

@@ -1,6 +1,5 @@
 """A base class for the commands that write a host's first file."""
 
-import shlex
 import socket
 from pathlib import Path
 from shutil import rmtree
@@ -54,7 +53,7 @@ class InitCommandCase(InitCase):
         for stream in (self.out, self.err):
             stream.seek(0)
             stream.truncate()
-        return self.flip("init", *shlex.split(options))
+        return self.type(f"init {options}")
 
     def files(self):
         return {path.name: path.read_text() for path in self.file.parent.glob("*")}

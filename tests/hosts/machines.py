@@ -270,7 +270,7 @@ class Host:
         variables = (f"{name}={value}" for name, value in self.environment.items())
         enter = ["nsenter", "--all", f"--target={self.init()}", "env", *variables]
         return subprocess.Popen(
-            [*enter, "sh", "-ec", script],
+            [*enter, "bash", "-ec", script],
             env=ENVIRONMENT,
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,

@@ -41,7 +41,7 @@ class QuickStartCase(ClusterCase):
 
     def type(self, host, script):
         """Run commands as an operator who says yes to apt, and who has no editor."""
-        shell = shlex.join(["sh", "-ec", script])
+        shell = shlex.join(["bash", "-ec", script])
         return host.run(f"cd; export DEBIAN_FRONTEND=noninteractive EDITOR=false; yes | {shell}")
 
     def invitation(self, printed):

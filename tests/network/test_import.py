@@ -205,10 +205,11 @@ class SideBySideTests(SynchronousTestCase):
         args = ["import", str(self.file), *(f"--node={id}={hosts[id].address}" for id in hosts)]
         if len(hosts) == 2:
             args.append(f"--witness={self.new.witness.address}")
+        line = shlex.join(["flip", *args])
         for id, host in hosts.items():
             home = self.directory / id
-            done = host.run(str(BIN / "flip"), *args, f"--directory={home}", env=ENVIRON)
-            args = shlex.split(done.stdout)[1:] or args
+            done = host.run("bash", "-c", f"{BIN}/{line} --directory={home}", env=ENVIRON)
+            line = done.stdout.strip() or line
             file = home / "flip.json"
             paths = json.dumps({"state_dir": "state", "control": "control"})
             file.write_text(file.read_text().replace("\n{", f"\n{paths[:-1]},", 1))

@@ -293,7 +293,7 @@ class AllowTests(UnitsCase):
         first = self.files()
         self.patch(allow, "ROOT", other := Path(self.mktemp()).absolute())
         self.root = other
-        assert_that(self.flip(*self.out.getvalue().split()[1:]), equal_to(0))
+        assert_that(self.type(self.out.getvalue().removeprefix("flip ")), equal_to(0))
         assert_that((self.files(), self.allowed()), equal_to((first, ["a.service"])))
         assert_that(self.err.getvalue().count("+ start and stop a.service"), equal_to(2))
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import shlex
 import socket
 from pathlib import Path
 
@@ -69,7 +68,7 @@ class ImportCase(CommandCase):
         for stream in (self.out, self.err):
             stream.seek(0)
             stream.truncate()
-        return self.flip(*shlex.split(line)[1:])
+        return self.type(line.removeprefix("flip "))
 
     def convert(self, options=PAIR):
         return self.run_line(f"flip import {self.path} {options}")

@@ -152,13 +152,23 @@ class InitTests(InitCommandCase):
                 assert_that(is_noted, equal_to(vip.endswith("/64")), vip)
 
     def test_printed_command_writes_identical_files_on_other_hosts(self):
-        """The line works as an argument and on standard input."""
         line, files = self.line(), self.files()
-        self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(self.out.getvalue().encode())))
-        for number, options in ((2, line), (3, "--from -")):
+        for number, options in ((2, line), (3, f"--from {line.partition('<<<')[2]}")):
             self.move_to(f"192.0.2.{number}")
             assert_that(self.init(options), equal_to(0))
             assert_that(self.err.getvalue(), contains_string(f"as node web{number}"))
+            assert_that(self.files(), equal_to(files))
+
+    def test_shell_passes_the_key_in_no_argument_and_the_line_can_be_piped(self):
+        self.line()
+        printed, files = self.out.getvalue(), self.files()
+        script = f'flip() {{ echo "$@"; cat; }}; {printed}'
+        arguments, passed = subprocess.check_output(["bash", "-c", script]).splitlines()
+        assert_that(arguments, equal_to(b"init --from -"))
+        for text in (passed, printed.encode()):
+            self.move_to("192.0.2.2")
+            self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(text)))
+            assert_that(self.init("--from -"), equal_to(0))
             assert_that(self.files(), equal_to(files))
 
     def test_vips_of_different_interfaces_stay_together_on_every_host(self):
