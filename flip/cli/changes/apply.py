@@ -29,6 +29,7 @@ from pathlib import Path
 from typing import Any
 
 from flip.base.escaping import escape_line
+from flip.base.missing_votes import missing_votes
 from flip.cli.arguments import add_node, control_socket, invalid, load_json, socket_in_settings
 from flip.cli.help_text import add_command
 from flip.cli.installation.private_files import warn_if_output_is_public
@@ -63,10 +64,6 @@ AGAIN = "Run the same command again, on this node or another."
 # Repeating a revert that was committed would undo it.
 AGAIN_REVERTED = "Check 'flip config --history', on this node or another."
 AGAIN_EDITED = "Resume the edit to find out."
-WITHOUT_VOTE = (
-    "{}: its state directory is new, so it cannot vote until a majority of the other nodes is"
-    " online and has admitted it."
-)
 
 
 def add(subparsers: Any) -> None:
@@ -273,7 +270,8 @@ def report_outcome(args: argparse.Namespace, answer: dict[str, Any]) -> int:
         again = {"revert": AGAIN_REVERTED, "edit": AGAIN_EDITED}.get(args.command, AGAIN)
         fields = answer | {"missing": missing, "again": again}
         print(OUTCOMES[answer["outcome"]].format(**fields))
-        _explain_missing_votes(answer)
+        for line in missing_votes(answer):
+            print(line)
     statuses = {
         "unchanged": REFUSED,
         "unknown": UNKNOWN,
@@ -281,23 +279,6 @@ def report_outcome(args: argparse.Namespace, answer: dict[str, Any]) -> int:
         "overtaken": OVERTAKEN,
     }
     return statuses.get(answer["outcome"], 0)
-
-
-def _explain_missing_votes(answer: dict[str, Any]) -> None:
-    """Print why each missing node did not vote, and the remedy."""
-    errors: dict[str, str] = answer.get("complaints", {})
-    silent = []
-    for id in answer.get("missing", ()):
-        if id in errors:
-            print(f"{id}: {errors[id]}")
-        elif id in answer.get("without_vote", ()):
-            print(WITHOUT_VOTE.format(id))
-        else:
-            silent.append(id)
-    if silent and answer["outcome"] == "unchanged":
-        ids = " ".join(silent)
-        lost = "it is" if len(silent) == 1 else "they are"
-        print(f"Only if {lost} permanently lost, run 'flip confirm-down {ids}' and try again.")
 
 
 def show(args: argparse.Namespace) -> int:

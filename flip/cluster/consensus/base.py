@@ -83,6 +83,17 @@ def withdrawn_since_base(state: AcceptorState) -> dict[str, int]:
     return {value: number for value, number in withdrawn.items() if number > state.base_revision}
 
 
+def undone_by_commands(state: AcceptorState) -> dict[str, int]:
+    """Return those of `withdrawn_since_base` that a reload must not bring back.
+
+    What one file has given up, a later one may restore: it is the next deployment, or will be
+    followed by its own rollback.
+    """
+    reloads = {*decode(state.document).reloads} if state.number else ()
+    withdrawn = withdrawn_since_base(state)
+    return {value: number for value, number in withdrawn.items() if number not in reloads}
+
+
 def carried_over(state: AcceptorState, document: bytes) -> bytes:
     """Return the base that remains valid when `document` replaces the committed revision.
 

@@ -38,6 +38,7 @@ from twisted.internet.task import deferLater
 
 from flip.base.advice import CHECK_TCP
 from flip.base.log import Logger
+from flip.base.missing_votes import urgent_change
 from flip.cluster.consensus.acceptor import log_write_failure, new_request
 from flip.cluster.consensus.acceptor_store import AcceptorStore
 from flip.cluster.consensus.paxos import Paxos
@@ -54,6 +55,8 @@ PING_CHECKS = 20  # times that `diagnose` looks for an ack
 PING_PAUSE = 0.05  # seconds between them
 
 RETRY = 4  # ticks after which a peer that was silent or ran a different file is asked again
+
+REMOVE_FROM_FILES = "Remove a node that is permanently off from all files, and restart."
 
 _UNKNOWN_DISK = ""  # matches no storage, so that member has no vote until it reports its disk
 _NO_REVISION = b""  # what precedes the first one
@@ -336,12 +339,11 @@ async def _require_all(
         return
     blocked = {} if clock is None else await diagnose(membership, clock, missing)
     reasons = [f"{id}: {reason}" for id, reason in blocked.items()]
-    if absent := ", ".join(id for id in missing if id not in blocked):
+    if absent := [id for id in missing if id not in blocked]:
         needed = "a majority" if majority_suffices else "every node"
+        remedy = REMOVE_FROM_FILES if exclusive else urgent_change(absent)
         reasons.append(
-            f"{absent}: unreachable, and the first revision needs {needed}. Remove a node that is"
-            " permanently off from all files, and restart; without exclusive systems, 'flip"
-            " confirm-down' is enough"
+            f"{', '.join(absent)}: unreachable, and the first revision needs {needed}.\n{remedy}"
         )
     possibly_alive = {*roster.others} - roster.confirmed
     others_could_commit = majority_suffices and len(possibly_alive) >= majority(len(roster))

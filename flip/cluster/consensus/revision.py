@@ -94,6 +94,7 @@ class Revision(msgspec.Struct, frozen=True):
     :ivar fences: the barriers that are not lifted yet. `fenced` has the data points they block.
     :ivar withdrawn: by digest, the values that the cluster has given up, each with the revision
         that last did so, so that a late reload cannot bring them back.
+    :ivar reloads: those of the revisions in `withdrawn` that a node's file has made, not a command.
     :ivar moves: how many of the latest changes of the file in a row were made by `flip move`, or
         undid such a change.
     :ivar failbacks: the latest `flip move` to a returned node, for each system and node. Later
@@ -117,6 +118,7 @@ class Revision(msgspec.Struct, frozen=True):
     withdrawn: dict[str, int] = {}
     moves: int = 0
     failbacks: tuple[ManualFailback, ...] = ()
+    reloads: tuple[int, ...] = ()
 
     @property
     def wanted(self) -> dict[str, Any]:

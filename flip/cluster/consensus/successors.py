@@ -156,6 +156,13 @@ def _withdrawn(before: Revision, now: Revision) -> dict[str, int]:
     return {value: values[value] for value in oldest_first[-WITHDRAWN:]}
 
 
+def as_reload(revision: Revision) -> Revision:
+    """Record that a node's file has made a revision."""
+    listed = {*revision.withdrawn.values()}
+    reloads = (*revision.reloads, revision.number)
+    return replace(revision, reloads=tuple(filter(listed.__contains__, reloads)))
+
+
 def with_revoked(revision: Revision, former: Iterable[str]) -> Revision:
     """Record as revoked those of the `former` keys that a revision does not accept."""
     revoked = (*revision.revoked, *(key for key in former if key not in revision.keys))

@@ -38,6 +38,7 @@ from flip.cluster.consensus.revision import (
 )
 from flip.cluster.consensus.service import ConsensusService
 from flip.cluster.consensus.successors import (
+    as_reload,
     with_failback,
     with_file,
     with_revoked,
@@ -170,6 +171,7 @@ class ConfigCommands:
         vet: Callable[[Answer], None] = lambda review: None,
         failback: ManualFailback | None = None,
         sets_flag: bool = False,
+        is_reload: bool = False,
     ) -> Answer:
         """Review and commit the file that `target` derives from the committed one; see `apply`.
 
@@ -179,6 +181,7 @@ class ConfigCommands:
         :param failback: is committed with a move, even if the file is unchanged.
         :param sets_flag: whether `flip disable` or `flip enable` has made the file. In any other, a
             system without `disabled` keeps that flag, and the answer's `notes` say so.
+        :param is_reload: whether the change comes from this node's file, not from a command.
         :raises ConfigError: the file is invalid, or cannot follow the committed one.
         :raises CannotAgree: it is refused, or has to wait (`StopInProgress`, `LeasesPending`).
         """
@@ -210,7 +213,8 @@ class ConfigCommands:
                 return answer | {"outcome": NOT_ASKED}
             if answer["refusals"] and not force:
                 raise refusal(answer["refusals"], answer["risks_two_owners"])
-            if (committed := await self._commit(current, file, move, failback)) is not None:
+            committed = await self._commit(current, file, move, failback, is_reload)
+            if committed is not None:
                 return answer | self._decision_fields(committed)
         nothing: Answer = {"changes": [], "moves": [], "releases": [], "uncertain": []}
         return nothing | {"outcome": OVERTAKEN, "revision": consensus.number}
@@ -428,7 +432,12 @@ class ConfigCommands:
         return [id for id in present if is_present(id)], departed  # a node may have left meanwhile
 
     async def _commit(
-        self, reviewed: Revision, file: Values, move: bool, failback: ManualFailback | None
+        self,
+        reviewed: Revision,
+        file: Values,
+        move: bool,
+        failback: ManualFailback | None,
+        is_reload: bool,
     ) -> Decision | None:
         """Commit a file; return None if the cluster has changed since it was reviewed."""
         former_keys = await self._former_keys()
@@ -439,7 +448,8 @@ class ConfigCommands:
             stale = _review_inputs(now) != _review_inputs(reviewed)
             if stale:
                 return None
-            return _successor(with_revoked(now, former_keys), document, file, move, failback)
+            successor = _successor(with_revoked(now, former_keys), document, file, move, failback)
+            return as_reload(successor) if is_reload else successor
 
         decision = await self.consensus.change(amend, force=True)  # the hosts have examined it
         return None if stale else decision

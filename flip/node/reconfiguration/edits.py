@@ -2,7 +2,7 @@
 
 The *base* is the version of this node's file whose edits the cluster has already committed. The
 file may be behind the cluster, so submitting all of it would undo changes made through other nodes.
-An edit *conflicts* if the cluster has changed the same value, or has withdrawn it since the base.
+An edit *conflicts* if the cluster has changed the same value, or a command has undone it since.
 A file without a "cluster" setting is that of an invitation, with which a new node joins.
 
 The versions of the cluster-wide settings are:
@@ -15,7 +15,8 @@ The versions of the cluster-wide settings are:
 
 That last case can hide an *undone* edit: a deployment adds a VIP to every file, a peer reloads, the
 base here follows, and an operator removes the VIP from the cluster. A reload here would now find no
-edit, although the file is not in effect. `_refuse_undone` reports that as a conflict.
+edit, although the file is not in effect. `_uncover_undone` reports that as a conflict. If a
+different file has undone the edit, it moves the base back instead, so that the reload commits it.
 """
 
 from __future__ import annotations
@@ -28,9 +29,10 @@ import msgspec
 
 from flip.base.abbreviation import few
 from flip.base.log import Logger
+from flip.base.missing_votes import missing_votes
 from flip.cluster.consensus.acceptor_store import AcceptorState
 from flip.cluster.consensus.active_config import configure
-from flip.cluster.consensus.base import base_of, withdrawn_since_base
+from flip.cluster.consensus.base import base_of, undone_by_commands, withdrawn_since_base
 from flip.cluster.consensus.host import HostAccess
 from flip.cluster.consensus.proposer import Outcome
 from flip.cluster.consensus.replaced_files import was_replaced
@@ -93,7 +95,7 @@ class FileEdits:
         reloader = self._reloader
         consensus = self._consensus
         wanted = shared(file)
-        await self._refuse_undone(shared(reloader.loaded.file), wanted)
+        await self._uncover_undone(shared(reloader.loaded.file), wanted)
         with reloader.staging(file):  # the edits may need the file's node-local settings
             if problems := [*own_obstacles(reloader.loaded.config, await reloader.parse(file))]:
                 raise ConfigError(reloader.host.path, tuple(issue.problem for issue in problems))
@@ -112,17 +114,25 @@ class FileEdits:
             await consensus.accept(wanted)
         return [*report, *(change for change in local_changes if change not in report)]
 
-    async def _refuse_undone(self, loaded: Values, wanted: Values) -> None:
-        """Raise `EditConflict` if the cluster has undone an edit since the last reload.
+    async def _uncover_undone(self, loaded: Values, wanted: Values) -> None:
+        """Deal with the edits since the last reload that the cluster has undone.
 
         The base follows a file whose edits a peer has committed, so it no longer shows them.
+
+        :raises EditConflict: a command has undone one.
         """
         consensus = self._consensus
         in_thread = self._reloader.in_thread
-        if consensus.number and await in_thread(_undone, loaded, wanted, consensus.state):
-            await consensus.confirm()  # a later revision may have made the edit again
-            if conflicts := await in_thread(_undone, loaded, wanted, consensus.state):
+        if consensus.state.reloaded:  # a restart has perhaps loaded the file since
+            loaded = msgspec.json.decode(consensus.state.reloaded, type=dict)
+        if not (consensus.number and await in_thread(_undone, loaded, wanted, consensus.state)):
+            return
+        await consensus.confirm()  # a later revision may have made the edit again
+        if conflicts := await in_thread(_undone, loaded, wanted, consensus.state):
+            reloads = decode(consensus.state.document).reloads
+            if any(conflict.undone not in reloads for conflict in conflicts):
                 raise _conflict(conflicts)
+            await consensus.accept(loaded)
 
     async def commit(self, wanted: Values, *, force: bool = False) -> list[str]:
         """Commit the edits in a file's cluster-wide settings, and make these the base.
@@ -169,7 +179,7 @@ class FileEdits:
         def target(committed: Values) -> Values:
             # The base is looked up late, because learning a revision can invalidate it.
             state = self._consensus.state
-            withdrawn = withdrawn_since_base(state)
+            withdrawn = undone_by_commands(state)
             result = edited(base_of(state), wanted, committed, win_conflicts, withdrawn)
             refuse_replaced(state, wanted, committed, result)
             is_mixture = result is not wanted and result is not committed  # those two are valid
@@ -177,7 +187,7 @@ class FileEdits:
                 _check_combination(self._reloader.host, result)
             return result
 
-        return await self._config_commands.submit(target)
+        return await self._config_commands.submit(target, is_reload=True)
 
     async def review_local(self, wanted: Values) -> None:
         """Check cluster-wide settings that only this node is about to activate.
@@ -207,8 +217,9 @@ class FileEdits:
             id in answers and answers[id].running == self._reloader.fingerprint for id in servers
         ):
             return [*changes, "applied; all nodes run this file now"]
-        _log.warn("the file was applied to this node only: {why}", why=error.details)
-        return [*changes, f"applied to this node only; reload the other nodes as well. {error}"]
+        why, _, _ = str(error).partition("\n")  # the rest is advice for a command that has failed
+        _log.warn("the file was applied to this node only: {why}", why=why)
+        return [*changes, f"applied to this node only; reload the other nodes as well. {why}"]
 
 
 class Comparison(NamedTuple):
@@ -233,7 +244,7 @@ def compare(file: Values, state: AcceptorState) -> Comparison:
     base = base_of(state)
     revision = decode(state.document)
     try:
-        merged = edited(base, file, revision.file, withdrawn=withdrawn_since_base(state))
+        merged = edited(base, file, revision.file, withdrawn=undone_by_commands(state))
         outstanding = differences(revision.file, merged)
     except EditConflict as conflict:
         outstanding = [*conflict.places]
@@ -278,7 +289,7 @@ def edited(
     to which its result is equivalent.
 
     :param force: let the edits win conflicts, except with `withdrawn` values.
-    :param withdrawn: the values that the cluster has given up since the base.
+    :param withdrawn: the values that commands have given up since the base.
     :raises EditConflict: the cluster has changed the same values, or the base is unknown.
     """
     wanted = with_kept_flags(wanted, committed)
@@ -310,8 +321,6 @@ def _undone(loaded: Values, wanted: Values, state: AcceptorState) -> tuple[Merge
     """Return the edits since `loaded` that the base has absorbed and the cluster has given up."""
     base = base_of(state)
     withdrawn = withdrawn_since_base(state)
-    if state.reloaded:  # a restart has perhaps loaded the file since
-        loaded = msgspec.json.decode(state.reloaded, type=dict)
     if base is None or not withdrawn:
         return ()
     if any("cluster" not in file for file in (loaded, base, wanted)):  # that of an invitation
@@ -353,7 +362,8 @@ def _require_committed(answer: Answer) -> None:
         return
     if outcome == OVERTAKEN:
         raise CannotAgree("It kept conflicting with concurrent changes; reload again.")
-    complaints: Mapping[str, str] = answer["complaints"]
-    reasons = few([f"{id}: {complaints.get(id, 'no response')}" for id in answer["missing"]])
     error = OutcomeUnknown if outcome == Outcome.UNKNOWN.value else CannotAgree
-    raise error(f"There is no quorum ({reasons or 'concurrent changes'}); reload again later.")
+    if not answer["missing"]:
+        raise error("Concurrent changes got in its way; reload again.")
+    cause = f"Too few nodes responded (missing: {few(answer['missing'])}); reload again later."
+    raise error("\n".join((cause, *missing_votes(answer))))

@@ -95,7 +95,7 @@ class ReloadTests(ReconfigurationCase):
         self.apply(self.file)
         more = with_data(self.file, *MORE)
         assert_that(self.apply(more, "n2")["outcome"], equal_to("unchanged"))
-        assert_that(self.refused(self.reload, "n2", more), contains_string("no quorum"))
+        assert_that(self.refused(self.reload, "n2", more), contains_string("Too few"))
         world.heal()
         world.run(10)
         assert_that(self.refused(self.reload, "n2"), contains_string("undone"))
@@ -244,6 +244,48 @@ class UndoneTests(ReconfigurationCase):
         self.apply(self.file)
         self.reload("n2", self.file | {"ping_timeout": 1700})
         assert_that(self.committed(), has_entry("ping_timeout", 1700))
+
+
+class RedeploymentTests(ReconfigurationCase):
+    """A rollout reaches only n0, and is rolled back with the former file."""
+
+    def roll_back(self, *ids):
+        edited = with_data(self.file, *MORE)
+        self.reload("n0", edited)
+        for id in ids:
+            self.reload(id, self.file)
+        return edited
+
+    def test_any_host_accepts_the_file_again(self):
+        for reloaded in (IDS, ["n0"]):
+            self.running()
+            edited = self.roll_back(*reloaded)
+            assert_that(self.reload("n1", edited), contains_string(phrases.COMMITTED))
+            for id in IDS:
+                self.reload(id, edited)
+                assert_that(self.alarms(id), equal_to({}))
+            assert_that(self.served(), equal_to(MORE))
+
+    def test_host_that_got_the_file_but_no_rollback_commits_it_again(self):
+        world = self.running()
+        world["n1"].file = with_data(self.file, *MORE)
+        self.roll_back("n0")
+        assert_that(self.reload("n1"), contains_string(phrases.COMMITTED))
+        assert_that(self.served(), equal_to(MORE))
+
+    def test_restarts_commit_the_file_again(self):
+        self.running()
+        edited = self.roll_back("n0")
+        for id in reversed(IDS):
+            self.restart(id, edited)
+        assert_that(self.committed(), equal_to(edited))
+
+    def test_later_rollback_by_a_command_stands(self):
+        self.running()
+        edited = self.roll_back("n0")
+        self.reload("n1", edited)
+        self.apply(self.file)
+        assert_that(self.refused(self.reload, "n2", edited), contains_string("undone"))
 
 
 class NewClusterTests(ReconfigurationCase):
