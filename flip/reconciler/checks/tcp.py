@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, NoReturn, TypeVar
 
 from twisted.internet.abstract import isIPAddress, isIPv6Address
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.endpoints import HostnameEndpoint, TCP4ClientEndpoint, TCP6ClientEndpoint
 from twisted.internet.error import (
     ConnectError,
@@ -163,24 +163,30 @@ def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferr
     After an event loop stall, timers run before I/O, so a response that arrived in time would
     otherwise count as a timeout.
 
-    :returns: the same Deferred, which fails with `CheckTimedOut` on timeout.
+    :returns: its result, or `CheckTimedOut`. If the caller cancels it, that is `CancelledError`,
+        whereas Twisted has a different error for each stage of a connection.
     """
     timers = Timers(clock)
-    expired = False
+    interruption: Exception | None = None
+
+    def interrupt(error: Exception) -> None:
+        nonlocal interruption
+        interruption = error
+        deferred.cancel()
 
     def expire() -> None:
-        nonlocal expired
-        expired = True
-        deferred.cancel()
+        interrupt(CheckTimedOut(f"no response within {seconds:g} s"))
 
     def ended(result: T | Failure) -> T | Failure:
         timers.stop()
-        if expired and isinstance(result, Failure):
-            raise CheckTimedOut(f"no response within {seconds:g} s")
+        if interruption is not None and isinstance(result, Failure):
+            raise interruption
         return result
 
+    limited: Deferred[T] = Deferred(lambda _: interrupt(CancelledError()))
     timers.start(seconds, timers.start, 0, expire)  # the second timer runs after the next poll
-    return deferred.addBoth(ended)
+    deferred.addBoth(ended).chainDeferred(limited)
+    return limited
 
 
 def endpoint(reactor: Any, host: str, port: int) -> IStreamClientEndpoint:

@@ -32,6 +32,11 @@ class HalfClosable(StringTransport):
     def loseWriteConnection(self) -> None:
         self.ended = True
 
+    def abortConnection(self) -> None:
+        """Abort; a real transport reports that only in the reactor's next turn."""
+        self.ended = False
+        super().abortConnection()
+
     def loseConnection(self) -> None:
         """Lose the connection at once if the write side is already closed."""
         super().loseConnection()
