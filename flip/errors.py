@@ -160,6 +160,10 @@ class CheckTimedOut(NoAnswer):
     """A health check did not finish within its timeout."""
 
 
+class NoReaction(CheckTimedOut):
+    """A service accepted the connection of a health check, but did not react."""
+
+
 class StandbyAnswer(CheckFailed):
     """The service is a standby."""
 

@@ -159,7 +159,7 @@ without `voters` |
   a VIP that occurs twice, is a server's address or the target of a check, witness or alert, or is
   a network, broadcast, multicast or loopback address;
 - names that look identical;
-- a health check that always fails, or that a hung service passes;
+- a health check that always fails, or a role check that a hung service passes;
 - a check whose host is not a valid name or address;
 - a role check that is combined with `failback` or `"all_unfit": "release"`;
 - a variable in a path, which flip does not expand;

@@ -40,6 +40,7 @@ from flip.monitoring.unsafe_watch import UnsafeWatch
 from flip.node.environment import NodeEnvironment
 from flip.node.equipment import Equipment
 from flip.reconciler.checks.health import HealthChecks
+from flip.reconciler.checks.silence import SilenceRanking
 from flip.reconciler.cluster.summary_exchange import SummaryFetcher, SummarySender
 from flip.reconciler.exits.shutdown import Shutdown
 from flip.reconciler.reconciler import Reconciler
@@ -204,6 +205,14 @@ class Assembly:
                 reconciler.roles.checked,
                 journal.batch,
                 lambda: membership.own.record.status == Status.LEAVING,
+                SilenceRanking(
+                    config,
+                    reactor,
+                    membership,
+                    reconciler.cluster_view,
+                    eligibility,
+                    holds=lambda system: bool(reconciler.claims_in(system)),
+                ),
             ),
             consensus=consensus,
             adopted=adopts,

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from flip.config import Config, Problem
 from flip.config.locations import ValidationIssue
-from flip.errors import CheckFailed, ConfigError, TlsFileInvalid, TlsFileUnreadable
+from flip.errors import CheckFailed, ConfigError, NoReaction, TlsFileInvalid, TlsFileUnreadable
 from flip.process import preflight
 from flip.process.programs import sudo
 from flip.units.systemd import Systemd
@@ -112,6 +112,8 @@ async def failed_checks(config: Config, prober: Prober, clock: IReactorTime) -> 
     for group, probe in zip(groups, probes, strict=True):
         try:
             await probe
+        except NoReaction:
+            continue
         except CheckFailed as error:
             reason = error.details
         except defer.TimeoutError:

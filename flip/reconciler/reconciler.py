@@ -135,7 +135,7 @@ class Reconciler:
             new=may_be_new_node,
         )
         self.failback = Failback(
-            config, hooks, self.eligibility, self.cluster_view, journal, membership, self._claims_in
+            config, hooks, self.eligibility, self.cluster_view, journal, membership, self.claims_in
         )
         self.roles = Roles(
             config,
@@ -143,7 +143,7 @@ class Reconciler:
             self.cluster_view,
             journal,
             membership,
-            self._claims_in,
+            self.claims_in,
             isolated=lambda: self.readiness.isolated,
             passes=primary_passes or MemoryRecord(),
         )
@@ -370,7 +370,8 @@ class Reconciler:
             claims[name] = {**claims.get(name, {}), **phases}
         return {name: phases for name, phases in claims.items() if phases}
 
-    def _claims_in(self, name: str) -> Mapping[str, Phase]:
+    def claims_in(self, name: str) -> Mapping[str, Phase]:
+        """Return this node's claims in one system, by data point."""
         return self.systems[name].claims() if name in self.systems else {}
 
     @property

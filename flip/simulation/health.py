@@ -19,11 +19,11 @@ from twisted.internet.defer import Deferred
 
 from flip.base.points import Point
 from flip.cluster.wire.claims import Phase
-from flip.cluster.wire.eligibility import EligibilityState, penalties
+from flip.cluster.wire.eligibility import SILENCE_PENALTY, EligibilityState, penalties
 from flip.cluster.wire.roles import ServiceRole, role_report
 from flip.config import Check, Config
 from flip.config.values import VERIFY_NAME
-from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
+from flip.errors import CheckFailed, CheckTimedOut, NoReaction, StandbyAnswer
 from flip.reconciler.checks.link import LinkProbe
 from flip.simulation.distributions import Uniform
 from flip.simulation.kernel import SimulatedKernel
@@ -80,7 +80,13 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     best = health(failing)
     worst = health(failing | uncertain)
     timeout_penalties = sum(check.timeout_penalty or 0 for check in uncertain)
+    if any(_is_silent(machine, system, check) for check in machine.config.systems[system].checks):
+        timeout_penalties += SILENCE_PENALTY  # it depends on the peers
     return best, worst._replace(penalty=worst.penalty + timeout_penalties)
+
+
+def _is_silent(machine: Machine, system: str, check: Check) -> bool:
+    return check.awaits_reaction and _has_fault(machine, machine.check_faults.silent, system, check)
 
 
 def _failing_and_uncertain(machine: Machine, system: str) -> tuple[set[Check], set[Check]]:
@@ -274,6 +280,8 @@ class SimulatedProber:
             duration = check.timeout
             fails = True
             error = CheckTimedOut
+        if not fails and _is_silent(machine, system, check):
+            return check.timeout, NoReaction
         if check.name == VERIFY_NAME:  # its result depends only on the services
             fails = not all(map(machine.service_works, _held(machine, system)))
         return duration, error if fails else None

@@ -54,14 +54,16 @@ HOOK_TIME = Uniform(0.005, 0.04)  # duration of a hook that adds an address
 class FailingSystems:
     """The systems whose health checks fail, hang or flap on a machine, and those that are paused.
 
-    An entry of the three sets is SYSTEM, or SYSTEM/CHECK for a single check.
+    An entry of the four sets is SYSTEM, or SYSTEM/CHECK for a single check.
 
+    :ivar silent: those whose service does not react to a plain TCP check; other checks ignore it.
     :ivar paused: maps the current name of each paused system to its name when it was paused.
     """
 
     fails: set[str] = field(default_factory=set)
     hangs: set[str] = field(default_factory=set)
     flaps: set[str] = field(default_factory=set)
+    silent: set[str] = field(default_factory=set)
     paused: dict[str, str] = field(default_factory=dict)
 
 

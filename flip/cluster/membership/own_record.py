@@ -89,6 +89,7 @@ class OwnRecord:
         other_subnets: bytes | None = None,
         draining: bytes | None = None,
         alerts: bytes | None = None,
+        silences: bytes | None = None,
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed.
 
@@ -110,6 +111,7 @@ class OwnRecord:
             "other_subnets": other_subnets,
             "draining": draining,
             "alerts": alerts,
+            "silences": silences,
         }
         changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding

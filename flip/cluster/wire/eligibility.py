@@ -39,6 +39,8 @@ from flip.cluster.wire.roles import ServiceRole, role_report
 NO_PENALTIES: Mapping[str, int] = MappingProxyType({})
 # Exceeds the penalties of all checks. A host setting adds a multiple of it; see `setting_penalty`.
 SETTING_PENALTY = 30_000
+# For a service that does not react to a plain TCP check. It exceeds any sum of configured ones.
+SILENCE_PENALTY = 10_000
 
 _penalties = msgspec.msgpack.Decoder(dict[str, Annotated[int, msgspec.Meta(ge=0)]])
 

@@ -34,7 +34,8 @@ LONGEST_LEASE = 24 * 3600 * 1000  # milliseconds; the maximum that a configurati
 
 # The bits of `Record.features`, which docs/internals/protocol.md lists. Each says that a member
 # understands a message or some settings. 0.4.0 has the first ten, and requires them of its peers.
-FEATURES = 0b1111_1111_1111
+FEATURES = 0b1_1111_1111_1111
+REPORTS_SILENCE = 0b1_0000_0000_0000  # it fills `Record.silences`
 KILLS_UNITS = 0b1000_0000_0000  # it follows E18, and E17 also for units without a fence
 READS_ADDITIONS = 0b100_0000_0000  # the settings of `flip.config.changes.additions`
 ALERTS = 0b10_0000_0000  # the bit that every build before 0.4.0 lacks
@@ -104,6 +105,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     other_subnets: LongBytes = b""  # like `subnets`, but without effect on eligibility
     draining: LongBytes = b""  # encoded by `flip.cluster.wire.draining`
     alerts: LongBytes = b""  # encoded by `flip.cluster.wire.alerts`
+    silences: LongBytes = b""  # encoded by `flip.cluster.wire.silences`
 
     @property
     def stamp(self) -> tuple[int, int]:

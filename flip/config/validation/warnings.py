@@ -318,7 +318,7 @@ def preferences(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of health checks that always fail or that cannot detect a hung service."""
+    """Warn of health checks that always fail, and of role checks that a hung service passes."""
     for check, path in _placed_checks(config):
         if check.kind == "link" and check.target not in host.interfaces:
             _, _, system_name, *_ = path
@@ -327,10 +327,11 @@ def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
         elif check.kind == "http" and (check.expect < FIRST_FINAL or check.expect == NOT_MODIFIED):
             message = f"a plain GET never has the final status {check.expect}, so this check always"
             yield ValidationIssue((*path, "expect"), f"{message} fails; the usual status is 200")
-        elif check.kind == "tcp" and check.answer is None:
+        elif check.kind == "tcp" and check.answer is None and check.role:
             message = (
-                "a hung service passes this check, because the kernel still accepts connections;"
-                ' set "expect" to part of the response ("" accepts any), or use an http check'
+                "a hung service passes this role check, because the kernel still accepts"
+                ' connections; set "expect" to part of the response ("" accepts any), or use an'
+                " http check"
             )
             yield ValidationIssue((*path, "tcp"), message)
         elif check.send and not check.send.endswith((b"\n", b"\0")) and check.send.isascii():

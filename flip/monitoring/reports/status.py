@@ -33,6 +33,7 @@ from flip.cluster.wire.eligibility import (
 from flip.cluster.wire.impairments import reported
 from flip.cluster.wire.messages import Record, RestartState, Status, active_revision
 from flip.cluster.wire.roles import role_report
+from flip.config import values
 from flip.config.build import Layout, layout
 from flip.config.validation.insecure_keys import published_key_note
 from flip.monitoring.assessment.outlook import ClusterOutlook, ServerView
@@ -54,7 +55,7 @@ from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status, lease_status
 from flip.monitoring.reports.draining_status import draining_status
 from flip.monitoring.reports.impairments import impairments
-from flip.reconciler.checks.check import CheckResults
+from flip.reconciler.checks.results import CheckResults
 from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.per_system.system import SystemReconciler
@@ -473,7 +474,7 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
                 "name": check.name,
                 "kind": check.kind,
                 "penalty": check.penalty,
-                "timeout_penalty": check.timeout_penalty if results.timed_out else None,
+                "timeout_penalty": _timeout_penalty(node, name, check, results),
                 "role": check.role,
                 "silent": results.silent,
                 "changes_in": _time_until(node, results.changes_at(check)),
@@ -483,6 +484,15 @@ def _system(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
         "grants": lease_status.claimed(node, name),
         "addresses": address_status.address_states(node, name),
     }
+
+
+def _timeout_penalty(
+    node: NodeParts, system: str, check: values.Check, results: CheckResults
+) -> int | None:
+    """Return the penalty that applies now because a check times out, or None."""
+    if results.hung:
+        return node.health.silence_penalty(system)
+    return check.timeout_penalty if results.timed_out else None
 
 
 def _time_until(node: NodeParts, due: float | None) -> float | None:

@@ -43,7 +43,12 @@ from flip.config.resources import system_origins
 from flip.config.unsafe import UnsafeSetup
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.unit_watch import excludes
-from flip.node.reconfiguration.forecast_checks import FailingCheck, disqualifies, failing_checks
+from flip.node.reconfiguration.forecast_checks import (
+    FailingCheck,
+    disqualifies,
+    failing_checks,
+    silence_penalty,
+)
 from flip.node.reconfiguration.forecast_obstacles import (
     ALL_DATA,
     KnownRunTimes,
@@ -225,7 +230,7 @@ class _Exclusions:
         self._failed = failed
         running = {name: reconciler.system for name, reconciler in self._reconciler.systems.items()}
         # By new system, the running ones whose history it continues, such as its former name.
-        self._origins = system_origins(running, _own_systems(loaded.config))
+        self.origins = system_origins(running, _own_systems(loaded.config))
 
     def of(self, system: System) -> Iterator[_Excluded]:
         """Yield all exclusions. Among those with the worst state, the preview shows the first."""
@@ -311,12 +316,12 @@ class _Exclusions:
         if cause is ExclusionCause.RESTARTING:
             return exclusion.system == system.name
         if cause is ExclusionCause.NO_VOTERS:
-            inherited = exclusion.system in self._origins[system.name]
+            inherited = exclusion.system in self.origins[system.name]
             return inherited and self._parts.voter_watch.outlasts(exclusion.system, system)
         if cause in (ExclusionCause.ALIVE_FAILED, ExclusionCause.VANISHING):
             # A quarantine is inherited, unless the change may have repaired its cause.
             quarantine = self._reconciler.systems[exclusion.system].quarantine
-            inherited = exclusion.system in self._origins[system.name]
+            inherited = exclusion.system in self.origins[system.name]
             return inherited and quarantine.outlasts(system, self._loaded.hooks[system.name])
         return False  # the cause is forecast afresh
 
@@ -388,6 +393,7 @@ class _Forecaster:
         self._findings = findings
         self._failed = failed
         self._exclusions = _Exclusions(parts, loaded, findings, failed)
+        self._origins = self._exclusions.origins
         # A faulty interface explains a system's failures, so they say nothing about the hook.
         with_faulty_interface = {fault.system for fault in findings.faults_before}
         self._with_failed_starts = [
@@ -456,7 +462,7 @@ class _Forecaster:
 
     def _health(self, system: System) -> _Health:
         exclusions = list(self._exclusions.of(system))
-        penalty = 0
+        penalty = silence_penalty(self._parts, system, self._origins[system.name])
         for check in system.checks:
             failure = self._failed.get((system.name, check))
             if failure is not None:

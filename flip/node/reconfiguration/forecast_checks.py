@@ -19,10 +19,10 @@ from twisted.python.failure import Failure
 
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
-from flip.errors import CheckFailed, CheckTimedOut
+from flip.errors import CheckFailed, CheckTimedOut, NoReaction
 from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration.inspection import DOWN, MISSING
-from flip.reconciler.checks.check import CheckResults
+from flip.reconciler.checks.results import CheckResults
 from flip.reconciler.checks.prober import Prober, by_probe, is_unanswered
 
 
@@ -62,7 +62,7 @@ async def failing_checks(
     for name in after.me.systems:
         for check, result in _present_results(parts, after.systems[name], origins[name]):
             if result is not None and result.fit is not None:  # `fit` is None until a first result
-                if _fails_now_or_soon(result):
+                if _fails_now_or_soon(result) and not result.hung:  # see `silence_penalty`
                     failed[name, check] = FailingCheck(
                         result.reason, result.silent, result.timed_out
                     )
@@ -77,6 +77,16 @@ async def failing_checks(
     return failed
 
 
+def silence_penalty(parts: NodeParts, system: System, origins: Sequence[str]) -> int:
+    """Return the penalty for a silent service that this node would keep in a changed system."""
+    targets = {check.target for check in system.checks if check.awaits_reaction}
+    for origin in (system.name, *origins):
+        results = parts.health.results(origin)
+        if any(result.silence and check.target in targets for check, result in results):
+            return parts.health.silence_penalty(origin)
+    return 0
+
+
 async def _probe_once(
     checks: list[tuple[str, Check]], prober: Prober, clock: IReactorTime, limit: float
 ) -> dict[tuple[str, Check], FailingCheck]:
@@ -84,6 +94,8 @@ async def _probe_once(
     failed: dict[tuple[str, Check], FailingCheck] = {}
 
     def note_failed_probe(failure: Failure, group: list[tuple[str, Check]]) -> None:
+        if failure.check(NoReaction):
+            return  # the new check has seen no reaction yet, so it would pass
         for name, check in group:
             failed[name, check] = _failed_probe(failure, check, limit)
 

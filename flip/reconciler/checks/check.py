@@ -17,6 +17,9 @@ Rules for checks that probe:
   that decide the first state. Void failures only set `ignored_since`, for an alarm.
 - A failing check has *timed out* until `fall` of its consecutive failures were not timeouts. Only
   then does a check with a `timeout_penalty` exclude the node, and no timeout reverses that.
+- A plain TCP check passes without a reaction until its service has reacted once. After that, `fall`
+  probes without one make the service *hung*, which `flip.reconciler.checks.silence` ranks. Such
+  probes and other failures end each other's series, and `rise` of them end an exclusion.
 - A check that counts as passing is *unstable* while many of its recent probes have failed. That
   only raises an alarm.
 
@@ -36,7 +39,6 @@ standby.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -48,112 +50,16 @@ from flip.base.timers import Timers
 from flip.cluster.journal.store import EventDetails
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import Check
-from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
-from flip.process.memories import Memory
+from flip.errors import CheckFailed, CheckTimedOut, NoReaction, StandbyAnswer
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
 from flip.reconciler.checks.prober import Prober, is_unanswered
+from flip.reconciler.checks.results import CheckMemory, CheckResults
 from flip.reconciler.checks.schedule import ProbeResult, ProbeSchedule, ProbeSchedules
 
 UNPROVEN = "it has not passed for long enough since this node started (rise_on_start)"
 
-RECENT_PROBES = 60
-UNSTABLE_FROM = 12  # failures among the recent probes
-STABLE_BELOW = 3
-
 _NO_PENALTY = 0  # withdraws an earlier one
 _log = Logger()
-
-
-class CheckResults(NamedTuple):
-    """The current state of one health check.
-
-    :ivar fit: whether the check counts as passing; None before the first result.
-    :ivar since: when `fit` last changed, on the reactor's clock.
-    :ivar successes: the number of consecutive successes; `failures` is the counterpart.
-    :ivar reason: the reason for the last failure; empty after a success.
-    :ivar presumed: whether the check counts as failed only because of `rise_on_start`.
-    :ivar differs_since: since when a link's state has contradicted `fit`; None if they agree.
-    :ivar silent: whether a role check does not pass for lack of an answer.
-    :ivar denials: how many of the `failures` were not timeouts or, in a role check, were answers.
-    :ivar unanswered: the number of a role check's consecutive probes without an answer.
-    :ivar timed_out: whether a check without a role fails only because of timeouts.
-    :ivar routine: whether the check fails, and that has only been reported as routine.
-    :ivar never_passed: whether the check has failed ever since its first result.
-    :ivar ignored_since: since when only a pause has kept failures from excluding the node. It ends
-        with a success, or when the check counts as failed after the pause.
-    :ivar recent_failures: a bit for each recent probe since `fit` last changed, which is set for a
-        failure. The lowest bit is the latest probe.
-    :ivar unstable: whether the check counts as passing, but often fails.
-    """
-
-    fit: bool | None
-    since: float
-    successes: int
-    failures: int
-    reason: str
-    presumed: bool = False
-    differs_since: float | None = None
-    silent: bool = False
-    denials: int = 0
-    unanswered: int = 0
-    timed_out: bool = False
-    routine: bool = False
-    never_passed: bool = False
-    ignored_since: float | None = None
-    recent_failures: int = 0
-    unstable: bool = False
-
-    def with_probe(self, *, has_failed: bool) -> CheckResults:
-        """Return the same state, with one more of the recent probes of a passing check."""
-        recent = (self.recent_failures << 1 | has_failed) % 2**RECENT_PROBES
-        if has_failed:  # this may be the beginning of a fall, so only a success decides
-            return self._replace(recent_failures=recent)
-        threshold = STABLE_BELOW if self.unstable else UNSTABLE_FROM
-        return self._replace(recent_failures=recent, unstable=recent.bit_count() >= threshold)
-
-    def without_probes(self) -> CheckResults:
-        """Return the same state, without the recent probes."""
-        return self._replace(recent_failures=0, unstable=False)
-
-    def uncounted(self) -> CheckResults:
-        """Return the same state, at the beginning of a new series of results."""
-        return self._replace(successes=0, failures=0, denials=0, unanswered=0)
-
-    def changes_at(self, check: Check) -> float | None:
-        """Return when `fit` changes if a link stays as it is, or None if it does not."""
-        if self.differs_since is None:
-            return None
-        return self.differs_since + (check.fall_after if self.fit else check.rise_after)
-
-
-class CheckMemory(Memory, frozen=True):
-    """The state of one check; see `CheckResults`.
-
-    :ivar due: when its next probe starts; None stands for now.
-    :ivar has_standby: whether the check has the `standby` setting.
-    """
-
-    system: str
-    name: str
-    fit: bool | None
-    since: float
-    successes: int
-    failures: int
-    reason: str
-    due: float | None
-    role: bool = False
-    presumed: bool = False
-    differs_since: float | None = None
-    silent: bool = False
-    denials: int = 0
-    unanswered: int = 0
-    has_standby: bool = False
-    timed_out: bool = False
-    routine: bool = False
-    never_passed: bool = False
-    ignored_since: float | None = None
-    recent_failures: int = 0
-    unstable: bool = False
 
 
 class HealthCheck:
@@ -167,6 +73,7 @@ class HealthCheck:
     :param schedules: those of the node; without them, the check shares no probes.
     :param is_leaving: returns whether this node is shutting down.
     :param is_disabled: returns whether the system is disabled.
+    :param silence_changed: is called when a probe has changed `CheckResults.silence`.
     :ivar condition: the current state.
     :ivar last_pass: when the service was last seen to work while the check counted as passing; None
         if this run has not seen that.
@@ -188,6 +95,7 @@ class HealthCheck:
         schedules: ProbeSchedules | None = None,
         is_leaving: Callable[[], bool] = lambda: False,
         is_disabled: Callable[[], bool] = lambda: False,
+        silence_changed: Callable[[], None] = lambda: None,
     ) -> None:
         self.condition = CheckResults(
             fit=None, since=clock.seconds(), successes=0, failures=0, reason=""
@@ -205,6 +113,7 @@ class HealthCheck:
         self._paused = paused
         self._is_leaving = is_leaving
         self._is_disabled = is_disabled
+        self._silence_changed = silence_changed
         self._note = note
         self._excused = 0  # consecutive failures ignored because of stalls
         self._timers = Timers(clock)  # for the delays of a link check
@@ -214,6 +123,8 @@ class HealthCheck:
     @property
     def demotion(self) -> int | None:
         """The penalty for failing as the check now does; None if that excludes the node."""
+        if self.condition.hung:
+            return _NO_PENALTY  # `SilenceRanking` imposes one, depending on the peers
         return self.check.demotion(timed_out=self.condition.timed_out)
 
     def start(self) -> None:
@@ -253,7 +164,8 @@ class HealthCheck:
         if memory.role != self.check.role or memory.has_standby != has_standby:
             self.start_assuming()  # the old results had a different meaning
             return
-        self.condition = CheckResults(*(getattr(memory, name) for name in CheckResults._fields))
+        remembered = CheckResults(*(getattr(memory, name) for name in CheckResults._fields))
+        self.condition = remembered.reactions_for(self.check)
         if self.check.kind != "link":  # it may have been one in the previous run
             self.condition = self.condition._replace(differs_since=None)
         else:
@@ -284,7 +196,7 @@ class HealthCheck:
 
     def _forget_results(self, before: Check, *, role_unknown: bool) -> None:
         """Reset the parts of the state that had a meaning only under the settings `before`."""
-        condition = self.condition.uncounted()
+        condition = self.condition.uncounted().reactions_for(self.check)
         if self.check.probe != before.probe:
             condition = condition.without_probes()._replace(differs_since=None)
         if role_unknown:
@@ -380,7 +292,8 @@ class HealthCheck:
 
     def probe_ended(self, result: ProbeResult) -> None:
         """Handle a probe's result."""
-        error = result.error
+        silence = self.condition.silence
+        error = self._note_reaction(result.error) if self.check.awaits_reaction else result.error
         was_proven = self._is_proven
         is_void = self._void_if_paused(result.began)
         self._passes_in_pause = error is None and (is_void or self._passes_in_pause)
@@ -391,6 +304,19 @@ class HealthCheck:
         self._track_ignored(error, is_void=is_void)
         if error is None and self.condition.fit:
             self.last_pass = result.began
+        if self.condition.silence is not silence:
+            self._silence_changed()
+
+    def _note_reaction(self, error: CheckFailed | None) -> CheckFailed | None:
+        """Record whether a plain TCP check had a reaction; return the error that counts."""
+        state = self.condition
+        if state.reacted_at and state.unreacting and isinstance(error, CheckTimedOut):
+            # The probes fill the queue of a hung service, which then ignores further connections.
+            error = NoReaction(error.details)
+        reacted_at = self.check.target if error is None else state.reacted_at
+        unreacting = isinstance(error, NoReaction)
+        self.condition = state._replace(reacted_at=reacted_at, unreacting=unreacting)
+        return None if unreacting and not reacted_at else error
 
     @property
     def _is_proven(self) -> bool:
@@ -412,7 +338,7 @@ class HealthCheck:
             has_taken_effect = not is_void and not state.fit
             if error is None or has_taken_effect:
                 self.condition = state._replace(ignored_since=None)
-        elif is_void and error is not None:
+        elif is_void and error is not None and not isinstance(error, NoReaction):
             penalty = self.check.demotion(timed_out=isinstance(error, CheckTimedOut))
             if penalty is None:
                 self.condition = state._replace(ignored_since=self._clock.seconds())
@@ -464,10 +390,15 @@ class HealthCheck:
                 reason=reason,
             )
             return
+        is_silence = self.check.awaits_reaction and isinstance(error, NoReaction)
+        if self.check.awaits_reaction and is_silence != bool(before.unanswered):
+            before = before.uncounted()  # a different kind of failure begins its own series
         failures = before.failures + 1
         self.condition = before._replace(successes=0, failures=failures, reason=reason)
         if self.check.role:
             self._judge_role(error)
+        elif is_silence:
+            self._judge_silence()
         else:
             self._judge_health(error)
         if self.condition.fit:
@@ -481,6 +412,13 @@ class HealthCheck:
                 reason=reason,
             )
 
+    def _judge_silence(self) -> None:
+        """Count a probe without a reaction, and declare the service hung if that is due."""
+        counts = self.condition = self.condition._replace(unanswered=self.condition.failures)
+        needed = self.check.fall if counts.fit else self.check.rise
+        if not counts.hung and counts.unanswered >= needed:
+            self._become(fit=False, hung=True)
+
     def _judge_health(self, error: CheckFailed) -> None:
         """Count the failure of a check without a role, and let the check fail if that is due.
 
@@ -492,7 +430,7 @@ class HealthCheck:
         counts = self.condition
         needed = 1 if self._is_undecided else self.check.fall
         confirmed = counts.denials >= needed  # enough of the failures were not timeouts
-        has_fallen = counts.fit and counts.failures >= needed
+        has_fallen = (counts.fit or counts.hung) and counts.failures >= needed
         if self._is_undecided or has_fallen:
             self._become(fit=False, timed_out=not confirmed)
         elif counts.timed_out and confirmed:
@@ -526,13 +464,15 @@ class HealthCheck:
         elif counts.failures >= needed and not before.silent:
             self._become(fit=False, silent=True)
 
-    def _become(self, fit: bool, *, silent: bool = False, timed_out: bool = False) -> None:
+    def _become(
+        self, fit: bool, *, silent: bool = False, timed_out: bool = False, hung: bool = False
+    ) -> None:
         """Change the state, report that, and update this node's eligibility.
 
         :param fit: whether the check now passes. See `CheckResults` for the other arguments.
         """
         was_eligible = self.demotion is not None  # a failure would only have demoted this node
-        self.condition = self.condition._replace(silent=silent, timed_out=timed_out)
+        self.condition = self.condition._replace(silent=silent, timed_out=timed_out, hung=hung)
         # The descriptions need the new cause, but still the old `fit`, `since` and `presumed`.
         kind, text = self._describe_pass(was_eligible) if fit else self._describe_failure()
         is_normal = fit or (self.check.role and not silent)
@@ -610,6 +550,8 @@ class HealthCheck:
             return "role", f"this node is a standby, as its {self.check.title} reports"
         if self.check.role:
             return "role", f"this node is a standby, {cause}"
+        if self.condition.hung:
+            return "demoted", f"this node gives way to a peer whose service reacts, {cause}"
         if penalty == 0:
             return "demoted", f"this node keeps its rank (timeout_penalty is 0), but {cause}"
         if penalty:

@@ -15,16 +15,20 @@ from types import MappingProxyType
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.event_kinds import EventKind
+from flip.base.timers import Timers
 from flip.cluster.journal.store import EventDetails
 from flip.cluster.membership.health import LagMonitor
+from flip.cluster.wire.silences import Silence
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
 from flip.process.memories import Memory
 from flip.reconciler.candidacy.eligibility import Eligibility
-from flip.reconciler.checks.check import CheckMemory, CheckResults, HealthCheck
+from flip.reconciler.checks.check import HealthCheck
 from flip.reconciler.checks.link import LinkStates
 from flip.reconciler.checks.prober import Prober
+from flip.reconciler.checks.results import CheckMemory, CheckResults
 from flip.reconciler.checks.schedule import Batch, ProbeSchedules
+from flip.reconciler.checks.silence import SilenceRanking
 
 PERIOD = 0.25  # seconds between checks for an event loop stall
 
@@ -44,6 +48,7 @@ class HealthChecks:
     :param role_checked: see `HealthCheck`.
     :param journal_batch: see `Journal.batch`.
     :param is_leaving: returns whether this node is shutting down.
+    :param ranking: receives the state of the plain TCP checks.
     """
 
     def __init__(
@@ -57,12 +62,15 @@ class HealthChecks:
         role_checked: Callable[[str, bool | None], None] = lambda system, passes: None,
         journal_batch: Batch = nullcontext,
         is_leaving: Callable[[], bool] = lambda: False,
+        ranking: SilenceRanking | None = None,
     ) -> None:
+        self._ranking = ranking
         self._is_leaving = is_leaving
         self._journal_batch = journal_batch
         self._role_checked = role_checked
         self._config = config
         self._clock = clock
+        self._timers = Timers(clock)
         self._prober = prober
         self._eligibility = eligibility
         self._note = note
@@ -110,7 +118,21 @@ class HealthChecks:
             schedules=self._schedules,
             is_leaving=self._is_leaving,
             is_disabled=lambda: self._config.is_disabled(system),
+            silence_changed=lambda: self._timers.ensure(0, self._report_silences),
         )
+
+    def _report_silences(self) -> None:
+        if self._ranking is None:
+            return
+        silences: dict[str, list[tuple[Check, Silence]]] = {
+            name: [(runner.check, runner.condition.silence) for runner in runners]
+            for name, runners in self._checks.items()
+        }
+        self._ranking.update(silences)
+
+    def silence_penalty(self, system: str) -> int:
+        """Return the penalty that this node has because its service does not react."""
+        return 0 if self._ranking is None else self._ranking.penalty(system)
 
     def switch(self, config: Config, prober: Prober, before: Collection[str]) -> None:
         """Apply a new configuration, keeping the state of existing checks, also after a rename.
@@ -139,6 +161,9 @@ class HealthChecks:
             unused[name] = [runner for runner in running if runner not in self._checks[name]]
         for runner in chain.from_iterable(unused.values()):
             runner.retire()
+        if self._ranking is not None:
+            self._ranking.switch(config)
+        self._report_silences()
         self._lag_monitor.stop()
         self._watch_stalls()
         self._watch_links()
@@ -231,6 +256,7 @@ class HealthChecks:
                         runner.start_failed()
                     else:
                         runner.start()
+            self._report_silences()
         self._watch_links()
 
     def report_overdue(self) -> None:
@@ -242,6 +268,9 @@ class HealthChecks:
         """Stop all checks."""
         self._lag_monitor.stop()
         self._links.stop()
+        self._timers.stop()
+        if self._ranking is not None:
+            self._ranking.stop()
         for runner in self._all():
             runner.stop()
 

@@ -59,7 +59,8 @@ class Prober(Protocol):
 
         :returns: fires if this node can serve the system; otherwise fails with `CheckFailed`, which
             gives the reason. That is a `CheckTimedOut` after a timeout, and a `StandbyAnswer` if
-            the response matches the check's `standby`.
+            the response matches the check's `standby`. A `NoReaction` counts as a failure only if
+            the service has reacted before, so a single probe passes with it.
         """
 
     def links(self) -> LinkSource:

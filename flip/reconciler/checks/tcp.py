@@ -36,7 +36,7 @@ from flip.config.changes.disclosure import public_address, public_response
 from flip.config.hosts import INVALID_HOST
 from flip.config.locations import shown
 from flip.config.sections.checks import LONGEST_TEXT, host_and_port
-from flip.errors import CheckFailed, CheckTimedOut, StandbyAnswer
+from flip.errors import CheckFailed, CheckTimedOut, NoReaction, StandbyAnswer
 
 ATTEMPT_DELAY = 0.05  # seconds between connection attempts to the addresses of one name
 LONGEST_ANSWER = 65536  # bytes within which the expected string must appear
@@ -57,10 +57,16 @@ class TcpProbe:
         self._endpoint = endpoint(reactor, host, port)
 
     def look(self) -> Deferred[None]:
-        """Probe once; fail with `CheckFailed` on a connection error, timeout or bad response."""
+        """Probe once; fail with `CheckFailed` on a connection error, timeout or bad response.
+
+        A plain check that is connected by then fails with `NoReaction`, also if it is cancelled.
+        """
         expect = self._check.answer
         exchanges: list[SendExpectProtocol] = []  # one, once the probe has connected
-        if expect is None:  # connecting is sufficient
+        if self._check.awaits_reaction:
+            half_closing = partial(SendExpectProtocol, b"", b"", accepts_reset=True)
+            connected = self._connect(half_closing).addCallback(_answered, exchanges)
+        elif expect is None:  # connecting is sufficient
             connected = self._connect(Protocol).addCallback(_hang_up)
         else:
             standby = self._check.standby if isinstance(self._check.standby, bytes) else None
@@ -73,11 +79,15 @@ class TcpProbe:
         return self._endpoint.connect(quiet(Factory.forProtocol(protocol)))
 
     def _failed(self, failure: Failure, exchanges: list[SendExpectProtocol]) -> None:
+        address = public_address(self._check.target)
+        is_interrupted = failure.check(CheckTimedOut, CancelledError)
+        if is_interrupted and exchanges and self._check.awaits_reaction:
+            raise NoReaction(f"{address}: connected, but no reaction in {self._check.timeout:g} s")
         reason = described(failure)
         if failure.check(CheckTimedOut) and exchanges and exchanges[0].has_response:
             # For example, the service has rejected a password, and awaits the next command.
             reason = f"received only {exchanges[0].response()} within {self._check.timeout:g} s"
-        raise check_error(failure, f"{public_address(self._check.target)}: {reason}")
+        raise check_error(failure, f"{address}: {reason}")
 
 
 class SendExpectProtocol(Protocol):
@@ -90,13 +100,22 @@ class SendExpectProtocol(Protocol):
 
     :param expect: the bytes that the response must contain; if empty, any response passes.
     :param standby: ends the wait with `StandbyAnswer`, unless `expect` is found at an earlier byte.
+    :param accepts_reset: whether a reset is a response to the half-close too.
     :ivar answered: fires on the expected response, or fails with `CheckFailed`. Cancelling it
         aborts the connection.
     """
 
     transport: Any
 
-    def __init__(self, send: bytes, expect: bytes, standby: bytes | None = None) -> None:
+    def __init__(
+        self,
+        send: bytes,
+        expect: bytes,
+        standby: bytes | None = None,
+        *,
+        accepts_reset: bool = False,
+    ) -> None:
+        self._accepts_reset = accepts_reset
         self.answered: Deferred[None] = Deferred(lambda _: self.transport.abortConnection())
         self._send = send
         self._expect = expect
@@ -133,7 +152,7 @@ class SendExpectProtocol(Protocol):
         """Fail the check, unless a clean close is the expected response to a half-close."""
         if not self.answered.called:
             half_closed = not self._expect and not self._send
-            alive = half_closed and reason.check(ConnectionDone)
+            alive = half_closed and (self._accepts_reset or reason.check(ConnectionDone))
             after = f"after {self.response()}" if self._received else "without a response"
             self._end(None if alive else f"connection closed {after}")
 

@@ -31,7 +31,7 @@ from flip.cluster.candidates import (
     stay,
 )
 from flip.cluster.wire.claims import Phase
-from flip.cluster.wire.eligibility import EligibilityState
+from flip.cluster.wire.eligibility import SETTING_PENALTY, SILENCE_PENALTY, EligibilityState
 from flip.config import Config, System
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.local.hook_queue import PassScheduler
@@ -236,6 +236,12 @@ class SystemPlacement:
             for id in self._cluster_view.eligibility_states(name)
             if (penalty := self._cluster_view.penalty(id, name))
         }
+        if not any(check.timeout_penalty for check in self._system.checks):
+            penalties = {  # only that for silence counts
+                id: SILENCE_PENALTY
+                for id, penalty in penalties.items()
+                if penalty % SETTING_PENALTY >= SILENCE_PENALTY
+            }
         if penalties != self._penalties:
             self._penalties = penalties
             self._penalties_changed = now
@@ -397,6 +403,8 @@ def check_skew(system: System) -> float:
     Moving any sooner would hand the resources to the node that happens to check last, and back.
     """
     periods = [
-        max(check.interval, check.timeout) for check in system.checks if check.timeout_penalty
+        max(check.interval, check.timeout)
+        for check in system.checks
+        if check.timeout_penalty or check.awaits_reaction
     ]
     return min(max(periods) + GOSSIP_MARGIN, LONGEST_SKEW) if periods else 0.0

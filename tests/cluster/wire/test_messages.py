@@ -93,6 +93,7 @@ class CodecTests(SynchronousTestCase):
             b"",
             b"",
             b"",
+            b"",
         ]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
@@ -172,6 +173,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             b"",
             b"",
             b"",
+            b"",
             {"new": "field"},
         ]
         update = ["a", record, None, 0, [], b"new", ["field"]]
@@ -188,6 +190,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             {"subnets": b"\x90"},
             {"other_subnets": b"\x90"},
             {"draining": b"\x78"},
+            {"silences": b"\x80"},
             {"files": bytes(8)},
             {"revision": 1},
             {"revision": 1 << 40},

@@ -505,8 +505,11 @@ class IneffectiveSettingTests(ConfigurationCase):
 
     def test_tcp_check_that_only_connects_warns(self) -> None:
         self.systems["ip"]["check"] = {"tcp": "127.0.0.1:5432"}
+        assert_that(self.warnings(), empty())
+        self.systems["ip"]["type"] = "failover"
+        self.systems["ip"]["check"]["role"] = True
         expected = (
-            "cluster.system.ip.check.tcp: a hung service passes this check, because the kernel"
+            "cluster.system.ip.check.tcp: a hung service passes this role check, because the kernel"
             ' still accepts connections; set "expect" to part of the response ("" accepts any),'
             " or use an http check"
         )

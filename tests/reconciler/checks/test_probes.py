@@ -22,7 +22,8 @@ from twisted.web.server import Site
 
 from flip.config import Check
 from flip.config.hosts import INVALID_HOST
-from flip.errors import CheckFailed, CheckTimedOut, HookFailed
+from flip.config.values import VERIFY_NAME
+from flip.errors import CheckFailed, CheckTimedOut, HookFailed, NoReaction
 from flip.process.programs.call import Hook
 from flip.reconciler.checks.http import LIFETIME, LONGEST_BODY, HttpProbe
 from flip.reconciler.checks.probes import Probes
@@ -65,12 +66,42 @@ class TcpTests(ProbeCase):
     def run_probe(self, target: str = "127.0.0.1:5432") -> Deferred[None]:
         return TcpProbe(self.reactor, check("tcp", target)).look()
 
-    def test_accepted_connection_succeeds_and_is_closed_without_data(self) -> None:
+    def test_connection_is_half_closed_without_data_and_any_response_passes(self) -> None:
         result = self.run_probe()
         transport = self.connect()
+        assert_that([transport.value(), transport.ended], equal_to([b"", True]))
+        self.protocol.dataReceived(b"220")
         assert_that(self.successResultOf(result), none())
-        assert_that([transport.value(), transport.disconnecting], equal_to([b"", True]))
+        assert_that(transport.disconnecting, equal_to(True))
         assert_that(self.reactor.getDelayedCalls(), equal_to([]))
+
+    def test_close_and_reset_are_reactions(self) -> None:
+        for reason in (ConnectionDone, ConnectionLost):
+            result = self.run_probe()
+            self.connect()
+            self.protocol.connectionLost(Failure(reason()))
+            assert_that(self.successResultOf(result), none())
+
+    def test_silence_is_told_from_a_connection_that_is_not_accepted(self) -> None:
+        for is_accepted, error in ((True, NoReaction), (False, CheckTimedOut)):
+            result = self.run_probe()
+            if is_accepted:
+                self.connect()
+            self.reactor.pump([TIMEOUT, 0])
+            assert_that(self.failureResultOf(result).type, equal_to(error))
+
+    def test_silence_until_the_limit_of_a_single_probe_is_no_failure_to_connect(self) -> None:
+        result = self.run_probe().addTimeout(TIMEOUT / 2, self.reactor)
+        self.connect()
+        self.reactor.advance(TIMEOUT / 2)
+        self.failureResultOf(result, NoReaction)
+
+    def test_role_check_and_verify_only_connect(self) -> None:
+        for settings in ({"role": True}, {"name": VERIFY_NAME}):
+            result = TcpProbe(self.reactor, check("tcp", "127.0.0.1:80", **settings)).look()
+            transport = self.connect()
+            assert_that(self.successResultOf(result), none())
+            assert_that(transport.disconnecting, equal_to(True))
 
     def test_probe_logs_nothing(self) -> None:
         """A check may run every second."""
@@ -178,12 +209,11 @@ class HangingTests(TestCase):
         settings = Check("tcp", f"127.0.0.1:{port}", 200, 1.0, timeout, 2, 3, **payload)
         return TcpProbe(reactor, settings).look()
 
-    async def test_hung_service_is_detected_only_if_a_response_is_expected(self) -> None:
+    async def test_hung_service_is_detected(self) -> None:
         """The kernel accepts connections on its behalf."""
         with socket.create_server(("127.0.0.1", 0)) as stuck:
             port = stuck.getsockname()[1]
-            await self.run_probe(port, 60)
-            for payload in ({"answer": b""}, {"send": b"PING\r\n", "answer": b""}):
+            for payload in ({}, {"answer": b""}, {"send": b"PING\r\n", "answer": b""}):
                 with self.assertRaises(CheckFailed):
                     await self.run_probe(port, 0.1, **payload)
 

@@ -1,0 +1,85 @@
+"""Real nodes with a plain `tcp` check of real servers.
+
+FLIP_TEST_TCP_SECONDS sets for how long each lasting state is watched.
+"""
+
+import os
+import time
+
+from hamcrest import assert_that, empty, equal_to
+
+from flip.cli.demo.scenario import ALL_ACTIVE, IDS
+from tests.end_to_end.release_case import ReleaseTestCase
+from tests.interop.listeners import PROGRAMS, Listeners
+from tests.waiting import SELDOM
+
+SECONDS = float(os.environ.get("FLIP_TEST_TCP_SECONDS", "5"))
+SERVERS = ("flip", "flip1")
+
+
+class PlainTcpTests(ReleaseTestCase):
+    def setUp(self):
+        self.listeners = Listeners(self)
+
+    def begin(self, *names, old=()):
+        self.nodes = self.cluster(ping_timeout=10_000)  # a slow node must not count as down
+        checks = [{"name": name, "tcp": self.listeners.address(name)} for name in names]
+        self.nodes.system.update(check=checks, all_unfit="release")
+        if old:
+            self.prepare(self.nodes)
+            for id in IDS:
+                self.start(id, old=id in old)
+        else:
+            self.nodes.start()
+        self.nodes.await_row(ALL_ACTIVE)
+        self.runs = self.nodes.runs()
+
+    def failing(self, id):
+        status = self.nodes.status(id)
+        checks = status["systems"]["ip"]["checks"] if status else ()
+        return {check["name"] for check in checks if not check["fit"]}
+
+    def await_failing(self, *names):
+        def reached():
+            return all(self.failing(id) == {*names} for id in SERVERS)
+
+        self.nodes.wait(reached, 20, f"exactly {names} fail", SELDOM)
+
+    def assert_nothing_moved(self):
+        assert_that(self.nodes.runs(), equal_to(self.runs))
+
+    def test_each_server_passes_until_it_is_frozen(self):
+        for program in PROGRAMS:
+            self.listeners.start(program)
+        self.begin(*PROGRAMS)
+        time.sleep(SECONDS)
+        lines = (line for id in IDS for line in self.nodes.logged(id).splitlines())
+        assert_that([line for line in lines if "times in a row" in line], empty())
+        for program in PROGRAMS:
+            self.listeners.freeze(program)
+        self.await_failing(*PROGRAMS)
+        for program in PROGRAMS:
+            self.listeners.thaw(program)
+        self.await_failing()
+
+    def test_nothing_moves_to_a_node_of_the_last_release_which_cannot_tell(self):
+        self.listeners.start("redis")
+        self.begin("redis", old=["flip1"])
+        self.listeners.freeze("redis")
+        self.nodes.wait(lambda: self.failing("flip"), 20, "the check fails", SELDOM)
+        time.sleep(SECONDS)
+        assert_that(self.nodes.alarms("flip1"), empty())
+        self.assert_nothing_moved()
+
+    def test_frozen_backend_of_a_tcp_proxy_moves_and_drops_nothing(self):
+        """The probes soon exhaust the proxy's connections and its queue."""
+        self.listeners.start("redis")
+        self.listeners.start("haproxy", mode="tcp", backend="redis", maxconn=4)
+        self.begin("haproxy")
+        self.listeners.freeze("redis")
+        self.await_failing("haproxy")
+        time.sleep(SECONDS)
+        self.listeners.thaw("redis")
+        self.await_failing()
+        self.nodes.await_row(ALL_ACTIVE)
+        self.assert_nothing_moved()
