@@ -21,6 +21,17 @@ class Impediment(NamedTuple):
     presumed: bool = False
 
 
+class CheckFailure(NamedTuple):
+    """A health check of the new configuration that fails on a host.
+
+    :ivar is_new: whether the host passes its present checks, so that the change causes the failure.
+    """
+
+    name: str
+    reason: str
+    is_new: bool
+
+
 class Outlook(msgspec.Struct, array_like=True, frozen=True):
     """A host's situation in one system, once the change has taken effect.
 
@@ -30,6 +41,7 @@ class Outlook(msgspec.Struct, array_like=True, frozen=True):
     :ivar undrained: the systems that are drained on the host, and pass resources to this one, which
         is not.
     :ivar warnings: the hazards that the change brings to the host.
+    :ivar failing_checks: None if the host has not listed them.
     """
 
     state: int = 0
@@ -40,6 +52,7 @@ class Outlook(msgspec.Struct, array_like=True, frozen=True):
     run_times: dict[str, dict[str, float]] = {}
     undrained: tuple[str, ...] = ()
     warnings: tuple[str, ...] = ()
+    failing_checks: tuple[CheckFailure, ...] | None = None
 
 
 class Forecast(msgspec.Struct, array_like=True, frozen=True):

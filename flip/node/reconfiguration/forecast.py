@@ -45,6 +45,7 @@ from flip.monitoring.parts import NodeParts
 from flip.monitoring.unit_watch import excludes
 from flip.node.reconfiguration.forecast_checks import (
     FailingCheck,
+    check_failures,
     disqualifies,
     failing_checks,
     silence_penalty,
@@ -436,6 +437,9 @@ class _Forecaster:
                 run_times=self._run_times(system),
                 undrained=undrained.get(name, ()),
                 warnings=tuple(self._warnings(system)),
+                failing_checks=tuple(
+                    check_failures(self._parts, system, self._origins[name], self._failed)
+                ),
             )
         return outlooks
 

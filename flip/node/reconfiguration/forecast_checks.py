@@ -17,13 +17,14 @@ from twisted.internet.defer import gatherResults, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.cluster.wire.forecast import CheckFailure
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
 from flip.errors import CheckFailed, CheckTimedOut, NoReaction
 from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration.inspection import DOWN, MISSING
-from flip.reconciler.checks.results import CheckResults
 from flip.reconciler.checks.prober import Prober, by_probe, is_unanswered
+from flip.reconciler.checks.results import CheckResults
 
 
 class FailingCheck(NamedTuple):
@@ -75,6 +76,33 @@ async def failing_checks(
     if prober is not None:
         failed |= await _probe_once(unknown, prober, parts.clock, probe_limit)
     return failed
+
+
+def check_failures(
+    parts: NodeParts,
+    system: System,
+    origins: Sequence[str],
+    failed: Mapping[tuple[str, Check], FailingCheck],
+) -> Iterator[CheckFailure]:
+    """Yield the failing checks of a new system, for the reviewing node.
+
+    :param origins: the running systems whose history it continues.
+    """
+    former = [
+        (_result_key(parts.config.systems[origin], check), check, result)
+        for origin in origins
+        for check, result in parts.health.results(origin)
+    ]
+    former_keys = {key for key, _, _ in former}
+    keys = {check: _result_key(system, check) for check in system.checks}
+    # A check that stays and only demotes, or names the primary, says nothing about the new one.
+    passes_now = bool(origins) and all(
+        result.fit or (key in keys.values() and (check.penalty or check.role))
+        for key, check, result in former
+    )
+    for check, key in keys.items():
+        if (failure := failed.get((system.name, check))) is not None:
+            yield CheckFailure(check.name, failure.reason, passes_now and key not in former_keys)
 
 
 def silence_penalty(parts: NodeParts, system: System, origins: Sequence[str]) -> int:

@@ -25,7 +25,7 @@ from flip.base.abbreviation import few
 from flip.cluster.leases.lease import kept
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
-from flip.cluster.wire.forecast import Forecast
+from flip.cluster.wire.forecast import Forecast, Outlook
 from flip.config import System
 from flip.config.resources import linked_resource, linked_slots, system_origins
 from flip.node.reconfiguration.assumptions import OBJECTING, forecast_of, objects
@@ -62,7 +62,8 @@ class Prediction(NamedTuple):
     """The effects of a change.
 
     :ivar moves: from the present owners to those once the cluster is at rest again.
-    :ivar outages: the reasons why resources that are served now would not be.
+    :ivar outages: the reasons why resources that are served now would not be, or only by nodes
+        whose new check fails.
     :ivar uncertain: the systems whose `moves` depend on timing, a silent node or a failed hook.
     """
 
@@ -87,7 +88,7 @@ def predict(change: Proposal) -> Prediction:
     return Prediction(
         moves(before, after),
         releases,
-        [*_outages(change, forecasts, placements)],
+        [*_outages(change, forecasts, placements), *_broken_checks(change, forecasts)],
         [*_warnings(change, forecasts), *_stuck_releases(forecasts, releases)],
         [name for name, placement in placements.items() if not placement.certain],
     )
@@ -170,6 +171,33 @@ def _outages(
                 grouped.setdefault((name, unserved[slot.datum]), {})[slot.datum] = None
     for (name, reason), data in grouped.items():
         yield f"{name}: no node could serve {few([*data], LISTED)} ({reason})"
+
+
+def _broken_checks(change: Proposal, forecasts: Forecasts) -> Iterator[str]:
+    """Yield each check that would fail on every host, although one passes its present checks.
+
+    Nodes notice such a mistake at different times, so the resources would move to the last one.
+    """
+    for name, system in change.final.systems.items():
+        if system.disabled:  # its service need not run
+            continue
+        outlooks = {id: forecasts[id].outlooks[name] for id in change.staying(change.settled, name)}
+        for check in system.checks:
+            broken = [
+                f"{id}: {failure.reason}"
+                for id, outlook in outlooks.items()
+                for failure in outlook.failing_checks or ()
+                if failure.name == check.name and failure.is_new
+            ]
+            if broken and all(_fails(outlook, check.name) for outlook in outlooks.values()):
+                yield f"{name}: the new {check.title} fails on every host ({broken[0]})"
+
+
+def _fails(outlook: Outlook, check: str) -> bool:
+    """Return whether a check fails on a host; without a list, whether the host is impaired."""
+    if outlook.failing_checks is None:
+        return outlook.state >= EligibilityState.FAILING or outlook.penalty > 0
+    return any(failure.name == check for failure in outlook.failing_checks)
 
 
 def _served(change: Proposal, forecasts: Forecasts) -> Iterator[tuple[str, str]]:

@@ -177,7 +177,7 @@ class PlacementTests(PredictionCase):
         for machine in world.machines.values():
             machine.check_faults.fails.add("ip")
         answer = self.preview(with_system(self.file, check=CHECK))
-        assert_that(answer, has_entries(refusals=[], moves=[], uncertain=["ip"]))
+        assert_that(answer, has_entries(refusals=has_length(1), moves=[], uncertain=["ip"]))
         assert_that([one["certain"] for one in answer["releases"]], equal_to([False] * 3))
 
     def test_check_that_could_strand_a_resource_on_a_broken_node_is_refused(self):
