@@ -189,7 +189,8 @@ class CommandTests(SynchronousTestCase):
                 if line.split()[1] not in COMMANDS or "[" in line:  # a message or a synopsis
                     continue
                 count += 1
-                words = shlex.split(line.partition("  ")[0])[1:]  # two spaces start a remark
+                command = re.split("  | <<<", line)[0]  # two spaces start a remark
+                words = shlex.split(command)[1:]
                 with contextlib.redirect_stderr(io.StringIO()) as stderr:
                     try:
                         parser.parse_args(words)
