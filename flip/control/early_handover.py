@@ -3,6 +3,9 @@
 Until then, the node and the services on its host keep running, so no client is refused, and
 connections can drain. `flip.control.stop_command` repeats the request while systemd holds the stop
 back. Nothing is stored: the exclusion ends with the process, or expires.
+
+Only systems of plain VIPs move early. What the node holds of any other stays until its shutdown,
+which gives each release its time, and keeps the lease voters for it.
 """
 
 from __future__ import annotations
@@ -41,12 +44,6 @@ def hand_over(node: NodeParts, *, is_host_stopping: bool, waited: float = 0.0) -
     :param waited: the seconds since the first request.
     """
     systems = [node.config.systems[name] for name in node.config.me.systems]
-    # A stopping host starts no units, so a wait would delay their failover. The shutdown of a
-    # fenced system also relies on the order of the stops.
-    if any(system.runs_programs or system.exclusive for system in systems):
-        return EarlyHandover(
-            "done", "none, because this node has units, hooks or exclusive systems"
-        )
     if not node.membership.ready:
         return EarlyHandover("done", "none, because this node is not ready")
     covered = [system for system in systems if _is_covered(system, is_host_stopping)]
@@ -59,12 +56,29 @@ def hand_over(node: NodeParts, *, is_host_stopping: bool, waited: float = 0.0) -
     names = [name for name in names if node.config.id not in view.candidates(name).servers]
     if not names:
         return EarlyHandover("done", "no peer can take over")
+    # A stopping host starts no units, so their failover must not choose it during the wait.
+    _exclude(node, [system.name for system in systems if _is_idle_service(node, system)])
     return _progress(node, names, waited)
+
+
+def _moves_by_placement(system: System) -> bool:
+    return not (system.disabled or system.role_check or system.type == "replicate")
+
+
+def _is_plain(system: System) -> bool:
+    return not (system.runs_programs or system.exclusive)
+
+
+def _is_idle_service(node: NodeParts, system: System) -> bool:
+    """Return whether a system cannot move early, and this node claims nothing of it."""
+    if _is_plain(system) or not _moves_by_placement(system):
+        return False
+    return not node.reconciler.systems[system.name].claims()
 
 
 def _is_covered(system: System, is_host_stopping: bool) -> bool:
     """Return whether a system gains from moving before the node stops."""
-    if system.disabled or system.role_check or system.type == "replicate":
+    if not (_is_plain(system) and _moves_by_placement(system)):
         return False
     if system.drains_connections:
         return True

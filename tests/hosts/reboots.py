@@ -4,17 +4,20 @@ import json
 import shutil
 import time
 from collections import Counter
+from pathlib import Path
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not, less_than
 
 from flip.config.parsing.document import parse
 from tests.end_to_end.releases import LAST_RELEASE
-from tests.hosts import packages, pip_install
+from tests.hosts import connections, packages, pip_install
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
+from tests.hosts.draining import OBSERVED, with_draining
 from tests.hosts.installations import PIP_PACKAGES
-from tests.hosts.machines import build_tree_with_downloads
+from tests.hosts.machines import COMMAND_LIMIT, build_tree_with_downloads, output
 from tests.hosts.proxy import CERTIFICATE, FILE, VIP, GuideCase
 from tests.hosts.proxy_draining import DrainingGuideCase, Load
+from tests.hosts.traffic import Connections
 from tests.proxy_guide import listeners
 from tests.quiet import quiet_hosts
 from tests.waiting import wait_until
@@ -47,6 +50,23 @@ ExecStop=sh -c 'ip -br address show eth0 > /mnt/%H.addresses'
 [Install]
 WantedBy=multi-user.target
 """
+# The singleton job of the services guide, beside a server. The job records a complete stop.
+JOB = {"type": "failover", "exclusive": True, "data": ["nightly"], "units": ["backup.timer"]}
+JOB_UNITS = {
+    "backup.timer": "[Timer]\nOnActiveSec=0\nAccuracySec=1us\n",
+    "backup.service": """\
+[Service]
+ExecStart=sh -c 'echo %H started >> /mnt/job; exec sleep infinity'
+ExecStop=sh -c 'echo %H stopping >> /mnt/job; sleep 3; echo %H stopped >> /mnt/job'
+TimeoutStopSec=5
+""",
+    "server.service": """\
+[Service]
+ExecStart=python3 /srv/connections.py serve
+[Install]
+WantedBy=multi-user.target
+""",
+}
 PROMPT = 15  # seconds for a stop that waits for nothing, on a busy machine
 
 
@@ -99,6 +119,57 @@ class DrainingNginxTests(DrainingScenarios, DrainingGuideCase):
     proxy = "nginx"
     proxy_file = "/etc/nginx/conf.d/vip.conf"
     http2 = "http2"
+
+
+class SingletonJobTests(ClusterCase):
+    """Three hosts with a VIP that drains, and an exclusive system with a timer."""
+
+    def setUp(self):
+        self.boot(3)
+        self.everywhere(INSTALL)
+        self.initialize()
+        for host in self.hosts:
+            host.write("/srv/connections.py", Path(connections.__file__).read_text())
+            for name, text in JOB_UNITS.items():
+                host.write(f"/etc/systemd/system/{name}", text)
+            settings = json.loads(with_draining(host.run(f"cat {FILE}")))
+            settings["cluster"]["system"]["backup"] = JOB
+            for server in settings["servers"].values():
+                server["systems"].append("backup")
+            host.write("/root/edited", json.dumps(settings))
+        self.everywhere(f"cp /root/edited {FILE}; flip allow backup.timer")
+        self.everywhere(f"systemctl enable --now server; {ENABLE}")
+        self.wait_until_healthy()
+
+    def job_log(self):
+        path = self.network.shared / "job"
+        return path.read_text().splitlines() if path.exists() else []
+
+    def test_vip_drains_at_a_reboot_and_then_the_job_stops(self):
+        owner, peer, _ = self.hosts
+
+        def has_vip(host):
+            return output("ip", "-n", host.namespace, "address", "show", "eth0", "to", VIPS[0])
+
+        wait_until(lambda: has_vip(owner), "the first host has the VIP")
+        wait_until(lambda: self.job_log()[-1:] == [f"{owner} started"], "it runs the job")
+        earlier = len(self.job_log())
+        clients = Connections(self.network, [], VIPS[:1], 6)
+        owner.attempt("systemctl reboot")
+        wait_until(lambda: has_vip(peer), "the VIP has moved")
+        time.sleep(OBSERVED)
+        assert_that(self.job_log()[earlier:], empty())
+        assert_that(clients.stop(), equal_to(0))
+
+        owner.nspawn.wait(COMMAND_LIMIT)
+        owner.cut_power()
+        wait_until(lambda: f"{peer} started" in self.job_log()[earlier:], "the job has moved")
+        moved = [f"{owner} stopping", f"{owner} stopped", f"{peer} started"]
+        assert_that(self.job_log()[earlier:], equal_to(moved))
+        owner.power_on()
+        owner.wait_until_booted()
+        report(outcomes(owner, boot=-1))
+        assert_that(outcomes(owner, boot=-1), has_item(contains_string("other nodes serve ip")))
 
 
 class PlainCase(GuideCase):

@@ -8,7 +8,10 @@ from hamcrest import (
     empty,
     equal_to,
     has_entries,
+    has_item,
+    is_not,
     less_than,
+    only_contains,
     starts_with,
 )
 
@@ -20,9 +23,10 @@ from tests.scenarios.case import CHECK, SETTLING, larger
 from tests.scenarios.draining_case import SECONDS, VIP, DrainingCase, described
 from tests.scenarios.log_case import HOOKS
 from tests.scenarios.role_case import ROLE
-from tests.scenarios.service_case import MOUNT
+from tests.scenarios.service_case import MOUNT, PROVIDER, Steps
 
 PLAIN = {"connection_draining": False}
+JOB = {"exclusive": True, "units": ["job.service"]}
 AT_ONCE = 0.5  # seconds
 
 
@@ -141,27 +145,83 @@ class DrainingTests(HandoverCase):
         assert_that(self.owners(), equal_to(["n1"]))
 
 
-class NoHandoverTests(HandoverCase):
-    def serving_beside(self, other):
-        description = described()
+class OtherSystemTests(HandoverCase):
+    """The nodes also have a system that cannot move early."""
+
+    def serving_beside(self, other, config=None):
+        description = described(config)
         description["cluster"]["system"]["other"] = {"type": "failover", "data": ["job"], **other}
         for server in description["servers"].values():
             server["systems"] = ["ip", "other"]
         self.running(description, founded=False)
         self.world.run(15)
+        self.kernel("n0").connections[VIP] = 5
+        self.logs.clear()
 
-    def test_node_with_hooks(self):
-        self.serving_beside(HOOKS)
-        self.expect_no_handover("units, hooks or exclusive")
+    def other_owners(self):
+        return [id for id, machine in self.world.machines.items() if machine.held("other")]
 
-    def test_node_with_units(self):
+    def expect_only_the_vip_to_drain(self, other):
+        self.serving_beside(other)
+        outcome, seconds = self.stop_command()
+        assert_that(outcome, starts_with("other nodes serve ip;"))
+        assert_that(seconds, close_to(SECONDS, 2))
+        assert_that([self.owners(), self.other_owners()], equal_to([["n1"], ["n0"]]))
+        self.inject("poweroff n0", then=5)
+        assert_that([self.owners(), self.other_owners()], equal_to([["n1"], ["n1"]]))
+
+    def test_hooks(self):
+        self.expect_only_the_vip_to_drain(HOOKS)
+
+    def test_units(self):
+        self.expect_only_the_vip_to_drain({"units": [MOUNT]})
+
+    def test_singleton_job(self):
+        self.expect_only_the_vip_to_drain(JOB)
+
+    def test_exclusive_vip(self):
+        self.expect_only_the_vip_to_drain(PROVIDER | {"data": ["192.0.2.20"], "exclusive": True})
+
+    def test_vip_with_units(self):
+        self.expect_only_the_vip_to_drain(PROVIDER | {"data": ["192.0.2.20"], "units": [MOUNT]})
+
+    def test_vip_without_draining(self):
+        self.serving_beside(JOB, PLAIN)
+        assert_that(self.stop_command()[0], equal_to("other nodes serve ip"))
+        assert_that([self.owners(), self.other_owners()], equal_to([["n1"], ["n0"]]))
+
+    def test_failover_passes_a_waiting_standby_over(self):
         self.serving_beside({"units": [MOUNT]})
-        self.expect_no_handover("units, hooks or exclusive")
+        ask(self.world, "n1", "hand-over", host=True)
+        self.inject("reboot n0", then=SETTLING)
+        assert_that(self.other_owners(), equal_to(["n2"]))
 
-    def test_node_with_an_exclusive_vip(self):
-        address = {"provider": "address", "config": {"interface": "eth0"}, "data": ["192.0.2.20"]}
-        self.serving_beside(address | {"exclusive": True})
-        self.expect_no_handover("units, hooks or exclusive")
+    def test_voters_stay_for_the_slow_stop_of_an_owner_that_still_waits(self):
+        self.serving_beside(JOB)
+        self.inject("slow-stop n0/job.service:20s")
+        steps = Steps(self.world)
+
+        def power_off_the_peers():
+            self.inject("poweroff n1,n2")
+
+        outcome, _ = self.stop_command(then=power_off_the_peers)
+        assert_that(outcome, equal_to("no peer can take over"))
+        self.inject("poweroff n0", then=18)
+        assert_that(steps.seen, is_not(has_item("n0 -job.service")))
+        self.world.run(5)
+        assert_that(steps.seen, has_item("n0 -job.service"))
+        assert_that([machine.node for machine in self.world.machines.values()], only_contains(None))
+
+
+class NoHandoverTests(HandoverCase):
+    def test_vip_with_units(self):
+        self.serving(PLAIN, units=[MOUNT])
+        self.expect_no_handover("none is needed")
+
+    def test_exclusive_vip(self):
+        self.serving(PLAIN, exclusive=True)
+        self.world.run(15)
+        self.expect_no_handover("none is needed")
 
     def test_replicated_vip(self):
         self.serving(PLAIN, type="replicate")
