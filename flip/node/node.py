@@ -484,6 +484,7 @@ class Node(OrderedService):
             self.parts.reconciler.claim_added(self._equipment.previous)
 
     async def _leave(self) -> None:
+        self.parts.reconciler.failback.damping.crashes.stop()
         self.next_ticket = await self._exit.leave()
 
     async def _kill_hooks(self) -> None:
@@ -495,6 +496,7 @@ class Node(OrderedService):
         self.journal.write_pending()  # retries failed writes
         if self.parts.reconciler.former_holders.review():
             self.parts.reconciler.reconsider()
+        self.parts.reconciler.failback.damping.update_crashes()
         self.parts.alarms.publish()
         self.parts.incidents.review()
         self.parts.health.report_overdue()

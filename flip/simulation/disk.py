@@ -6,7 +6,7 @@ import random
 import sqlite3
 from collections.abc import Callable
 
-from flip.cluster.journal.disk import REGISTER
+from flip.cluster.journal.disk import REGISTER, RUN
 from flip.errors import StateDirectoryInUse
 
 
@@ -108,9 +108,10 @@ class MemoryDisk:
         self.stale = False
 
     def save(self, content: bytes, name: str = REGISTER) -> None:
-        """Store a file durably, which also makes all earlier database writes durable."""
+        """Store a file durably. Any but the run file also makes the database's writes durable."""
         self.saved[name] = content
-        self.flush()
+        if name != RUN:
+            self.flush()
 
     def flush(self) -> None:
         """Make all database writes so far durable."""

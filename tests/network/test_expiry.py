@@ -85,6 +85,7 @@ class LateScanTests(AddressTestCase):
         if number == signal.SIGSTOP:
             cluster.nodes["flip1"].send(signal.SIGCONT)
         else:
+            (cluster.root / "flip1" / "state" / "run.json").unlink()  # or kills are damped
             cluster.start("flip1")
         cluster.await_on("flip1", ips)
         return {ip: datetime.fromisoformat(at).timestamp() - expiry for at, ip in gone if ip in ips}

@@ -13,12 +13,14 @@ from hamcrest import (
     less_than,
 )
 
+from flip.cluster.journal.disk import RUN
 from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.monitoring.reports.status import status
 from flip.reconciler.candidacy.damping import FLAPPING_WINDOW, VOTE_DELAY
 from tests.control.requests import ask
-from tests.scenarios import role_case
+from tests.scenarios import draining_case, role_case
 from tests.scenarios.case import SETTLING
+from tests.scenarios.log_case import HOOKS
 from tests.scenarios.penalty_case import QUIET, TIMING, DelayCase
 
 CHECK = {"name": "web", "tcp": "127.0.0.1:80", **TIMING}
@@ -319,6 +321,174 @@ class VoteTests(DampingCase):
         eligibility.add(ExclusionCause.FLAPPING, seconds=10)
         self.world.run(1)
         self.expect_owners("n1")
+
+
+class CrashTests(DampingCase):
+    def crash(self, times=1, ids=("n0",)):
+        """Cut the power of hosts, which boot 2 s apart; the last start is 3 s ago."""
+        for _ in range(times):
+            for id in ids:
+                self.world[id].reboot()
+            self.world.run(3)
+            for id in ids:
+                self.world.run(2)
+                self.world[id].start()
+            self.world.run(3)
+
+    def stop_and_boot(self):
+        machine = self.world["n0"]
+        machine.leave()
+        self.world.run_until(lambda: machine.node is None, 10)
+        self.crash()
+
+    def begin_with(self, description):
+        self.world = self.cluster(description)
+        self.world.start()
+        self.world.run(5)
+
+    def crashes(self):
+        return self.failback("n0").damping.crashes.count
+
+    def expect_never_damped(self):
+        for id in self.world.machines:
+            assert_that(self.events(id, "flapping"), empty())
+        self.expect_undamped()
+
+    def test_wait_doubles_from_the_second_crash(self):
+        self.begin()
+        self.crash()
+        self.expect_never_damped()
+        for seconds in (10, 20, 40):
+            self.crash()
+            self.expect_damped()
+            assert_that(self.failback_delay(), close_to(seconds - 3, 1))
+            self.expect_undamped()
+
+    def test_alarm_and_event_name_the_cause(self):
+        self.begin()
+        self.crash(3)
+        (alarm,) = self.failback("n0").damping.alarms()
+        for text in (alarm.message, self.events("n0", "flapping")[-1].text):
+            assert_that(text, contains_string("has crashed 3 times"))
+
+    def test_crashes_of_the_daemon_count(self):
+        self.begin()
+        for _ in range(2):
+            self.world["n0"].kill()
+            self.world.run(5)
+            self.world["n0"].start()
+            self.world.run(3)
+        self.expect_damped()
+
+    def test_daemon_that_is_back_before_a_failover_keeps_its_resource(self):
+        self.begin(check={"link": "eth0"})
+        for _ in range(2):
+            self.world["n0"].kill()
+            self.world["n0"].start()
+            self.world.run(3)
+        assert_that(self.problems(), has_item("flapping"))
+        self.expect_owners("n0")
+        assert_that(self.releases(), equal_to(0))
+
+    def test_orderly_reboots_do_not_count(self):
+        self.begin()
+        for _ in range(3):
+            self.stop_and_boot()
+        self.expect_never_damped()
+
+    def test_orderly_reboots_on_a_full_disk_do_not_count(self):
+        self.begin()
+        self.crash()
+        self.world["n0"].disk.writable = False
+        self.world.fault("the disk is full")
+        self.stop_and_boot()
+        self.expect_owners("n0")
+
+    def test_graceful_restarts_do_not_count(self):
+        self.begin()
+        for _ in range(3):
+            self.restart()
+        self.expect_never_damped()
+
+    def test_power_cuts_during_the_handover_of_a_reboot_do_not_count(self):
+        description = draining_case.described()
+        description["cluster"]["system"]["job"] = {"type": "failover", "data": ["job"], **HOOKS}
+        for server in description["servers"].values():
+            server["systems"] = ["ip", "job"]
+        self.begin_with(description)
+        for _ in range(2):
+            ask(self.world, "n0", "hand-over", host=True)
+            self.world.run(1)
+            self.crash()
+        assert_that(self.crashes(), equal_to(0))
+
+    def test_crashes_of_a_drained_node_do_not_count(self):
+        self.begin()
+        ask(self.world, "n0", "drain")
+        self.world.run(1)
+        self.crash(3)
+        assert_that(self.events("n0", "flapping"), empty())
+
+    def test_power_cuts_of_all_hosts_do_not_count(self):
+        self.begin()
+        self.crash(3, ids=("n2", "n1", "n0"))
+        self.expect_never_damped()
+
+    def test_relayed_record_of_a_dead_peer_proves_no_crash(self):
+        description = self.describe(check=[CHECK])
+        description["servers"]["n2"]["systems"] = []
+        self.begin_with(description)
+        self.crash(ids=("n0", "n1"))
+        assert_that(self.crashes(), equal_to(0))
+
+    def test_damped_node_serves_after_a_power_cut_of_all_hosts(self):
+        self.begin()
+        self.crash(7)
+        self.world["n1"].reboot()
+        self.break_checks(n2="web")
+        self.crash(ids=("n2", "n0"))
+        assert_that(self.time_until_owner("n0"), less_than(SETTLING))
+
+    def test_damped_node_takes_over_from_a_broken_owner_at_once(self):
+        self.begin()
+        self.break_checks(n2="web")
+        self.crash(7)
+        self.expect_owners("n1")
+        self.world["n1"].check_faults.fails = {"ip/web"}
+        self.world.fault("n1 fails")
+        assert_that(self.time_until_owner("n0"), less_than(DETECTION))
+
+    def test_retry_ends_the_wait_and_forgets_the_crashes(self):
+        self.begin()
+        self.crash(5)
+        ask(self.world, "n0", "retry")
+        self.expect_undamped()
+        self.crash()
+        self.expect_undamped()
+
+    def test_crashes_are_forgotten_ten_minutes_after_the_wait(self):
+        self.begin()
+        self.crash(2)
+        self.world.run(15 + FLAPPING_WINDOW)
+        self.crash()
+        self.expect_undamped()
+
+    def test_wait_and_count_survive_a_graceful_restart(self):
+        self.begin()
+        self.crash(4)
+        elapsed = self.restart()
+        self.expect_damped()
+        assert_that(self.failback_delay(), close_to(40 - 3 - elapsed, 1))
+        self.crash()
+        assert_that(self.failback_delay(), close_to(80 - 3, 1))
+
+    def test_damaged_run_file_counts_as_missing(self):
+        self.begin()
+        self.crash()
+        self.world["n0"].reboot()
+        self.world["n0"].disk.saved[RUN] = b'{"peers":{"\xff'
+        self.crash()
+        self.expect_never_damped()
 
 
 class OperatorTests(DampingCase):

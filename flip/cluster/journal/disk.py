@@ -21,6 +21,7 @@ from flip.errors import StateDirectoryInUse
 BUSY_TIMEOUT = 1.0  # seconds for which another SQLite client may delay a transaction
 REGISTER = "register.json"  # the file of the grant store
 AGREEMENT = "agreement.json"  # the file of the consensus on the configuration
+RUN = "run.json"  # the run file
 LONG_LOG = 10_000  # WAL size, in 4 KiB pages, that triggers a checkpoint
 HEADROOM = 64 * 1024  # free bytes that a running node needs to open the database again
 
@@ -211,7 +212,8 @@ class StateDirectory:
         if not self.locked:
             raise OSError(f"{self._path} is not locked by this process")
         write_atomically(self._path / name, content, opener=open_file, durable=True)
-        self._expect_files(self._path / name)
+        if name != RUN:  # the next run can do without it
+            self._expect_files(self._path / name)
 
     def reject(self, mark: str, name: str = REGISTER) -> str:
         aside = self._path / f"{name}.unreadable-{mark}"

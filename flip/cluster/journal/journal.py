@@ -18,6 +18,7 @@ from flip.base.event_kinds import EventKind
 from flip.base.points import Point
 from flip.cluster.journal.disk import Disk
 from flip.cluster.journal.grant_store import DrainScope, Grant, GrantStore, InThread, UnleasedClaims
+from flip.cluster.journal.run_file import RunFile
 from flip.cluster.journal.store import (
     DOWNS_KEPT,
     NOTHING,
@@ -47,6 +48,7 @@ class Journal:
 
     :ivar path: the location of the database, for use in messages.
     :ivar clean: whether the journal listed everything that the previous run held; see `open`.
+    :ivar run_file: tells the next run whether this one has crashed.
     """
 
     def __init__(
@@ -65,6 +67,7 @@ class Journal:
         """
         self.path = disk.name
         self.clean = False
+        self.run_file = RunFile(disk, in_thread, now)
         self._disk = disk
         self._now = now
         self._writer = Writer(disk, now, background)
@@ -86,13 +89,14 @@ class Journal:
         self._writer.open()
         self.clean = self._contents.complete and self._writer.error is None
         self._grant_store.open(self._contents.drained)
+        self.run_file.open()
 
     def close(self) -> None:
         """Flush and close the journal; unlock the directory unless a write is in progress."""
         # If the database's write hangs, a blocking write of the grant store would hang too.
         finished = self._grant_store.close(flush=not self._writer.writing)
         self._writer.close()
-        if finished and not self._writer.writing:
+        if finished and not (self._writer.writing or self.run_file.writing):
             self._disk.unlock()
 
     async def finish(self) -> None:
@@ -421,6 +425,7 @@ class Journal:
         """Retry failed and deferred writes, and notice a frozen disk; call periodically."""
         self._writer.flush(probe=True)
         self._grant_store.write_pending()
+        self.run_file.write_pending()
 
     def _remember_drains(self) -> None:
         # The grant store is authoritative; this copy preserves the drains if that file is lost.

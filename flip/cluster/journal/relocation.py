@@ -12,12 +12,13 @@ import msgspec
 
 from flip.base.atomic_files import sync
 from flip.base.service_files import make_directory, open_file
-from flip.cluster.journal.disk import AGREEMENT, REGISTER, StateDirectory
+from flip.cluster.journal.disk import AGREEMENT, REGISTER, RUN, StateDirectory
 
 DATABASE = "journal.sqlite"
 # A `state_dir` may contain other files too, so these are named.
 STATE = (
-    DATABASE, f"{DATABASE}-wal", f"{DATABASE}-shm", "journal.stale", REGISTER, AGREEMENT, "hooks",
+    DATABASE, f"{DATABASE}-wal", f"{DATABASE}-shm", "journal.stale", REGISTER, AGREEMENT, RUN,
+    "hooks",
 )  # fmt: skip
 HISTORY = "revisions"  # a subdirectory with the files NUMBER.json
 

@@ -281,8 +281,9 @@ class Failback:
         self._membership = membership
         self._claims = claims
         self.drains = Drains(config.id, eligibility, journal)
-        acks = membership.quorum_tracker.last_any_ack
-        self.damping = Damping(config.id, self._systems, eligibility, cluster_view, journal, acks)
+        self.damping = Damping(
+            config, self._systems, eligibility, cluster_view, journal, membership
+        )
         self.states = dict.fromkeys(self._systems, FailbackState(FailbackStage.STARTING))
         self._node = FailbackStage.STARTING  # the stage in which an added system begins
         self._senior: set[str] = set()  # peers that were active before this node joined
@@ -320,7 +321,7 @@ class Failback:
         """Apply a new configuration; a system's state follows its resources."""
         before = self._systems
         self._systems = {name: config.systems[name] for name in systems}
-        self.damping.switch(self._systems)
+        self.damping.switch(config, self._systems)
         previous_states = self._unassigned | self.states
         self.states = {
             name: self._inherit(name, origins)
@@ -427,6 +428,7 @@ class Failback:
 
     def update(self) -> None:
         """Follow this node's health and its peers; call once per pass."""
+        self.damping.update_crashes()
         for name, state in self.states.items():
             self.damping.update(name, is_starting=state.stage is FailbackStage.STARTING)
             self._advance(name)
