@@ -60,12 +60,16 @@ class KernelGuard:
         return self._provider.run(call)
 
     def run_all(self, calls: Sequence[HookCall]) -> Deferred[Results]:
-        """Run several calls; with `doubtful`, this implements `Provider`."""
+        """Run several calls; with the next two methods, this implements `Provider`."""
         return self._provider.run_all(calls)
 
     def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
         """Return the data points whose addresses may be missing."""
         return self._provider.doubtful(system, data)
+
+    def has_expired(self, system: str, datum: str) -> bool:
+        """Return whether a held data point's addresses have expired unnoticed."""
+        return self._provider.has_expired(system, datum)
 
     def arm(self, deadlines: Mapping[Point, Deadline]) -> None:
         """Set the deadlines that bound these data points' lifetimes; restore expired addresses."""

@@ -226,6 +226,10 @@ class HookDispatcher:
         """Return the provider's data points that may be missing."""
         return list(data) if self.provider is None else self.provider.doubtful(system, data)
 
+    def has_expired(self, system: str, datum: str) -> bool:
+        """Return whether a held data point of the provider has expired unnoticed."""
+        return self.provider is not None and self.provider.has_expired(system, datum)
+
     def end_former(self) -> None:
         """Kill the hook processes that a previous run left behind."""
         self._processes.end_former()

@@ -19,6 +19,7 @@ from flip.simulation.streams import Connector
 
 WORK = 1e-6  # seconds per callback, so that no two callbacks see the same time
 BACKLOG = 5000  # datagrams that a socket buffers while its process is not reading
+WORK_KEPT = 3600.0  # seconds for which `busy_time` knows the callbacks of a slow process
 
 _Call = Callable[[], object]
 
@@ -63,6 +64,7 @@ class VirtualReactor:
         self._inbox: deque[_Call] = deque()  # input that the process has not read yet
         self._round: deque[_Call] = deque()  # the rest of a slow process's current iteration
         self._busy_until: float | None = None  # when a slow process runs its next callback
+        self._busy: deque[tuple[float, float]] = deque()  # the begin and end of its recent ones
         self._wakes_at: float | None = None  # simulation time; all other wake-ups are stale
         self._working = False  # true during an iteration, which calls `plan` at its end
         self._ports: list[Any] = []
@@ -137,6 +139,19 @@ class VirtualReactor:
         now = self.seconds() + RESOLUTION
         due = sum(call.active() and call.getTime() <= now for _, _, call in self._timers)
         return len(self._round) + len(self._inbox) + due
+
+    @property
+    def backlog(self) -> float:
+        """The seconds until a slow process has handled its current iteration and its input."""
+        if self._busy_until is None:
+            return 0.0
+        queued = len(self._round) - 1 + len(self._inbox)
+        return max(0.0, self._busy_until - self._agenda.now) + queued * self.work
+
+    def busy_time(self, seconds: float) -> float:
+        """Return how many of the last `seconds` this process has spent on slow callbacks."""
+        now = self._agenda.now
+        return sum(max(0.0, min(end, now) - max(begin, now - seconds)) for begin, end in self._busy)
 
     def plan(self) -> None:
         """Schedule the next iteration; call this after anything that may change its time."""
@@ -243,12 +258,18 @@ class VirtualReactor:
             if not self._round:
                 return False
             self._busy_until = self._agenda.now + self.work
+            self._note_busy(self._agenda.now, self._busy_until)
         if self._agenda.now < self._busy_until:
             return False
         self._busy_until = None
         self.seconds()  # brings `_now` up to date
         self._round.popleft()()
         return True
+
+    def _note_busy(self, begin: float, end: float) -> None:
+        self._busy.append((begin, end))
+        while self._busy[0][1] < begin - WORK_KEPT:
+            self._busy.popleft()
 
     def _begin_round(self, sockets_first: bool) -> None:
         """Queue the due timers and the input as a slow process's next iteration."""

@@ -17,6 +17,7 @@ of a system and a data point, and a *cohost* is another node on the same host.
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from errno import ETIME
@@ -220,6 +221,13 @@ class AddressProvider:
         held = self._managed.by_point.keys() & points
         usable = held - self._managed.unusable(self._kernel.addresses(), among=held)
         return [point[1] for point in points if point not in usable]
+
+    def has_expired(self, system: str, datum: str) -> bool:
+        """Return whether the next renewal will find a data point expired, and give it up."""
+        held = self._managed.by_point.get((system, datum))
+        if held is None or self._lifetimes.exclusive(system) or held.term.asked > -math.inf:
+            return False
+        return has_run_out(held.term, self._clock.seconds())
 
     def cancel(self, point: Point) -> None:
         """Fail an `alive` that has not been sent to the kernel yet."""

@@ -49,6 +49,9 @@ class Provider(Runner, Protocol):
     def doubtful(self, system: str, data: Iterable[str]) -> list[str]:
         """Return the data points whose presence on this host is uncertain without a check."""
 
+    def has_expired(self, system: str, datum: str) -> bool:
+        """Return whether a held data point has expired, and is about to be reported as lost."""
+
 
 class HookProcesses(Runner, Protocol):
     """A `Runner` that can also terminate hooks, so that they do not outlive the daemon."""

@@ -349,6 +349,11 @@ class Attempts:
         """True if a built-in provider implements the hooks, so that `provide` can be used."""
         return self._provider is not None and not self._resource_table.system.runs_programs
 
+    def has_expired(self, datum: str) -> bool:
+        """Return whether the provider is about to report a held data point as lost."""
+        name = self._resource_table.system.name
+        return self._provider is not None and self._provider.has_expired(name, datum)
+
     async def together(self, jobs: Sequence[Job]) -> list[AttemptResult]:
         """Like `provide`, but record the results at once."""
         return (await self.provide(jobs)).record()

@@ -613,6 +613,8 @@ class SystemReconciler:
         """Return whether `alive` is due again for a held data point, and may run now."""
         if not holding.claim.again or holding.phase is not Phase.HELD:
             return False
+        if self._attempts.has_expired(datum):
+            return False  # `alive` would restore it, although a peer may have it by now (R2)
         starts_all_units = holding.shorter_down is not None  # because some were appended
         if self._resource_table.paused and (starts_all_units or starts_service(self.system)):
             return False

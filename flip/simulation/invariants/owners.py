@@ -17,7 +17,6 @@ from flip.cluster.membership.probe import TRIES
 from flip.config import System
 from flip.guard.takeover import EVICTION
 from flip.process.programs.call import HookCall
-from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.fencing import is_fenced
 from flip.simulation.invariants.invariant import Invariant
@@ -89,8 +88,7 @@ class Overlaps(Invariant):
         # The start times of the running hooks, by machine.
         self._hooks: defaultdict[str, dict[Point, float]] = defaultdict(dict)
         self._aware: dict[_Pair, _Awareness] = {}  # the `_pairs` whose time is running
-        self._fault_changed = False  # whether a fault started or ended in this step
-        self._lossy = False  # `GroundTruth.lossy` after the last fault
+        self._lossy = False  # `GroundTruth.lossy` in `_epoch`
         self._resent_by = 0.0  # the time by which every lost ping has been resent
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
@@ -123,14 +121,9 @@ class Overlaps(Invariant):
         """Forget the hook, which no longer delays others."""
         self._hooks[machine.id].pop((call.system, call.datum), None)
 
-    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
-        """Recheck for packet loss at the end of this step."""
-        self._fault_changed = True
-
     def stepped(self, now: float) -> None:
         """Update and measure the current overlaps."""
-        if self._fault_changed:
-            self._fault_changed = False
+        if self._epoch != self.truth.epoch:
             was_lossy = self._lossy
             self._lossy = self.truth.lossy
             if was_lossy and not self._lossy:

@@ -29,12 +29,14 @@ from flip.simulation.invariants.configurations import Configurations, resources
 from flip.simulation.invariants.former_leases import FormerLeases
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
+from flip.simulation.reactor import WORK
 from flip.simulation.services import JOB_TIME
 from flip.simulation.world import World
 
 PACE = 0.25  # seconds between periodic checks of long-lasting conditions
 STRETCH = 1 + WORST  # maximum factor by which a node's local health score lengthens its probes
 CALLS = 4  # calls on a slow machine that a ping and its ack may have to wait for
+OVERLOAD = 0.5  # share of `ping_timeout`; with a longer backlog, a machine may miss whole probes
 DRIFT = 0.05  # the most by which a clock runs slow, as a fraction
 _SCHEDULING = 1.0  # seconds of `GroundTruth.settling` that allow for scheduling delays
 _QUEUED_STAGES = 3  # the stages that precede a data point's `alive`; see `queueing`
@@ -86,6 +88,11 @@ class GroundTruth(WorldObserver):
         self._stretched_until = 0.0  # when the last probe lengthened by a health score can end
         self._next_health_check = 0.0
 
+        # The state of `_follow_overload`.
+        self._slow: set[str] = set()  # the machines that are slow, or have yet to catch up
+        self._slow_epoch = _NO_EPOCH
+        self._overloaded: set[str] = set()
+
         # The state of `together`.
         self._running_since: dict[str, float] = {}  # without interruption, by machine
         self._connected_since = 0.0  # no partition has changed, and no packet was lost or late
@@ -120,6 +127,8 @@ class GroundTruth(WorldObserver):
             self._network_changes = self.world.network.changes
             self._connected_since = now
             self._mark_changed()
+        if self._slow or self._slow_epoch != self.epoch:
+            self._follow_overload()
         if self._quorum_epoch != self.epoch:
             self._evaluate()
         if now >= self.configs.expires:
@@ -130,6 +139,29 @@ class GroundTruth(WorldObserver):
                 machine.node and machine.beliefs.probe_multiplier > 1 for machine in self.running()
             ):
                 self._stretched_until = now + STRETCH * self.configs.slowest.ping_timeout + PACE
+
+    def _follow_overload(self) -> None:
+        """Track the slow machines whose work has arrived faster than they can do it.
+
+        Their queues exceed `CALLS` without limit. Such a machine counts as overloaded until it is
+        no longer slow, and has caught up.
+        """
+        machines = self.world.machines
+        if self._slow_epoch != self.epoch:
+            self._slow_epoch = self.epoch
+            self._slow |= {id for id, machine in machines.items() if machine.slowness > WORK}
+        was_overloaded = bool(self._overloaded)
+        for id in list(self._slow):
+            reactor = machines[id].reactor
+            backlog = 0.0 if reactor is None else reactor.backlog
+            if backlog > OVERLOAD * self.configs.shortest_timeout:
+                self._overloaded.add(id)
+            elif not backlog and machines[id].slowness <= WORK:
+                self._slow.remove(id)
+                self._overloaded.discard(id)
+        if bool(self._overloaded) != was_overloaded:
+            self._connected_since = max(self._connected_since, self.world.now)
+            self._mark_changed()
 
     def _expire_timings(self) -> None:
         """Drop the timings of former configurations, whose short timeouts can make acks late."""
@@ -153,10 +185,10 @@ class GroundTruth(WorldObserver):
         """True if packets can be lost or late without a partition, so that no time bound holds.
 
         An ack is late if network latency or a slow machine delays it past the next of a probe's six
-        attempts.
+        attempts. An overloaded machine can delay it for any time.
         """
         late = self.answer_time > self.configs.shortest_timeout / TRIES
-        return self.world.network.loss > 0 or late
+        return self.world.network.loss > 0 or late or bool(self._overloaded)
 
     @property
     def answer_time(self) -> float:

@@ -87,6 +87,12 @@ class AddressInvariantTests(ClusterTestCase):
             report_every_second(Drain.kind)
         assert_that(caught.exception, violation_of("LeaseExpiry", "did not renew"))
 
+    def test_slow_node_that_keeps_up_must_renew(self) -> None:
+        self.world["flip1"].slowness = 0.01
+        self.world.fault("flip1 is slow")
+        with switched_off("A-renew"):
+            self.assert_broken(2 * LEASE, violation_of("LeaseExpiry", "did not renew"))
+
     def test_acquiring_before_the_dead_owners_lease_ends_is_a_violation(self) -> None:
         self.world["flip1"].kill()
         with self.assertRaises(Violation) as caught:
