@@ -15,6 +15,7 @@ if TYPE_CHECKING:
 
 VARIABLE = "FLIP_CONTAINER"
 MOUNTS = "/proc/self/mounts"
+SECRETS = "/run/secrets"  # where Docker and Podman mount them
 NO_SYSTEMD = "flip's container cannot control the host's services"
 USE_PACKAGE = "install flip's package on the host instead"
 OWN_FILES = "omit --user, and on the host, make root the owner of the volume and its files"
@@ -146,10 +147,28 @@ def lacks_volume(path: Path) -> bool:
         return False
     real = path / os.path.realpath(path)  # `Path.resolve` would raise for a loop of links
     below_root = (real, *real.parents)[:-1]
-    return _mount_points().isdisjoint(map(str, below_root))
+    return _mounts().keys().isdisjoint(map(str, below_root))
 
 
-def _mount_points() -> set[str]:
-    """Return all mount points; `os.path.ismount` misses a bind mount within one file system."""
+def is_secret_mount(real: Path) -> bool:
+    """Return whether a path without links is a secret that only this container sees.
+
+    Engines make those readable for all its users. Kubernetes mounts a read-only tmpfs anywhere.
+    """
+    if not in_container():
+        return False
+    mounts = _mounts()
+    point = next((path for path in (real, *real.parents) if str(path) in mounts), None)
+    if point is None:
+        return False
+    kind, options = mounts[str(point)]
+    return point.is_relative_to(SECRETS) or (kind == "tmpfs" and "ro" in options.split(","))
+
+
+def _mounts() -> dict[str, tuple[str, str]]:
+    """Return the type and options by mount point; `os.path.ismount` misses some bind mounts."""
     with open(MOUNTS, errors="replace") as lines:
-        return {line.split()[1].replace(r"\040", " ") for line in lines}
+        return {
+            point.replace(r"\040", " "): (kind, options)
+            for _, point, kind, options, *_ in map(str.split, lines)
+        }

@@ -78,6 +78,7 @@ def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
         watchdog_device=value("watchdog_device"),
         key_file=key_file.location(key_path, file.parent) if key_path else None,
         alert=alert.alert(parts.top),
+        accept_unsafe=tuple(sorted(parts.cluster.get("accept_unsafe", ()))),
     )
 
 

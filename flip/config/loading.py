@@ -208,14 +208,13 @@ def with_warnings(config: Config, document: Document) -> Config:
     interfaces = [name for _, name in socket.if_nameindex()]
     host = Host(
         interfaces=interfaces,
-        mode=document.mode,
         encoding=sys.getfilesystemencoding(),
         mounts=_mounts(),
         promoting=_promoting(interfaces),
-        settings_mode=document.settings_mode or document.mode,
+        settings_mode=document.mode,
     )
     return dataclasses.replace(
-        config, warnings=warnings(config, host, parts), unsafe=unsafe_setups(config, host)
+        config, warnings=warnings(config, host, parts), unsafe=unsafe_setups(config, parts)
     )
 
 

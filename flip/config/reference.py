@@ -84,7 +84,8 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
         "cluster",
         "`cluster.system` maps each system name to the settings below. `cluster.config` is an"
         " object with defaults for the `config` of every system; a system overrides them key by"
-        " key.",
+        " key. `cluster.accept_unsafe` lists the [unsafe set-ups](unsafe-setups.md) that belong to"
+        " no system, and are harmless in this cluster.",
         SYSTEM,
     ),
     (
@@ -142,12 +143,12 @@ address |
 majority; a lease that is too short; a data point longer than 256 bytes; more than 15 servers \
 without `voters` |
 
-`flip check` warns about the following, and so does the review of a change that introduces it:
+`flip check` refuses [unsafe set-ups](unsafe-setups.md). It warns about the following, and so does
+the review of a change that introduces it:
 
 - a quorum that is not a majority, or is lost when one node fails;
-- a key that is a known example or placeholder, world-readable or under 16 characters;
 - a `webhook` in a world-readable file, and a program in `alert` that this host cannot run;
-- a witness that has no tie to break, or could give quorum to both halves;
+- a witness that has no tie to break;
 - an even number of voters;
 - more exclusive systems than are [tested](exclusive.md#number-of-systems);
 - a missing interface;
@@ -156,8 +157,8 @@ without `voters` |
 - a server with a loopback address;
 - a cluster or system without redundancy;
 - a data point that is empty, has surrounding whitespace or is an unexpanded placeholder, and
-  a VIP that occurs twice, is a server's address or the target of a check, witness or alert, or is
-  a network, broadcast, multicast or loopback address;
+  a VIP that occurs twice in a system, is a server's address or the target of a check, witness or
+  alert, or is a network, broadcast, multicast or loopback address;
 - names that look identical;
 - a health check that always fails, or a role check that a hung service passes;
 - a check whose host is not a valid name or address;
@@ -169,7 +170,7 @@ without `voters` |
 - more data points that `prefer` a server than its fair share;
 - a `ping_timeout` under 60 ms;
 - a duration that looks like seconds, such as a check's `timeout` of 10 or a failback after 300;
-- one of flip's settings in a `config` where it has no effect, such as `exclusive`, or
+- one of flip's settings in a `config` where it has no effect, such as `failback`, or
   `kernel_lease` without the provider. Common names such as `port` pass if the system has programs
   of your own, which may read them;
 - a setting that others leave without effect, such as `watchdog_device` without a `fence`,

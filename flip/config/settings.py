@@ -32,7 +32,8 @@ from flip.config.declarations import (
 )
 from flip.config.sections.alert import ALERT
 from flip.config.sections.http import HTTP
-from flip.config.system_settings import SYSTEM
+from flip.config.system_settings import SYSTEM, unsafe_kinds
+from flip.config.unsafe import ACCEPTABLE_IN_CLUSTER
 
 PORT = 2200
 LARGEST_PACKET = 8192  # bytes; the maximum of `max_packet`
@@ -270,6 +271,14 @@ CLUSTER = (
         REQUIRED,
         "The [systems](#cluster). Each is a set of data points, such as VIPs, with rules for which"
         " node owns them.",
+    ),
+    Setting(
+        "accept_unsafe",
+        unsafe_kinds(ACCEPTABLE_IN_CLUSTER),
+        None,
+        "The [unsafe set-ups](unsafe-setups.md) that belong to no system, and are harmless in this"
+        " cluster. flip neither refuses nor reports them.",
+        "none",
     ),
 )
 

@@ -71,6 +71,17 @@ DATA = {
     "description": "a list of unique data points",
 }
 
+
+def unsafe_kinds(names: tuple[str, ...]) -> dict[str, object]:
+    """Return the schema of an `accept_unsafe` that may list these kinds."""
+    return {
+        "type": "array",
+        "items": one_of(*names),
+        "uniqueItems": True,
+        "description": "a list of unique names of unsafe set-ups",
+    }
+
+
 SYSTEM = (
     Setting(
         "alive",
@@ -315,12 +326,7 @@ SYSTEM = (
     ),
     Setting(
         "accept_unsafe",
-        {
-            "type": "array",
-            "items": one_of(*ACCEPTABLE),
-            "uniqueItems": True,
-            "description": "a list of unique names of unsafe set-ups",
-        },
+        unsafe_kinds(ACCEPTABLE),
         None,
         "The [unsafe set-ups](unsafe-setups.md) that are harmless in this system. flip neither"
         " refuses nor reports them.",

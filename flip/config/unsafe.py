@@ -1,9 +1,9 @@
 """Unsafe set-ups: valid configurations that can lose data, or give a resource two owners.
 
-flip refuses to create one, but never stops a cluster that already has it. To add a kind, declare it
-in `UnsafeKind`, and yield an `UnsafeSetup` from a rule: in `flip.config.validation.unsafe_rules`,
-or in `flip.units.unsafe_rules` if it needs systemd. Commands, reviews and nodes then treat it like
-all others.
+A key that others can guess or read counts too. flip refuses to create a set-up, but never stops a
+cluster that already has it. To add a kind, declare it in `UnsafeKind`, and yield an `UnsafeSetup`
+from a rule: in `flip.config.validation.unsafe_rules`, or in `flip.units.unsafe_rules` if it needs
+systemd. Commands, reviews and nodes then treat it like all others.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ SETTING = "accept_unsafe"
 class UnsafeKind(enum.StrEnum):
     """A kind of unsafe set-up. Its name appears in files, alarms and messages between nodes.
 
-    :ivar legitimate_use: when a system may list it in `accept_unsafe`; empty if it never may.
+    :ivar legitimate_use: when `accept_unsafe` may list it; empty if it never may.
     :ivar is_per_host: whether its cause is on one host, so that its peers may be safe.
     """
 
@@ -36,9 +36,24 @@ class UnsafeKind(enum.StrEnum):
     UNLISTED_MOUNT = "unlisted-mount", "each host has a disk of its own"
     STARTS_AT_BOOT = "starts-at-boot", "", True
     WRAPPER_WITHOUT_VERIFY = "wrapper-without-verify", "a crash needs no failover"
+    VIP_IN_TWO_SYSTEMS = (
+        "vip-in-two-systems",
+        "this system does not assign the address, or does so on a separate network",
+    )
+    SAFEGUARD_IN_CONFIG = "safeguard-in-config", "it is a parameter of your programs"
+    CHECK_OF_ONE_SERVER = "check-of-one-server", "every node depends on that one service"
+    WITNESS_FOR_BOTH_HALVES = "witness-for-both-halves", "two owners of a resource do no harm"
+    WEAK_KEY = "weak-key"
+    READABLE_KEY = "readable-key", "every user and service of each host may control flip", True
 
 
-ACCEPTABLE = tuple(kind.value for kind in UnsafeKind if kind.legitimate_use)
+# The kinds that belong to no system.
+_OF_CLUSTER = (UnsafeKind.WITNESS_FOR_BOTH_HALVES, UnsafeKind.WEAK_KEY, UnsafeKind.READABLE_KEY)
+# What `accept_unsafe` may list: that of a system, and that of the cluster.
+ACCEPTABLE = tuple(
+    kind.value for kind in UnsafeKind if kind.legitimate_use and kind not in _OF_CLUSTER
+)
+ACCEPTABLE_IN_CLUSTER = tuple(kind.value for kind in _OF_CLUSTER if kind.legitimate_use)
 
 
 class UnsafeSetup(NamedTuple):
@@ -46,12 +61,14 @@ class UnsafeSetup(NamedTuple):
 
     :ivar message: the danger, and the line that makes it safe.
     :ivar subject: tells apart those of one kind in one system; for example, a unit.
+    :ivar members: what it consists of, such as VIPs. With a further one, it counts as new.
     """
 
     kind: UnsafeKind
     path: tuple[str | int, ...]
     message: str
     subject: str = ""
+    members: tuple[str, ...] = ()
 
     @property
     def system(self) -> str:
@@ -63,8 +80,9 @@ class UnsafeSetup(NamedTuple):
         """The complete message."""
         text = f"unsafe: {self.message}"
         if self.kind.legitimate_use:
+            home = "the system" if self.system else '"cluster"'
             text += (
-                f'. Only if {self.kind.legitimate_use}, add "{SETTING}": ["{self.kind}"] to the'
-                " system instead"
+                f'. Only if {self.kind.legitimate_use}, add "{SETTING}": ["{self.kind}"] to {home}'
+                " instead"
             )
         return text

@@ -130,7 +130,7 @@ class Admission:
         self._store()
         eligibility = self._eligibility
         eligibility.remove(ExclusionCause.UNCHECKED, subject=SUBJECT)
-        if self.refused_setups or (config.unsafe and not self._is_examined):
+        if self.refused_setups:
             eligibility.add(ExclusionCause.UNSAFE)
         elif names := [name for name in config.me.systems if config.systems[name].units]:
             message = "the units are being checked"

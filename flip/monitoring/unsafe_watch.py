@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from itertools import filterfalse
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
@@ -21,7 +21,7 @@ from flip.errors import SystemdUnavailable
 from flip.monitoring.admission import Admission
 from flip.process.memories import Memory
 
-PERIOD = 60.0  # seconds between two examinations of the units
+PERIOD = 60.0  # seconds between two examinations of the units and the key
 WAITING_PERIOD = 5.0  # the same while the node is not admitted
 
 _log = Logger()
@@ -35,9 +35,10 @@ class UnsafeMemory(Memory, frozen=True):
 
 
 class UnsafeWatch:
-    """Examines a node's configuration and units, and tells its `Admission` the result.
+    """Examines a node's configuration, key and units, and tells its `Admission` the result.
 
     :param examine: returns the set-ups of a configuration, including those of its units.
+    :param examine_files: returns at once those that show without systemd.
     """
 
     def __init__(
@@ -47,11 +48,13 @@ class UnsafeWatch:
         membership: Membership,
         admission: Admission,
         examine: Callable[[Config], Deferred[tuple[UnsafeSetup, ...]]],
+        examine_files: Callable[[Config], tuple[UnsafeSetup, ...]],
     ) -> None:
         self._config = config
         self._membership = membership
         self._admission = admission
         self._examine = examine
+        self._examine_files = examine_files
         self._clock = clock
         self._timers = Timers(clock)
         self._due = 0.0  # the time of the next regular examination
@@ -73,7 +76,7 @@ class UnsafeWatch:
         """Examine the active configuration."""
         self._is_examined = False
         self._run()
-        self._admission.review(self._setups, self._is_examined)
+        self._review()
 
     def stop(self) -> None:
         """Stop examining and asking, and ignore pending results."""
@@ -100,14 +103,18 @@ class UnsafeWatch:
             for setup in self._admission.refused_setups:
                 yield _alarm(AlarmCode.START_REFUSED, setup)
 
-    def _has_units(self) -> bool:
-        config = self._config.current
-        return any(config.systems[name].units for name in config.me.systems)
+    def _review(self) -> None:
+        setups = self._setups
+        if not (self._is_examined or self._admission.is_admitted):
+            # A new node must not serve until the result arrives, which may take long.
+            evident = self._examine_files(self._config.current)
+            setups = tuple(dict.fromkeys((*setups, *evident)))
+        self._admission.review(setups, self._is_examined)
 
     def _run(self) -> None:
         self._timers.cancel(self._run)
         config = self._config.current
-        examined = self._examine(config) if self._has_units() else succeed(config.unsafe)
+        examined = self._examine(config)
         examined.addErrback(_examination_failed).addCallback(self._examined, config)
 
     def _examined(self, setups: tuple[UnsafeSetup, ...] | None, config: Config) -> None:
@@ -119,9 +126,8 @@ class UnsafeWatch:
                 _log.warn("configuration warning: {doubt}", doubt=issue_of(setup).problem)
             self._setups = setups
             self._is_examined = True
-        self._admission.review(self._setups, self._is_examined)
-        if self._has_units():
-            self._timers.start(self._pause(), self._run)
+        self._review()
+        self._timers.start(self._pause(), self._run)
 
     def _pause(self) -> float:
         """Return the seconds until the next examination."""

@@ -10,7 +10,7 @@ from flip.addresses.on_demand import OnDemandAddresses
 from flip.cluster.consensus.acceptor_store import AcceptorStore
 from flip.cluster.consensus.applier import Configurable
 from flip.cluster.consensus.service import ConsensusService
-from flip.cluster.consensus.unsafe_setups import unsafe_setups
+from flip.cluster.consensus.unsafe_setups import file_setups, unsafe_setups
 from flip.cluster.journal.journal import Journal
 from flip.cluster.leases.claim_numbers import ClaimNumberSource
 from flip.cluster.leases.hold_down import VoterHoldDown
@@ -236,6 +236,7 @@ class Assembly:
                 membership,
                 admission,
                 partial(env.in_thread, unsafe_setups, env.host),
+                partial(file_setups, env.host),
             ),
             voter_watch=VoterWatch(
                 config, reactor, membership, reconciler, leases, self.voter_poll, journal

@@ -17,6 +17,7 @@ from flip.config.loading import OWNERS_ONLY, assemble
 from flip.config.parsing.document import Document
 from flip.config.sections.keepalived_notify import programs_of
 from flip.config.unsafe import UnsafeSetup
+from flip.config.validation.insecure_keys import unsafe_keys
 from flip.config.values import UNITS_HOOK, Program
 from flip.errors import ConfigError
 from flip.guard.fence import evident_problems, short_leases
@@ -153,6 +154,12 @@ class SimulatedHost:
 
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
         return []
+
+    def unsafe_keys(self, config: Config) -> list[UnsafeSetup]:
+        if not self._machine.guards_key:
+            return []
+        chmod = f"chmod o-r {PATH}" if self._machine.has_readable_key else None
+        return [*unsafe_keys(config, chmod)]
 
     def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
         kinds = self._machine.unsafe_units

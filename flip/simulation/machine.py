@@ -139,6 +139,8 @@ class Machine:
         self.unsafe_units: dict[str, UnsafeKind] = {}  # by unit
         # Whether the operator runs `flip force-start`, as for a cluster that already exists.
         self.forces_start = True
+        self.guards_key = False  # nobody can reach a simulated network, so any key will do
+        self.has_readable_key = False
         self.check_faults = FailingSystems()
         self.script_calls: list[str] = []  # the command lines of the notify scripts that have run
         self.lacks: set[str] = set()  # the missing programs, units and interfaces

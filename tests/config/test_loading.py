@@ -157,7 +157,7 @@ class ValueTests(ConfigurationCase):
     """The values loaded from a valid file."""
 
     def test_example_file_loads_with_only_the_expected_warnings(self) -> None:
-        """The key is short, and Linux has no interface lo0."""
+        """Linux has no interface lo0."""
         config = load(EXAMPLE, environ=ENVIRON)
         assert_that([*config.servers], equal_to(["flip1", "flip", "flip2"]))
         assert_that(
@@ -167,7 +167,7 @@ class ValueTests(ConfigurationCase):
         assert_that(config.systems["ip"].config, equal_to({"interface": "lo0"}))
         assert_that(config.path, equal_to(EXAMPLE))
         places = {warning.place for warning in config.warnings}
-        assert_that(places - {"cluster.system.ip.config.interface"}, equal_to({"key"}))
+        assert_that(places - {"cluster.system.ip.config.interface"}, empty())
 
     def test_omitted_settings_get_their_defaults(self) -> None:
         for setting in (

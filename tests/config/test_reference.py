@@ -38,11 +38,11 @@ class ReferenceTests(SynchronousTestCase):
     def test_each_kind_of_warning_has_one_line(self) -> None:
         assert_that(RULES.count("\n- "), equal_to(len(warnings.RULES + warnings.FILE_RULES)))
 
-    def test_example_warns_only_about_its_key_and_interface(self) -> None:
+    def test_example_warns_only_about_its_interface(self) -> None:
         description = json.loads(EXAMPLE.split("```json\n")[1].split("```")[0])
         path = Path(self.mktemp())
         path.write_text(json.dumps(description))
         path.chmod(0o600)
         config = load(path, id="a", environ={"HOME": "/home/op"})
         places = {warning.place for warning in config.warnings}
-        assert_that(places - {"key", "cluster.system.ip.config.interface"}, empty())
+        assert_that(places - {"cluster.system.ip.config.interface"}, empty())

@@ -200,7 +200,7 @@ class NameTests(ConfigurationCase):
 
     def test_available_settings_are_listed_if_none_is_similar(self) -> None:
         self.description["cluster"]["zzz"] = 1
-        expected = "cluster.zzz: unknown setting; available: config, system"
+        expected = "cluster.zzz: unknown setting; available: config, system, accept_unsafe"
         assert_that(self.problems(), equal_to([expected]))
 
     def test_each_missing_setting_is_reported_once(self) -> None:

@@ -33,6 +33,8 @@ LOOPBACK = "127.0.0.1"
 QUICK_GOSSIP = {"gossip_interval": 300}
 SETTLING_INTERVAL = 0.1  # seconds between two observations; longer than a system's default `delay`
 
+KEY = "uO0kq7Hc2Yd9mXw4RbT1sLzE6vNfG8aJ3iPpC5yKhWg="  # the demo's is refused outside loopback
+
 
 class Cluster:
     """The demo's three nodes: a directory, a configuration and processes; a context manager.
@@ -51,7 +53,7 @@ class Cluster:
         self.nodes: dict[str, Process] = {}
         self.deaths: dict[str, list[int]] = {id: [] for id in IDS}
         self._processes: list[Process] = []
-        self.configuration: dict[str, Any] = copy.deepcopy(CONFIGURATION) | settings
+        self.configuration: dict[str, Any] = copy.deepcopy(CONFIGURATION) | {"key": KEY} | settings
         self.configuration["state_dir"] = str(self.root / "{id}" / "state")
         self.configuration["control"] = str(self.root / "{id}" / "control")
         for server, port in zip(self.servers.values(), free_ports(host, len(IDS)), strict=True):

@@ -25,6 +25,13 @@ from tests.hosts.traffic import Pings
 from tests.package import built_package
 from tests.waiting import wait_until
 
+KINDS = (
+    UnsafeKind.ROLE_WITHOUT_STANDBY,
+    UnsafeKind.UNFENCED_DISK,
+    UnsafeKind.UNLISTED_MOUNT,
+    UnsafeKind.STARTS_AT_BOOT,
+    UnsafeKind.WRAPPER_WITHOUT_VERIFY,
+)
 PRIMARY = "/etc/primary"  # exists on the host of the primary
 IDLE = "[Service]\nExecStart=sleep infinity\n"
 UNIT_FILES = {
@@ -110,7 +117,7 @@ class UnsafeCase(FromPackage, ProcedureCase, PlaybookCase):
 
     def wait_until_healthy(self):
         """Wait until the only alarms are one for each kind, or none before the last upgrade."""
-        kinds = UnsafeKind if self.installation == INSTALL else ()
+        kinds = KINDS if self.installation == INSTALL else ()
         expected = sorted(("unsafe-setup", kind) for kind in kinds)
         for host in self.hosts:
             wait_until(

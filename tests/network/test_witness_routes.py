@@ -62,6 +62,7 @@ class WitnessRouteTests(HostTestCase):
         ]
         file = Path(self.mktemp()).absolute()
         file.write_text(json.dumps(self.cluster.configuration))
+        file.chmod(0o600)
         steps = {
             f"route add default via {PEER}": [f"{FOUR} through its peer", f"{SIX} {HOLDS}"],
             "route del default; route add ::/0 via fe80::1 dev eth0": [HOLDS, "the VIP fe80::1"],

@@ -43,7 +43,8 @@ def cluster(rng, *, sound):
         for id in rng.sample(ids, rng.choice([1, 2, 2, 2, count, count, count])):
             config["servers"][id]["systems"].append(name)
         systems[name] = system(rng, number, ids, leases=leases, sound=sound)
-    return config | {"cluster": {"system": systems}}
+    accepted = {"accept_unsafe": ["witness-for-both-halves"]} if count == 4 else {}
+    return config | {"cluster": {"system": systems, **accepted}}
 
 
 def system(rng, number, ids, *, leases, sound):

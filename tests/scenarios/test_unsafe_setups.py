@@ -35,6 +35,10 @@ def with_system(description, **settings):
     return changed
 
 
+def silent_systemd(host, systems):
+    raise SystemdUnavailable("timed out")
+
+
 class UnsafeCase(CommandLineCase):
     unsafe_units = ()
 
@@ -81,6 +85,11 @@ class UnsafeCase(CommandLineCase):
 
     def expect_changed(self, description):
         assert_that(self.change(description), equal_to(0), self.err.getvalue())
+
+    def downgrade(self, id):
+        old = self.patch(service, "FEATURES", FEATURES & ~READS_ADDITIONS)
+        self.restart(id)
+        old.restore()
 
     def restart(self, *ids, stateless=False):
         for id in ids:
@@ -133,11 +142,8 @@ class FoundingTests(UnsafeCase):
         assert_that(self.owners(), empty())
 
     def test_unsafe_unit_never_starts_even_if_systemd_is_silent_at_first(self):
-        def silent(host, systems):
-            raise SystemdUnavailable("timed out")
-
         self.unsafe_units = {DB: UnsafeKind.WRAPPER_WITHOUT_VERIFY}
-        silence = self.patch(SimulatedHost, "unsafe_units", silent)
+        silence = self.patch(SimulatedHost, "unsafe_units", silent_systemd)
         self.launch(SERVICE)
         silence.restore()
         self.world.run(SETTLING)
@@ -291,11 +297,6 @@ class ChangeTests(UnsafeCase):
 
 
 class LastReleaseTests(UnsafeCase):
-    def downgrade(self, id):
-        old = self.patch(service, "FEATURES", FEATURES & ~READS_ADDITIONS)
-        self.restart(id)
-        old.restore()
-
     def test_alarm_waits_for_the_last_upgrade(self):
         self.existing(UNSAFE)
         self.downgrade("n2")

@@ -13,7 +13,6 @@ import socket
 import sys
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from dataclasses import replace
 from ipaddress import ip_address
 from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
@@ -28,7 +27,6 @@ from flip.config.identity import is_host_name, is_local
 from flip.config.locations import ValidationIssue
 from flip.config.lost_address import lost_address_advice
 from flip.config.sections.routes import unknown_sources, unknown_tables
-from flip.config.validation.insecure_keys import published_key_note
 from flip.errors import BAD_CONFIGURATION, AddressError, ConfigError, SystemdUnavailable
 from flip.node.service_check import missing_permissions, tls_warnings, unit_faults
 from flip.process import realtime
@@ -65,7 +63,7 @@ def run(args: argparse.Namespace) -> int:
         tls_warnings(config)  # raises for an invalid TLS file; `_host_warnings` has the warnings
         _validate_tables(config)
         _validate_units(config)
-        config = _validate_start(args.config, config)
+        _validate_start(args.config, config)
         config = reviewed(config)
     except ConfigError as error:
         if args.json:
@@ -163,15 +161,14 @@ def _validate_units(config: Config) -> None:
         raise ConfigError(str(config.path), problems)
 
 
-def _validate_start(path: str, config: Config) -> Config:
+def _validate_start(path: str, config: Config) -> None:
     """Combine the file with the node's stored revision, if this host has it, as a start does.
 
-    :returns: `config`, with a warning if the revision has a published key that the file lacks.
     :raises ConfigError: the node could not start.
     """
     # The file is read again below, which is not possible with a pipe.
     if not (os.path.lexists(config.state_dir) and config.path.is_file()):
-        return config
+        return
     from flip.cluster.consensus.active_config import starting, stored
     from flip.cluster.consensus.host import LocalHost
     from flip.cluster.consensus.revision import decode
@@ -181,27 +178,22 @@ def _validate_start(path: str, config: Config) -> Config:
         # `fresh` makes the ID of a new state. That is never written here, so "" will do.
         state = stored(path, config.state_dir, fresh=str)
     except ConfigError:
-        return config  # unreadable state says nothing about the file
+        return  # unreadable state says nothing about the file
     if not state.number:
-        return config  # the node has no revision
+        return  # the node has no revision
     stored_servers = layout(decode(state.document).file).servers.values()
     stored_addresses = {(server.ip, server.port) for server in stored_servers}
     if (config.me.ip, config.me.port) not in stored_addresses:
-        return config  # the state may be that of a different cluster
+        return  # the state may be that of a different cluster
     host = LocalHost(path)
     try:
-        active = starting(host, host.read(), config.id, state)  # as the daemon does
+        starting(host, host.read(), config.id, state)  # as the daemon does
     except ConfigError as error:
         context = f"with revision {state.number}, which {config.id} would start from"
         problems = (
             Problem(problem.place, f"{context}: {problem.message}") for problem in error.problems
         )
         raise ConfigError(error.path, tuple(problems)) from None
-    note = published_key_note(active.config)
-    if note is None or published_key_note(config):
-        return config
-    warning = Problem("key", f"with revision {state.number}, {note}")
-    return replace(config, warnings=(*config.warnings, warning))
 
 
 def unit_warnings(config: Config) -> Iterator[ValidationIssue]:

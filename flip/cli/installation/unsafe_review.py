@@ -13,7 +13,7 @@ from flip.cluster.consensus.host import LocalHost
 from flip.cluster.consensus.revision import Values, decode
 from flip.cluster.consensus.unsafe_setups import evident_setups, introduced
 from flip.config import Config, Problem
-from flip.config.unsafe import UnsafeSetup
+from flip.config.unsafe import UnsafeKind, UnsafeSetup
 from flip.config.validation.unsafe_rules import issue_of
 from flip.control import client
 from flip.errors import ConfigError, FlipError, SystemdUnavailable
@@ -36,7 +36,8 @@ def unsafe_problems(config: Config, by_hand: str) -> tuple[Problem, ...]:
 
     :param by_hand: the advice for a remedy that needs a setting.
     """
-    setups = _setups(config)
+    # The command writes a private file, whatever is at that path now.
+    setups = [setup for setup in _setups(config) if setup.kind is not UnsafeKind.READABLE_KEY]
     if any(setup.kind.legitimate_use for setup in setups):
         return (*_problems(setups), Problem("", by_hand, is_advice=True))
     return _problems(setups)
@@ -75,19 +76,29 @@ def _review(config: Config, setups: Sequence[UnsafeSetup]) -> tuple[Problem, ...
     founding = ConfigError(str(config.path), (*_problems(setups), RESTORE))
     if state.unadmitted:
         raise founding
-    former = decode(state.document).file if state.number else base_of(state) or _running(config)
+    former = _committed(state.document) if state.number else base_of(state) or _running(config)
     if former is None:
         if _has_running_peer(config):
             return (UNDECIDED,)  # only the node can ask its peers what they run
         raise founding
     host = LocalHost(str(config.path))
+    # A node stores no node-local settings, so it may well have these. Its reload can tell.
+    if config.witness is not None:
+        former = {**former, "witness": {"ping": [*config.witness.addresses]}}
     try:
-        new = introduced(host, configure(host, former, config.id), config, setups)
+        before = replace(configure(host, former, config.id), key_file=config.key_file)
+        new = introduced(host, before, config, setups)
     except (ConfigError, SystemdUnavailable):
         return ()  # the node reviews the file itself before it uses it
     if new:
         raise ConfigError(str(config.path), _problems(new))
     return ()
+
+
+def _committed(document: bytes) -> Values:
+    """Return the settings of a revision, with the previous key while that is still accepted."""
+    revision = decode(document)
+    return revision.file | {"key": revision.keys}
 
 
 def _running(config: Config) -> Values | None:

@@ -33,7 +33,9 @@ from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
 from flip.config.loading import OWNERS_ONLY
 from flip.config.parsing.document import Document
+from flip.config.sections import key_file
 from flip.config.unvalidated import locate
+from flip.config.validation.insecure_keys import is_weak
 from flip.errors import ConfigError
 from flip.process.preflight import access_remedy
 from flip.process.programs.call import Hook
@@ -295,7 +297,7 @@ def starting(host: HostAccess, document: Document, id: str, state: AcceptorState
     file = document.value
     if not state.number:
         loaded = _first_start(host, host.configure(document, id), file, state)
-        return with_precedence(_holding_back(host, loaded, state.base), state.precedence)
+        return with_precedence(_holding_back(host, loaded, state), state.precedence)
     revision = decode(state.document)
     try:
         host.configure(document, id)
@@ -335,19 +337,21 @@ def with_precedence(loaded: ActiveConfig, precedence: int) -> ActiveConfig:
     return loaded._replace(config=replace(loaded.config, config_version=precedence))
 
 
-def _holding_back(host: HostAccess, loaded: ActiveConfig, base: bytes) -> ActiveConfig:
+def _holding_back(host: HostAccess, loaded: ActiveConfig, state: AcceptorState) -> ActiveConfig:
     """Before the first revision, start with the previous file if the current one was edited.
 
     `flip.node.reconfiguration.file_watch` applies the edit unless peers still run the previous
-    file. An edit that changes a server's address, or adds this node, is not held back.
-
-    :param base: the previous file's cluster-wide settings, as JSON; empty if unknown.
+    file. An edit that changes a server's address, or adds this node, is not held back. Nor is the
+    replacement of a weak key, over which the node has refused to start.
     """
-    previous = msgspec.json.decode(base) if base else {}
+    previous = msgspec.json.decode(state.base) if state.base else {}
     # The minimal file with which a node joins has no "cluster" setting, and nothing to hold back.
     both_are_complete = "cluster" in previous and not loaded.config.joining
     if not both_are_complete or equivalent(previous, loaded.shared):
         return loaded
+    removed_keys = set(key_file.listed(previous["key"])).difference(loaded.config.keys)
+    if state.unadmitted and any(map(is_weak, removed_keys)):
+        return loaded  # a rotation would go on accepting that key
     old = layout(previous).servers
     new = loaded.config.servers
     moved = any((old[id].ip, old[id].port) != (new[id].ip, new[id].port) for id in {*old} & {*new})

@@ -15,6 +15,7 @@ from flip.config.loading import from_document, read_document, with_warnings
 from flip.config.parsing.document import Document
 from flip.config.unsafe import UnsafeSetup
 from flip.config.unvalidated import stated_id
+from flip.config.validation.insecure_keys import chmod_for_key, unsafe_keys
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets, subnets_of
@@ -118,6 +119,9 @@ class HostAccess(Protocol):
 
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
         """Return warnings about units, each with its system; see `flip.units.hazards`."""
+
+    def unsafe_keys(self, config: Config) -> list[UnsafeSetup]:
+        """Return the unsafe set-ups of the keys and their file, even if they are accepted."""
 
     def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
         """Return the unsafe set-ups of some systems' units, whether or not they are accepted.
@@ -284,6 +288,9 @@ class LocalHost:
         from flip.units.systemd import Systemd
 
         return hazards(Systemd(SYSTEMD_TIMEOUT), systems)
+
+    def unsafe_keys(self, config: Config) -> list[UnsafeSetup]:
+        return [*unsafe_keys(config, chmod_for_key(config))]
 
     def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
         from flip.units.systemd import Systemd

@@ -11,6 +11,7 @@ from flip.cluster.consensus.host import HostAccess
 from flip.config import Config
 from flip.config.resources import system_origins
 from flip.config.unsafe import UnsafeKind, UnsafeSetup
+from flip.config.validation.insecure_keys import is_weak
 from flip.config.validation.unsafe_rules import unaccepted
 from flip.errors import SystemdUnavailable
 
@@ -18,7 +19,7 @@ from flip.errors import SystemdUnavailable
 def unsafe_setups(
     host: HostAccess, config: Config, systems: Iterable[str] | None = None
 ) -> tuple[UnsafeSetup, ...]:
-    """Return the set-ups of the file, and of this host's units.
+    """Return the set-ups of the file, and of this host's key and units.
 
     :param systems: those whose units are examined; by default, this node's.
     """
@@ -26,7 +27,12 @@ def unsafe_setups(
     with_units = [config.systems[name] for name in names if config.systems[name].units]
     of_units = host.unsafe_units(with_units) if with_units else ()
     in_effect = (setup for setup in of_units if not _is_unshared_disk(setup, config))
-    return (*config.unsafe, *unaccepted(in_effect, config))
+    return (*file_setups(host, config), *unaccepted(in_effect, config))
+
+
+def file_setups(host: HostAccess, config: Config) -> tuple[UnsafeSetup, ...]:
+    """Return the set-ups of the file and its key, which show without systemd."""
+    return (*config.unsafe, *unaccepted(host.unsafe_keys(config), config))
 
 
 def evident_setups(host: HostAccess, config: Config) -> tuple[UnsafeSetup, ...]:
@@ -34,7 +40,7 @@ def evident_setups(host: HostAccess, config: Config) -> tuple[UnsafeSetup, ...]:
     try:
         return unsafe_setups(host, config)
     except SystemdUnavailable:  # the survey of the units reports it
-        return config.unsafe
+        return file_setups(host, config)
 
 
 def is_shared(system: str, config: Config) -> bool:
@@ -52,7 +58,8 @@ def introduced(
     """Return those of the `setups` of `after` that `before` does not have.
 
     One is not new if its system is renamed. Nor is it if this node joins a system that has it,
-    unless the cause is on this host. An unfenced disk is new if it also loses `exclusive`.
+    unless the cause is on this host. An unfenced disk is new if it also loses `exclusive`,
+    and a weak key unless `before` has the same key.
     """
     setups = list(setups)
     if not setups:
@@ -68,11 +75,18 @@ def introduced(
 
     examined = {name for setup in setups for name in former_names(setup) if name in before.systems}
     existing = {
-        (setup.kind, setup.system, setup.subject)
+        (setup.kind, setup.system, setup.subject): setup
         for setup in unsafe_setups(host, before, sorted(examined))
     }
-    return [
-        setup
-        for setup in setups
-        if existing.isdisjoint((setup.kind, name, setup.subject) for name in former_names(setup))
-    ]
+
+    def is_new(setup: UnsafeSetup) -> bool:
+        identities = ((setup.kind, name, setup.subject) for name in former_names(setup))
+        precursors = [existing[identity] for identity in identities if identity in existing]
+        if not precursors:
+            return True
+        if setup.kind is UnsafeKind.WEAK_KEY:  # it has no members, which would disclose the keys
+            return any(is_weak(key) for key in after.keys if key not in before.keys)
+        former_members = {member for precursor in precursors for member in precursor.members}
+        return not former_members.issuperset(setup.members)
+
+    return [setup for setup in setups if is_new(setup)]

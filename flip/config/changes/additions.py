@@ -9,7 +9,10 @@ from flip.config.locations import JsonPath
 
 # Each is the path of a setting, or that path and a fixed value. "*" stands for any name, and a list
 # for each of its items. A release empties this, and takes a new `READS_ADDITIONS` bit.
-ADDITIONS = ("cluster.system.*.accept_unsafe",)
+ADDITIONS = (
+    "cluster.accept_unsafe",
+    "cluster.system.*.accept_unsafe",
+)
 
 
 def additions_in(file: Mapping[str, Any]) -> Iterator[JsonPath]:

@@ -40,6 +40,8 @@ def effective_settings(config: Config, other: Config) -> dict[str, Any]:
         name: _system(system, other.systems.get(name)) for name, system in config.systems.items()
     }
     values["cluster"] = {"system": systems}
+    if accepted := values.pop("accept_unsafe"):
+        values["cluster"]["accept_unsafe"] = [*accepted]
     if config.witness:
         witness = _fields(config.witness) | {"ping": config.witness.addresses}
         values["witness"] = _section(WITNESS, witness)

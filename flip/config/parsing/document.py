@@ -37,14 +37,12 @@ class UnparsableDocument(Exception):
 class Document(NamedTuple):
     """A parsed JSON value and the errors found while parsing it.
 
-    :ivar mode: the permission bits of the file that has the key.
-    :ivar settings_mode: those of the configuration file, if the key is from a key file.
+    :ivar mode: the permission bits of the file.
     """
 
     value: Any
     faults: tuple[ValidationIssue, ...]
     mode: int
-    settings_mode: int | None = None
 
 
 def read(path: str | int) -> Document:

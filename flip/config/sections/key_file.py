@@ -28,10 +28,7 @@ def location(setting: str, directory: Path) -> Path:
 
 
 def with_key(document: Document, directory: Path) -> Document:
-    """Return the document with `key` read from its key file, or with an error if that fails.
-
-    The result has the key file's mode, because the warning about a readable key concerns that file.
-    """
+    """Return the document with `key` read from its key file, or with an error if that fails."""
     setting = document.value.get(SETTING)
     if not isinstance(setting, str) or not setting or "\0" in setting or not is_text(setting):
         return document  # the schema reports an invalid value
@@ -44,7 +41,7 @@ def with_key(document: Document, directory: Path) -> Document:
     if name == HIDDEN:
         name = f"the name, relative to {directory}, may be a key {HIDDEN}"
     try:
-        keys, mode = _read(path)
+        keys = _read(path)
     except OSError as error:
         message = f"{name}: {error.strerror} (user {os.geteuid()}){Remedy.READ_KEY}"
         if isinstance(error, FileNotFoundError):
@@ -53,7 +50,7 @@ def with_key(document: Document, directory: Path) -> Document:
     except ValueError as error:
         return _failed(document, f"{name}: {error}")
     value = {**document.value, "key": keys[0] if len(keys) == 1 else keys}
-    return Document(value, document.faults, mode, settings_mode=document.mode)
+    return Document(value, document.faults, document.mode)
 
 
 def is_misplaced_key(setting: str, path: Path, known_keys: Sequence[str] = ()) -> bool:
@@ -62,18 +59,17 @@ def is_misplaced_key(setting: str, path: Path, known_keys: Sequence[str] = ()) -
     return is_key and not os.path.exists(path)
 
 
-def _read(path: Path) -> tuple[list[str], int]:
-    """Return the keys in a file, one per line, and the file's mode."""
+def _read(path: Path) -> list[str]:
+    """Return the keys in a file, one per line."""
     # O_NONBLOCK, because opening a FIFO would otherwise wait for a writer.
     descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
     try:
-        mode = os.fstat(descriptor).st_mode
-        if not stat.S_ISREG(mode):
+        if not stat.S_ISREG(os.fstat(descriptor).st_mode):
             raise ValueError("not a regular file")
         content = os.read(descriptor, MAX_SIZE + 1)
     finally:
         os.close(descriptor)
-    return parse(content), mode
+    return parse(content)
 
 
 def parse(content: bytes) -> list[str]:

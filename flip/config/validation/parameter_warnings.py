@@ -48,6 +48,7 @@ DISTINCT_WITH_VALUE = frozenset((
     "type", "units", "voters", "witness",
 ))  # fmt: skip
 SAFETY_SETTINGS = ("exclusive", "on_isolation", "watchdog_device")  # recognized despite a typo
+SAFEGUARDS = ("exclusive", "fence")  # a system that has one only in a `config` is unsafe
 ADDRESS_HOOKS = ("ip_up", "ip_down")  # they read only `interface`
 
 
@@ -61,11 +62,13 @@ class Layer(NamedTuple):
 
 def misplaced(config: Config, parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield a warning for each of flip's settings that is ignored in its `config` object."""
-    for layer in _layers(config, parts):
+    for layer in layers(config, parts):
         if not (layer.values and layer.systems):
             continue
         is_read = any(map(has_own_programs, layer.systems))
         for name, value in layer.values.items():
+            if systems_without_safeguard(layer, name):
+                continue  # an unsafe set-up
             if name in ADDRESS_SETTINGS:
                 message = _unused_address_setting(name, value, layer.systems, is_read=is_read)
             elif name in OTHER_SETTINGS:
@@ -74,6 +77,15 @@ def misplaced(config: Config, parts: PartialDocument) -> Iterator[ValidationIssu
                 message = _misspelled(name, layer.systems, is_read=is_read)
             if message is not None:
                 yield ValidationIssue((*layer.path, name), message)
+
+
+def systems_without_safeguard(layer: Layer, name: str) -> list[System]:
+    """Return the systems that lack one of `SAFEGUARDS`, although a layer seems to turn it on."""
+    if name not in SAFEGUARDS or not layer.values[name]:
+        return []
+    return [
+        system for system in layer.systems if system.type in ONE_OWNER and not getattr(system, name)
+    ]
 
 
 def has_own_programs(system: System) -> bool:
@@ -85,7 +97,8 @@ def has_own_programs(system: System) -> bool:
     return any(programs) or bool(system.keepalived_notify)
 
 
-def _layers(config: Config, parts: PartialDocument) -> Iterator[Layer]:
+def layers(config: Config, parts: PartialDocument) -> Iterator[Layer]:
+    """Yield every `config` object of a file."""
     systems = config.systems
     yield Layer(("cluster", "config"), parts.cluster.get("config", {}), [*systems.values()])
     for name, system in systems.items():

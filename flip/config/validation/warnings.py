@@ -41,12 +41,10 @@ from flip.config.validation import (
     effect_warnings,
     parameter_warnings,
 )
-from flip.config.validation.insecure_keys import why_insecure
 from flip.config.validation.partial import PartialDocument
 from flip.config.values import Check, Config, Problem, Program, System
 
 MAX_PER_RULE = 50  # maximum warnings reported per rule
-SHORT_KEY = 16  # characters; 32 bytes in base64 have 44
 SHORT_HOOK = 0.1  # seconds; starting Python alone takes 0.02
 SEARCH = 5e-9  # seconds that the kernel needs to renew an address, per address on the interface
 RENEWALS = 3  # per lease
@@ -69,7 +67,6 @@ class Host:
     """The properties of the local host that the warning rules depend on.
 
     :ivar interfaces: the names of its network interfaces.
-    :ivar mode: the permission bits of the file that contains the cluster key.
     :ivar encoding: the locale's encoding for file names and program arguments.
     :ivar mounts: the file system type by mount point.
     :ivar promoting: the interfaces with `promote_secondaries` on; "all" applies to every interface.
@@ -77,7 +74,6 @@ class Host:
     """
 
     interfaces: Collection[str]
-    mode: int
     encoding: str
     mounts: Mapping[str, str]
     promoting: Collection[str] = ()
@@ -133,7 +129,7 @@ def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def witness(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of a witness that has no tie to break, or could give quorum to both halves."""
+    """Warn of a witness that has no tie to break."""
     count = len(config.servers)
     if config.witness is None or config.joining:
         return
@@ -143,13 +139,6 @@ def witness(config: Config, host: Host) -> Iterator[ValidationIssue]:
         message = (
             f"a witness only breaks a tie, and {quantity(count, 'server')} with a quorum of"
             f" {config.quorum} cannot have one; remove it"
-        )
-        yield ValidationIssue(("witness",), message)
-    elif count > 2:
-        message = (
-            f"with the witness, {count // 2} of {count} nodes form a quorum, so both sides of a"
-            " partition can take over all resources if both reach it (split brain); use an arbiter"
-            " (one more server without systems) instead"
         )
         yield ValidationIssue(("witness",), message)
 
@@ -177,28 +166,6 @@ def exclusive_count(config: Config, host: Host) -> Iterator[ValidationIssue]:
             " put data points with the same settings into one system, or split the cluster"
         )
         yield ValidationIssue(("cluster", "system"), message)
-
-
-def key(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of a cluster key that is insecure, short or world-readable."""
-    weak = False
-    remedy = "generate one with 'flip keygen'"
-    if len(config.keys) > 1:
-        remedy = "remove it from the list or, after a rotation, run 'flip key --drop'"
-    for number, key in enumerate(config.keys):
-        reason = why_insecure(key)
-        message = f"this key is insecure: {reason}; {remedy}"
-        if reason is None:
-            if len(key) >= SHORT_KEY:
-                continue
-            message = f"a short key can be guessed; use at least {SHORT_KEY} characters,"
-            message += " preferably from 'flip keygen'"
-        weak = True
-        yield ValidationIssue(("key",) if len(config.keys) == 1 else ("key", number), message)
-    if not weak and host.mode & stat.S_IROTH:
-        file = config.key_file or config.path
-        message = f"readable by every user of this host; run chmod o-r {file}"
-        yield ValidationIssue(("key",), message)
 
 
 def webhook(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -566,7 +533,6 @@ RULES: tuple[WarningRule, ...] = (
     witness,
     voters,
     exclusive_count,
-    key,
     webhook,
     interfaces,
     routes,

@@ -35,7 +35,6 @@ from flip.cluster.wire.messages import Record, RestartState, Status, active_revi
 from flip.cluster.wire.roles import role_report
 from flip.config import values
 from flip.config.build import Layout, layout
-from flip.config.validation.insecure_keys import published_key_note
 from flip.monitoring.assessment.outlook import ClusterOutlook, ServerView
 from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.assessment.status_types import (
@@ -270,7 +269,6 @@ def _notes(node: NodeParts) -> list[str]:
     notes = []
     if consensus is not None:
         notes = [consensus.file_note, consensus.key_note, consensus.discarded]
-    notes.append(published_key_note(node.config))
     return [note for note in notes if note is not None]
 
 

@@ -74,7 +74,6 @@ from flip.node.reconfiguration.inspection import (
     unsafe_fences,
     unusable_routes,
     unusable_units,
-    with_units,
 )
 from flip.node.reconfiguration.voter_readiness import unrenewable_leases
 from flip.reconciler.checks.prober import Prober
@@ -233,9 +232,9 @@ class Reload:
                 for inspect in (connectivity, unusable_routes, unusable_units):
                     reasons += await self.in_thread(inspect, self.host, self.loaded.config, after)
                 reasons += map(Objection.of, await self._unsafe_fences(after))
-                # No review precedes the join of a server, so this one must count it already.
-                before = await self.in_thread(self._once_joined, self.loaded.config, self.shared)
-                final = await self.in_thread(self._once_joined, after, revision.file)
+                # No review precedes the join or exit of a server, so this one must foresee it.
+                before = await self.in_thread(self._once_complete, self.loaded.config, self.shared)
+                final = await self.in_thread(self._once_complete, after, revision.file)
                 for issue in await self._new_unsafe_setups(before, final):
                     reasons.append(Objection(str(issue.problem), ObjectionCode.UNSAFE))
                 reasons += map(Objection.of, self._longer_leases(after))
@@ -247,12 +246,14 @@ class Reload:
             return tuple(map(str, error.problems))
         return tuple(reasons)
 
-    def _once_joined(self, config: Config, settings: Values) -> Config:
-        """Return `config` with those servers of its `settings` that have yet to join; may block."""
+    def _once_complete(self, config: Config, settings: Values) -> Config:
+        """Return `config` once servers have joined and left as its `settings` say; may block."""
         wanted = settings["servers"].keys()
-        if self._id not in wanted or wanted <= config.servers.keys():
+        if self._id not in wanted or wanted == config.servers.keys():
             return config
-        return configure(self.host, {**settings, **local(self._file)}, self._id)
+        # During a rotation, `settings` lacks the previous key.
+        own = {**local(self._file), "key": [*config.keys]}
+        return configure(self.host, {**settings, **own}, self._id)
 
     def _file_to_examine(self, revision: Revision) -> Values:
         """Return this node's file; only its node-local settings if a revision changes its IP.
@@ -454,8 +455,6 @@ class Reload:
         return list(await self.in_thread(unsafe_fences, self.host, self.loaded.config, after))
 
     async def _new_unsafe_setups(self, before: Config, after: Config) -> list[ValidationIssue]:
-        if not (after.unsafe or with_units(after)):
-            return []
         return list(await self.in_thread(new_unsafe_setups, self.host, before, after))
 
     async def _follow(self, revision: Revision) -> None:

@@ -6,10 +6,13 @@ import importlib.util
 import json
 import socket
 from pathlib import Path
+from tempfile import NamedTemporaryFile
 from typing import Any
 
 from hamcrest import assert_that, contains_string, equal_to, starts_with
+from msgspec import structs
 
+from flip.cli.installation import unsafe_review
 from flip.cluster.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.cluster.consensus.revision import encode, first, shared
 from flip.cluster.membership import ping as ping_socket
@@ -68,11 +71,12 @@ class CheckTests(CommandCase):
         self.description["servers"]["flip"]["ip"] = "127.0.0.9"
         assert_that(self.check(), equal_to(0))
 
-    def store(self, file: Any) -> None:
+    def store(self, file: Any, old_key: str = "") -> None:
         state = Path(self.mktemp()).resolve()
         state.mkdir()
         self.description["state_dir"] = str(state)
         revision = first(shared(file), dict.fromkeys(file["servers"], "disk"))
+        revision = structs.replace(revision, old_key=old_key)
         (state / AGREEMENT).write_bytes(serialized(AcceptorState("disk", 1, encode(revision))))
 
     def test_old_file_of_a_renamed_node_is_invalid(self) -> None:
@@ -82,11 +86,46 @@ class CheckTests(CommandCase):
         (problem,) = self.json(2)["problems"]
         assert_that(problem, has_entries(place="id", message=contains_string("belongs to web")))
 
-    def test_published_key_of_the_stored_revision_is_a_warning(self) -> None:
+    def leave_loopback(self) -> None:
+        """Give an address that is never contacted to the arbiter, for the rules about keys."""
         self.description["servers"]["flip2"]["ip"] = "10.0.0.1"
-        self.store(self.description | {"key": "secret"})
-        found = {warning["place"]: warning["message"] for warning in self.json(0)["warnings"]}
-        assert_that(found["key"], starts_with("with revision 1"))
+        self.patch(unsafe_review, "_has_running_peer", lambda config: False)
+
+    def test_weak_key_is_refused_unless_the_node_has_stored_it(self) -> None:
+        self.leave_loopback()
+        self.description["key"] = "secret"
+        assert_that(self.check(), equal_to(2))
+        assert_that(self.err.getvalue(), contains_string("flip keygen"))
+        self.store(self.description)
+        assert_that(self.check(), equal_to(0))
+        self.description["key"] = "walrus"
+        assert_that(self.check(), equal_to(2))
+
+    def test_weak_key_that_awaits_its_revocation_is_a_warning(self) -> None:
+        self.leave_loopback()
+        self.store(self.description, old_key="secret")
+        self.description["key"] = "secret"
+        assert_that(self.check(), equal_to(0))
+
+    def test_readable_key_file_is_refused_unless_the_node_has_state(self) -> None:
+        self.leave_loopback()
+        committed = dict(self.description)
+        file = self.enterContext(NamedTemporaryFile("w", dir="/tmp"))
+        print(self.description.pop("key"), file=file, flush=True)
+        Path(file.name).chmod(0o644)
+        self.description["key_file"] = file.name
+        assert_that(self.check(), equal_to(2))
+        self.store(committed)
+        assert_that(self.check(), equal_to(0))
+        assert_that(self.out.getvalue(), contains_string("warning: key_file: unsafe:"))
+
+    def test_witness_is_refused_only_with_a_new_fourth_server(self) -> None:
+        self.description |= {"witness": {"ping": ["10.0.0.254"]}, "quorum": 3}
+        self.store(self.description)
+        self.description["servers"]["flip3"] = {"ip": "127.0.0.1", "port": 2203}
+        assert_that(self.check(), equal_to(2))
+        self.store(self.description)
+        assert_that(self.check(), equal_to(0))
 
     def test_unreadable_state_is_ignored(self) -> None:
         stored = self.store_exclusive_revision()
@@ -120,12 +159,12 @@ class CheckTests(CommandCase):
         assert_that(self.out.getvalue(), contains_string("for node flip2: 0 of 1 system,"))
 
     def test_warnings_come_first_and_do_not_fail_the_check(self) -> None:
-        self.description |= {"key": "secret", "quorum": 1}
+        self.description |= {"ping_timeout": 30, "quorum": 1}
         assert_that(self.check(), equal_to(0))
         lines = self.out.getvalue().splitlines()
         assert_that(
             [line.split(": ")[:2] for line in lines[:2]],
-            equal_to([["warning", "quorum"], ["warning", "key"]]),
+            equal_to([["warning", "quorum"], ["warning", "ping_timeout"]]),
         )
         assert_that(lines[2], contains_string("is valid"))
 
@@ -237,7 +276,7 @@ class CheckTests(CommandCase):
         hook.chmod(0o755)
         self.description["cluster"]["system"]["ip"] |= {"alive": str(hook.absolute())}
         self.description["cluster"]["system"]["ip"] |= {"down": str(hook.absolute())}
-        self.description |= {"key": "secret", "state_dir": "/s/{id}", "control": "/c/{id}"}
+        self.description |= {"ping_timeout": 30, "state_dir": "/s/{id}", "control": "/c/{id}"}
         self.patch(preflight, "problems", lambda *paths: {})  # only root could create them
         argv = [str(hook.absolute())]
         assert_that(
@@ -252,7 +291,7 @@ class CheckTests(CommandCase):
                 control="/c/flip",
                 hooks={"ip": {"alive": argv, "down": argv}},
                 problems=[],
-                warnings=contains_exactly(has_entries(place="key")),
+                warnings=contains_exactly(has_entries(place="ping_timeout")),
             ),
         )
 

@@ -4,7 +4,7 @@ import json
 import os
 from pathlib import Path
 
-from hamcrest import assert_that, contains_exactly, contains_string, equal_to, has_item
+from hamcrest import assert_that, contains_exactly, contains_string, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config import load
@@ -40,13 +40,6 @@ class KeyFileTests(SynchronousTestCase):
     def test_each_line_is_a_key(self):
         self.key.write_text(f"{KEY}\nthe previous passphrase\n")
         assert_that(self.load().keys, equal_to((KEY, "the previous passphrase")))
-
-    def test_permission_warning_concerns_only_the_key_file(self):
-        self.key.write_text(KEY)
-        self.key.chmod(0o600)
-        assert_that([one for one in self.load().warnings if one.place == "key"], equal_to([]))
-        self.key.chmod(0o644)
-        assert_that(map(str, self.load().warnings), has_item(contains_string(f"o-r {self.key}")))
 
     def test_unusable_file_is_one_error_that_names_it(self):
         for prepare, cause in (

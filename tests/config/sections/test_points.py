@@ -152,14 +152,6 @@ class UniqueTests(PointsCase):
             ),
         )
 
-    def test_address_in_two_systems_is_only_a_warning(self) -> None:
-        self.systems["job"] = {**self.ip, "data": [["x", "192.168.0.1"]]}
-        self.servers["flip"]["systems"].append("job")
-        self.servers["flip1"]["systems"].append("job")
-        (warning,) = self.warnings()
-        place = "cluster.system.job.data[0]: 192.168.0.1 is also in cluster.system.ip"
-        assert_that(warning.startswith(place), equal_to(True))
-
 
 class PreferenceTests(PointsCase):
     """A preferred server must be able to own the data point."""

@@ -1,13 +1,11 @@
-"""Tests for the warnings about ineffective settings, durations in seconds and keys."""
+"""Tests for the warnings about ineffective settings and durations in seconds."""
 
 import copy
 
-from hamcrest import assert_that, contains_string, empty, equal_to, none
+from hamcrest import assert_that, contains_string, empty, equal_to
 
 from flip.config.validation import parameter_warnings
-from flip.config.validation.insecure_keys import published_key_note
 from tests.config.case import ConfigurationCase
-from tests.matchers import is_not
 
 BASE = {"type": "failover", "data": ["192.168.0.1"]}
 IP_UP = BASE | {"alive": "ip_up", "down": "ip_down"}
@@ -36,12 +34,12 @@ class ParameterTests(WarningCase):
         assert_that(names - settings, empty())
 
     def test_setting_of_a_system_warns_in_every_layer_also_of_other_servers(self):
-        config = {"exclusive": True}
+        config = {"failback": "manual"}
         self.description["cluster"]["config"] = config
         self.servers["flip1"] |= {"config": config, "system_config": {"ip": config}}
         places = (
-            "cluster.config.exclusive config.exclusive data[0].config.exclusive"
-            " servers.flip1.config.exclusive servers.flip1.system_config.ip.exclusive"
+            "cluster.config.failback config.failback data[0].config.failback"
+            " servers.flip1.config.failback servers.flip1.system_config.ip.failback"
         )
         self.expect(places, HOOKS, config=config, data=[{"id": "a", "config": config}])
         self.assert_says('move it into the system, beside "type"')
@@ -180,21 +178,3 @@ class DurationTests(WarningCase):
         self.expect("", HOOKS, delay=0, retry_after=0, failback={"after": 500})
         self.expect("", HOOKS, exclusive=True, hook_timeout=300, failback="manual")
         self.expect("", HOOKS, verify=HTTP | {"interval": 300, "timeout": 300})
-
-
-class PublishedKeyTests(WarningCase):
-    def test_key_file_with_a_former_example_is_noted_except_on_loopback(self):
-        self.path.with_name("flip.key").write_text("replace with the output of flip keygen\n")
-        del self.description["key"]
-        self.description["key_file"] = "flip.key"
-        self.assert_says("documentation")
-        assert_that(published_key_note(self.load()), none())
-        self.servers["flip2"]["ip"] = "10.0.0.1"
-        assert_that(published_key_note(self.load()), contains_string("--rotate"))
-
-    def test_key_that_is_only_accepted_needs_no_further_rotation(self):
-        self.description["key"] = [self.description["key"], "secret"]
-        self.servers["flip2"]["ip"] = "10.0.0.1"
-        self.assert_says("flip key --drop")
-        assert_that(published_key_note(self.load()), contains_string("--drop"))
-        assert_that(published_key_note(self.load()), is_not(contains_string("--rotate")))

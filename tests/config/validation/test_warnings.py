@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import base64
 import json
-import re
 import socket
 import subprocess
 import sys
@@ -16,19 +14,13 @@ from hamcrest import (
     contains_string,
     empty,
     equal_to,
-    greater_than,
     has_length,
-    none,
     starts_with,
 )
-from hypothesis import given
-from hypothesis import strategies as st
 
 import flip
 from flip.config import loading
-from flip.config.validation.insecure_keys import why_insecure
 from tests.config.case import ConfigurationCase
-from tests.matchers import is_not
 
 
 class MemoryTests(ConfigurationCase):
@@ -151,19 +143,11 @@ class QuorumTests(ConfigurationCase):
         remedy = self.warnings()[0].rpartition("; ")[2]
         assert_that(remedy, equal_to("add an arbiter (a third server without systems)"))
 
-    def test_witness_with_more_than_two_servers_warns(self) -> None:
-        """The witness either has no effect or allows split brain."""
+    def test_witness_without_a_tie_to_break_warns(self) -> None:
         self.description["witness"] = {"ping": ["10.0.0.254"]}
-        expected = (
-            "witness: with the witness, {} nodes form a quorum, so both sides of a partition can"
-            " take over all resources if both reach it (split brain); {}"
-        )
         idle = "witness: a witness only breaks a tie, and {} cannot have one; remove it"
         assert_that(self.warnings(), equal_to([idle.format("3 servers with a quorum of 2")]))
         self.servers["flip3"] = {"ip": "127.0.0.1", "port": 2203}
-        self.description["quorum"] = 3
-        remedy = "use an arbiter (one more server without systems) instead"
-        assert_that(self.warnings(), equal_to([expected.format("2 of 4", remedy)]))
         self.description["quorum"] = 4
         unreachable, witness = self.warnings()
         assert_that(unreachable, starts_with("quorum: 4 of 4 "))
@@ -200,92 +184,6 @@ class QuorumTests(ConfigurationCase):
         self.description["quorum"] = 1
         expected = "servers: there is only one server, so no failover is possible"
         assert_that(self.warnings(), equal_to([expected]))
-
-
-class KeyTests(ConfigurationCase):
-    """Keys that are public or can be guessed."""
-
-    short = "a short key can be guessed; use at least 16 characters, preferably from 'flip keygen'"
-
-    def test_key_below_16_characters_warns(self) -> None:
-        self.description["key"] = "walrus"
-        assert_that(self.warnings(), equal_to([f"key: {self.short}"]))
-        self.description["key"] = "fifteen letters"
-        assert_that(self.warnings(), equal_to([f"key: {self.short}"]))
-        self.description["key"] = "sixteen letters!"
-        assert_that(self.warnings(), empty())
-
-    def test_each_short_key_in_a_list_warns(self) -> None:
-        """Any of the keys can decrypt packets."""
-        self.description["key"] = ["one that is long", "walrus", "another long one", "word"]
-        expected = [f"key[1]: {self.short}", f"key[3]: {self.short}"]
-        assert_that(self.warnings(), equal_to(expected))
-
-    def test_32_byte_base64_key_does_not_warn(self) -> None:
-        self.description["key"] = base64.b64encode(bytes(range(32))).decode()
-        assert_that(self.warnings(), empty())
-
-    def test_world_readable_key_warns(self) -> None:
-        self.mode = 0o644
-        expected = f"key: readable by every user of this host; run chmod o-r {self.path.absolute()}"
-        assert_that(self.warnings(), equal_to([expected]))
-        self.mode = 0o640
-        assert_that(self.warnings(), empty())
-
-    def test_short_key_suppresses_the_permission_warning(self) -> None:
-        self.mode = 0o644
-        self.description["key"] = "walrus"
-        assert_that(self.warnings(), equal_to([f"key: {self.short}"]))
-
-    def known(self, key: str) -> str | None:
-        """Return the reason why a key is reported as insecure, or None."""
-        self.description["key"] = key
-        for warning in self.warnings():
-            assert_that(warning, is_not(contains_string(key)))
-            if "is insecure" in warning:
-                return warning.split(": ")[2].partition(";")[0]
-        return None
-
-    def test_keys_from_the_documentation_are_insecure(self) -> None:
-        root = Path(flip.__file__).parent.parent
-        pages = [root / "README.md", *root.glob("docs/**/*.md"), *root.glob("etc/*.json")]
-        keys = {key for page in pages for key in re.findall(r'"key": "([^"]+)"', page.read_text())}
-        assert_that(len(keys), greater_than(3))
-        for key in keys:
-            assert_that(self.known(key), equal_to("it appears in flip's documentation"), key)
-
-    def test_placeholders_repetitive_keys_and_paths_are_insecure(self) -> None:
-        for key in (
-            "${FLIP_CLUSTER_KEY}",
-            "$FLIP_KEY",
-            "{{ vault_flip_key }}",
-            "<YOUR KEY HERE>",
-            "%FLIP_KEY%",
-            "XXXXXXXXXXXXXXXXXXXX",
-        ):
-            assert_that(self.known(key), is_not(none()), key)
-        for key in ("changeme", "CHANGE_ME_PLEASE", "your-secret-key-here", "Replace this key!"):
-            assert_that(self.known(key), equal_to("it is a placeholder phrase"), key)
-        for key in ("A" * 43 + "=", "0000000000000000"):
-            assert_that(self.known(key), equal_to("it has too few distinct characters"), key)
-        for key in ("/etc/flip/cluster.key", "file:///run/secrets/flip"):
-            assert_that(
-                self.known(key),
-                equal_to("it looks like a path, but is used literally (see key_file)"),
-            )
-
-    @given(st.binary(min_size=32, max_size=32).filter(lambda key: len(set(key)) > 20))
-    def test_generated_keys_are_never_insecure(self, key: bytes) -> None:
-        for each in (key, b"\xff" + key[1:]):  # the second begins with a slash, like a path
-            assert_that(why_insecure(base64.b64encode(each).decode()), none())
-
-    def test_ordinary_passphrases_are_not_insecure(self) -> None:
-        for key in (
-            "change the insert of a cupboard",
-            "my cat's name is Walrus",
-            "a$b<c>d{e}f%g%h",
-        ):
-            assert_that(self.known(key), none(), key)
 
 
 class InterfaceTests(ConfigurationCase):
@@ -453,7 +351,7 @@ class DataTests(ConfigurationCase):
 
     def test_check_or_witness_that_targets_a_vip_warns(self) -> None:
         self.systems["ip"]["data"] = ["192.0.2.10/24", "192.0.2.11"]
-        self.systems["ip"]["check"] = {"http": "http://192.0.2.10:80/"}
+        self.systems["ip"]["check"] = {"http": "http://192.0.2.10:80/", "penalty": 1}
         self.description["witness"] = {"ping": ["192.0.2.11"]}
         del self.servers["flip2"]
         expected = [
@@ -463,31 +361,6 @@ class DataTests(ConfigurationCase):
             " a host outside the cluster",
         ]
         assert_that(self.warnings(), equal_to(expected))
-
-    def test_check_of_one_server_warns_unless_it_has_a_penalty_or_is_local(self) -> None:
-        self.servers["flip"]["ip"] = "192.0.2.1"
-        self.servers["flip1"]["ip"] = "192.0.2.2"
-        self.servers["flip2"]["ip"] = "192.0.2.3"
-        for check, count in (
-            ({"http": "http://192.0.2.2/"}, 1),
-            ({"http": "http://flip1/"}, 1),
-            ({"http": "http://flip1/", "penalty": 1}, 0),
-            ({"http": "http://127.0.0.1/"}, 0),
-            ({"http": "http://database/"}, 0),
-        ):
-            self.systems["ip"]["check"] = check
-            found = [text for text in self.warnings() if "every node tests flip1" in text]
-            assert_that(found, has_length(count), check)
-
-    def test_same_address_in_two_systems_warns(self) -> None:
-        self.systems["ip"]["data"] = ["fd00::1", "a", "10.0.0.1"]
-        self.systems["more"] = self.systems["ip"] | {"data": ["a", "fd00:0::1/64"]}
-        self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = ["ip", "more"]
-        expected = (
-            "cluster.system.more.data[1]: fd00:0::1/64 is also in cluster.system.ip, so two"
-            " nodes could hold it at once"
-        )
-        assert_that(self.warnings(), equal_to([expected]))
 
 
 class IneffectiveSettingTests(ConfigurationCase):
@@ -610,6 +483,6 @@ class SizeTests(ConfigurationCase):
         assert_that(reported[-1], equal_to("cluster.system.ip.data: 950 similar warnings omitted"))
 
     def test_independent_warnings_are_reported_together(self) -> None:
-        self.description |= {"ping_timeout": 30, "key": "secret", "quorum": 1}
+        self.description |= {"ping_timeout": 30, "quorum": 1}
         places = [warning.partition(":")[0] for warning in self.warnings()]
-        assert_that(places, contains_inanyorder("ping_timeout", "key", "quorum"))
+        assert_that(places, contains_inanyorder("ping_timeout", "quorum"))

@@ -48,6 +48,7 @@ class DiagnosisTests(SynchronousTestCase):
         }
         path = Path(self.mktemp()).resolve()
         path.write_text(json.dumps(file))
+        path.chmod(0o600)
         command = [sys.executable, "-c", patch + CHECK, "check", "--json", "-c", path, "--id", id]
         done = self.host.run(*wrapper, *command, env={**os.environ, "PYTHONPATH": ROOT})
         found = json.loads(done.stdout)["warnings"]

@@ -220,11 +220,11 @@ class EffectTests(ReconfigurationCase):
 
 
 class UnsafeSettingTests(ReconfigurationCase):
-    def test_review_warns_of_the_unsafe_settings_that_a_change_adds(self):
+    def test_review_warns_of_the_doubtful_settings_that_a_change_adds(self):
         self.running()
-        file = with_system(self.file, config={"exclusive": True}, failback={"after": 30})
-        warnings = self.apply(file | {"key": "a line of flip keygen"}, dry=True)["doubts"]
-        for place in ("config.exclusive:", "failback.after:", "key[1]:"):
+        file = with_system(self.file, config={"fence": False}, failback={"after": 30})
+        warnings = self.apply(file, dry=True)["doubts"]
+        for place in ("config.fence:", "failback.after:"):
             assert_that(warnings, has_item(contains_string(place)))
 
 
@@ -236,17 +236,6 @@ class KeyTests(ReconfigurationCase):
 
     def notes(self, id):
         return " ".join(status(self.node(id).parts)["config"]["notes"])
-
-    def test_published_key_is_a_note_until_it_is_dropped(self):
-        world = self.running()
-        assert_that(self.notes("n1"), contains_string("documentation"))
-        assert_that(status(self.node("n1").parts)["troubles"], equal_to([]))
-        self.rotate()
-        world.run(5)
-        assert_that(self.notes("n1"), contains_string("documentation"))
-        self.drop_key()
-        world.run(1)
-        self.assertNotIn("documentation", self.notes("n1"))  # although its file still has that key
 
     def test_key_file_with_a_revoked_key_raises_an_alarm_whenever_it_is_deployed(self):
         world = self.running()

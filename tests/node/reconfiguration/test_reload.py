@@ -170,8 +170,10 @@ class ReloadTests(ClusterTestCase):
         self.reload.in_thread = in_thread
         file = self.description | {"ping_timeout": 700}
         one, other = self.reload.take(file), self.reload.take(file)
-        assert_that(len(waiting), equal_to(1))
-        waiting[0].callback(None)
+        for _ in ("build", "look for unsafe set-ups"):
+            assert_that(len(waiting), equal_to(1))
+            waiting.pop().callback(None)
         assert_that(self.successResultOf(one), equal_to(["ping_timeout: 1500 -> 700"]))
-        waiting[1].callback(None)
+        while waiting:
+            waiting.pop().callback(None)
         assert_that(self.successResultOf(other), empty())
