@@ -8,7 +8,7 @@ import secrets
 from typing import Any
 
 from flip.cli.help_text import add_command
-from flip.cli.installation.private_files import warn_if_output_is_public
+from flip.cli.installation.private_files import make_output_private, warn_if_output_is_public
 
 
 def add(subparsers: Any) -> None:
@@ -16,8 +16,9 @@ def add(subparsers: Any) -> None:
         subparsers,
         "keygen",
         help="generate a random cluster key",
-        description='Print 32 random bytes in base64, for the "key" setting or a key file.',
-        examples=["flip keygen"],
+        description='Print 32 random bytes in base64, for the "key" setting or a key file.'
+        " If the output goes to a file, other users lose their access to it.",
+        examples=["flip keygen", "flip keygen > flip.key"],
     )
     parser.set_defaults(run=run)
 
@@ -28,6 +29,7 @@ def new_key() -> str:
 
 
 def run(args: argparse.Namespace) -> int:
+    make_output_private()
     print(new_key())
-    warn_if_output_is_public()
+    warn_if_output_is_public()  # the file belongs to a different user
     return 0

@@ -191,6 +191,19 @@ def _create_with(access: _Access, path: str, flags: int) -> int:
     return descriptor
 
 
+def make_output_private() -> None:
+    """Before a command prints a new key, take the file that the shell has opened from others."""
+    with suppress(AttributeError, OSError):  # standard output is closed, or is not this user's file
+        descriptor = sys.stdout.fileno()
+        status = os.fstat(descriptor)
+        if stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IRWXO:
+            os.fchmod(descriptor, 0o600)
+            group = service_group()
+            if group is not None:
+                os.fchown(descriptor, -1, group)
+                os.fchmod(descriptor, FILE_MODE)
+
+
 def warn_if_output_is_public(secret: str = "the cluster key") -> None:
     """Warn after a command has printed a secret, if the shell has put it into a public file.
 

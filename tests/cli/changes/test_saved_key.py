@@ -141,7 +141,7 @@ class RedirectionTests(SaveCase):
 
     def test_only_a_world_readable_file_causes_a_warning(self):
         node = "--socket", str(self.socket)
-        for words in (("keygen",), ("key", "--show", *node), ("config", *node)):
+        for words in (("key", "--show", *node), ("config", *node)):
             found = [self.warns(mode, *words) for mode in (0o644, 0o640)]
             assert_that(found, equal_to([True, False]), words[0])
 
