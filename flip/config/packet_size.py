@@ -1,4 +1,4 @@
-"""Estimates the `max_packet` with which every node's gossiped record fits a datagram.
+"""Estimates the size of the datagram that carries the largest gossiped record of any node.
 
 A record is largest when its node is ineligible for all of its systems, because it then lists their
 names. Claims do not count, because a record can be sent without them.

@@ -4,7 +4,7 @@ from hamcrest import assert_that, empty, equal_to, greater_than
 from twisted.internet.task import deferLater
 
 from flip.cluster.wire.eligibility import ExclusionCause
-from flip.cluster.wire.messages import Status, encode
+from flip.cluster.wire.messages import Gossip, Status, encode
 from flip.simulation.world import World
 from tests.scenarios.case import ADDRESSES, SETTLING, ClusterTestCase, larger
 
@@ -39,6 +39,48 @@ class LargeRecordTests(ClusterTestCase):
         self.owner.reconciler.failback.drain()
         self.await_owner("n1", PROMPTLY)
         assert_that(len(encode(self.record_at_peer())), greater_than(self.owner.config.max_packet))
+
+    def test_drain_and_undrain_need_no_tcp(self):
+        self.cluster.network.udp_only = True
+        self.owner.reconciler.failback.drain()
+        self.await_owner("n1", PROMPTLY)
+        self.owner.reconciler.failback.undrain()
+        self.await_owner("n0", SETTLING)
+
+    def test_failing_check_needs_no_tcp(self):
+        self.cluster.network.udp_only = True
+        self.owner.reconciler.eligibility.add(ExclusionCause.CHECK)
+        self.await_owner("n1", PROMPTLY)
+
+    def test_record_that_a_peer_has_missed_is_repeated_without_tcp(self):
+        self.cluster.network.udp_only = True
+        protocols = [self.cluster[id].running_node.parts.membership.protocol for id in ("n1", "n2")]
+        for protocol in protocols:
+            protocol.mute = True
+        self.owner.reconciler.failback.drain()
+        self.cluster.run(0.05)
+        for _ in range(10):  # until the record has left the queue
+            self.owner.membership.push_to_all()
+        self.cluster.run(0.05)
+        for protocol in protocols:
+            protocol.mute = False
+        self.await_owner("n1", 3)
+
+    def test_probes_stay_within_max_packet(self):
+        """They must pass a network that drops fragments."""
+        protocol = self.owner.membership.protocol
+        write = protocol._write
+        large = set()
+
+        def record(peer, message):
+            if len(encode(message)) > self.owner.config.max_packet:
+                large.add((type(message), len(message.updates)))
+            write(peer, message)
+
+        self.patch(protocol, "_write", record)
+        self.owner.reconciler.failback.drain()
+        self.cluster.run(5)
+        assert_that(large, equal_to({(Gossip, 1)}))
 
     def test_change_during_an_exchange_follows_it(self):
         self.owner.membership.sync.begin("n1")

@@ -1,8 +1,8 @@
-"""The `max_packet` that ``flip check`` asks for is enough for the record of a drained node."""
+"""The packet size that ``flip check`` estimates is enough for the record of a drained node."""
 
 from ipaddress import ip_network
 
-from hamcrest import assert_that, contains_string, greater_than, less_than_or_equal_to
+from hamcrest import assert_that, contains_string, greater_than, less_than_or_equal_to, not_
 from msgspec.structs import replace
 
 from flip.cluster.membership.datagram import piggyback_room
@@ -47,7 +47,7 @@ class PacketSizeTests(ClusterTestCase):
         def room(max_packet):
             return piggyback_room(max_packet, node.membership._seal.overhead, config.servers)
 
-        assert_that(str(config.warnings), contains_string(f"up to {needed} bytes"))
+        assert_that(str(config.warnings), not_(contains_string("packets")))
         assert_that(size, greater_than(room(config.max_packet)))
         assert_that(size, less_than_or_equal_to(room(needed)))
 

@@ -48,6 +48,7 @@ from flip.errors import MalformedPacket, ReplayedPacket, UnknownSender, WireErro
 
 LOG_PAUSE = 10.0  # seconds between log lines about the same kind of problem
 SHOW_PAUSE = 1.0  # seconds between packets that send a member its own newer record
+REPEAT_PAUSE = 1.0  # seconds between copies of this node's oversized record to a peer that differs
 # Seconds between jumps of the packet counter; each loses the packets that it overtakes.
 RENUMBERING_PAUSE = 1.0
 # Unanswered pings per fallback ping, for a peer that this run has heard before. If 0.1.0 has
@@ -130,6 +131,7 @@ class GossipProtocol(DatagramProtocol):
         self._unanswered: dict[str, int] = {}  # by peer: the pings since its last packet
         self._log_throttle = Throttle(clock.seconds, LOG_PAUSE)
         self._show_throttle = Throttle(clock.seconds, SHOW_PAUSE)
+        self._repeat_throttle = Throttle(clock.seconds, REPEAT_PAUSE)
         self._renumbering_throttle = Throttle(clock.seconds, RENUMBERING_PAUSE)
 
     def switch(self, addresses: Mapping[str, Address]) -> None:
@@ -285,14 +287,21 @@ class GossipProtocol(DatagramProtocol):
     grant = send  # for lease messages
 
     def _piggyback(self, peer: str, taken: int = 0) -> tuple[Update, ...]:
-        """Return the updates for a packet to `peer`, in `taken` bytes less than the usual room."""
+        """Return the updates for a packet to `peer`, in `taken` bytes less than the usual room.
+
+        Those with an oversized record are sent at once instead, each in a datagram of its own.
+        """
         if len(self._roster.others) <= SMALL:  # a small cluster
             differs = self._digests.get(peer) != self._roster.digest
         else:
             # Most peers were last seen before the latest change, which is still on its way to them.
             # Only peers whose digest differed at the time are behind.
             differs = peer in self.differing or peer not in self._digests
-        return self._dissemination.updates(peer, differs=differs, taken=taken)
+        updates = self._dissemination.updates(peer, differs=differs, taken=taken)
+        with_own = differs and self._repeat_throttle.allows(peer)
+        for update in self._dissemination.oversized(with_own=with_own):
+            self._write(peer, Gossip(self._own.incarnation, self._roster.digest, (update,)))
+        return updates
 
     def _write(self, peer: str, message: Datagram) -> None:
         if self._may_send():

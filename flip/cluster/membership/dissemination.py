@@ -2,7 +2,9 @@
 
 Every change is sent at most lambda * log2(n + 1) times, newest first (SWIM, section 4.1). An update
 that is too large for a packet is sent with its claims compressed; failing that, without them, so
-that the receiver fetches them over TCP; failing that, with a subset of its votes.
+that the receiver fetches them over TCP; failing that, with a subset of its votes. A record that is
+too large by itself is *oversized*. It gets a larger datagram of its own, which the network may
+fragment, so that probes never depend on fragments.
 
 A peer whose digest differs also gets any other state that fits, this node's record first, so that
 small clusters converge in one round trip and only large ones need TCP. Large clusters do this only
@@ -39,36 +41,44 @@ class Dissemination:
 
     :param roster: the source of the updates.
     :param room: bytes available for updates in one packet.
+    :param largest_room: the same for the datagram of an oversized record.
     """
 
-    def __init__(self, roster: Roster, room: int, rng: random.Random) -> None:
+    def __init__(
+        self, roster: Roster, room: int, rng: random.Random, largest_room: int = 0
+    ) -> None:
         self._roster = roster
         self._rng = rng
         # The queue, by member. Insertion order is age: one that changes again moves to the end.
         self._times_sent: dict[str, int] = {}
+        self._oversized: dict[str, int] = {}  # the same for those that `updates` has passed over
         # By member: its full update, the form that `_reduced` gives it, and the size of that.
         self._fitting: dict[str, tuple[Update, Update, int]] = {}
-        self.switch(room)
+        self.switch(room, largest_room)
         roster.subscribe(self._changed)
 
-    def switch(self, room: int) -> None:
-        """Adapt to the roster's current members and to `room` bytes per packet."""
+    def switch(self, room: int, largest_room: int = 0) -> None:
+        """Adapt to the roster's current members, and to the bytes available in packets."""
         roster = self._roster
         self._room = room
+        self._largest_room = largest_room
         # The most bytes that one voter adds to an update.
         self._longest_id = max(len(encode(id)) for id in (roster.me, *roster.others, *OUTSIDERS))
         self._most_sends = RETRANSMISSIONS * math.ceil(math.log2(len(roster) + 1))
         self._times_sent = {id: times for id, times in self._times_sent.items() if id in roster}
+        self._oversized = {id: times for id, times in self._oversized.items() if id in roster}
         self._fitting.clear()
 
     def _changed(self, change: Change) -> None:
         """Queue a member's update as the newest."""
+        self._oversized.pop(change.member, None)
         self._times_sent.pop(change.member, None)
         self._times_sent[change.member] = 0
 
     def forget(self) -> None:
         """Drop all queued updates."""
         self._times_sent.clear()
+        self._oversized.clear()
 
     def about(self, id: str) -> Update | None:
         """Return a member's update, reduced to fit one packet, or None if its record does not."""
@@ -77,7 +87,7 @@ class Dissemination:
 
     def fits(self, update: Update) -> bool:
         """Return whether an update fits one packet with its claims."""
-        reduced, _ = self._reduced(update)
+        reduced, _ = _reduced(update, self._room)
         return reduced.claims is not None
 
     def updates(self, peer: str, *, differs: bool, taken: int = 0) -> tuple[Update, ...]:
@@ -104,15 +114,28 @@ class Dissemination:
                 room -= size
                 chosen.append(update)
                 if is_queued:
-                    self._count_send(id)
+                    self._count_send(self._times_sent, id)
                 continue
             if is_queued and size > self._room:
-                # It is too large for any datagram, and is left to anti-entropy over TCP.
-                del self._times_sent[id]
+                self._oversized[id] = self._times_sent.pop(id)
             too_large += 1
             if too_large == PATIENCE:
                 break
         return tuple(chosen)
+
+    def oversized(self, *, with_own: bool) -> list[Update]:
+        """Select the updates that each need a datagram of their own; call after `updates`.
+
+        :param with_own: whether to include this node's update even if it is not queued.
+        """
+        members = list(self._oversized)
+        for id in members:
+            self._count_send(self._oversized, id)
+        me = self._roster.me
+        if with_own and me not in members and self.about(me) is None:
+            members.append(me)
+        reduced = (_reduced(self._roster[id].update, self._largest_room) for id in members)
+        return [update for update, size in reduced if size <= self._largest_room]
 
     def _candidates(self, differs: bool) -> Iterator[tuple[str, bool]]:
         """Yield members in order of priority, each with whether its update is queued."""
@@ -132,10 +155,10 @@ class Dissemination:
             if id not in yielded and (member.record is not None or member.voters):
                 yield id, False
 
-    def _count_send(self, id: str) -> None:
-        self._times_sent[id] += 1
-        if self._times_sent[id] >= self._most_sends:
-            del self._times_sent[id]
+    def _count_send(self, queue: dict[str, int], id: str) -> None:
+        queue[id] += 1
+        if queue[id] >= self._most_sends:
+            del queue[id]
 
     def _fit(self, id: str) -> tuple[Update, int]:
         """Return a member's update, reduced to fit one packet, and its size in bytes."""
@@ -144,21 +167,9 @@ class Dissemination:
         if cached is not None and cached[0] is update:  # a change replaces the `Update` object
             _, fitting, size = cached
         else:
-            fitting, size = self._reduced(update)
+            fitting, size = _reduced(update, self._room)
             self._fitting[id] = update, fitting, size
         return (fitting, size) if size <= self._room else self._with_fewer_voters(fitting)
-
-    def _reduced(self, update: Update) -> tuple[Update, int]:
-        """Compress or omit the claims of an update if it is too large; return it with its size."""
-        fitting = update
-        size = len(encode(update))
-        if size > self._room and update.claims:
-            fitting = replace(update, claims=deflated(update.claims))
-            size = len(encode(fitting))
-        if size > self._room:
-            fitting = replace(update, claims=None)
-            size = len(encode(fitting))
-        return fitting, size
 
     def _accusation(self, id: str) -> tuple[Update, int]:
         """Return an update with only the votes against a member, and its size in bytes."""
@@ -180,6 +191,19 @@ class Dissemination:
         chosen = (voters[start:] + voters[:start])[:count]
         fewer = replace(update, voters=tuple(sorted(chosen)))
         return fewer, len(encode(fewer))
+
+
+def _reduced(update: Update, room: int) -> tuple[Update, int]:
+    """Compress or omit the claims of an update if it exceeds `room`; return it with its size."""
+    fitting = update
+    size = len(encode(update))
+    if size > room and update.claims:
+        fitting = replace(update, claims=deflated(update.claims))
+        size = len(encode(fitting))
+    if size > room:
+        fitting = replace(update, claims=None)
+        size = len(encode(fitting))
+    return fitting, size
 
 
 class GossipBatcher:

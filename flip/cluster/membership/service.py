@@ -34,7 +34,7 @@ from flip.cluster.membership.health import STARTING_BACKOFF, Health, LagMonitor,
 from flip.cluster.membership.member import PREVIOUS_RUN, Change, State, voter_names
 from flip.cluster.membership.own_address import OwnAddress
 from flip.cluster.membership.own_record import OwnRecord
-from flip.cluster.membership.port import NodeSockets
+from flip.cluster.membership.port import LARGEST, NodeSockets
 from flip.cluster.membership.quorum import QuorumTracker
 from flip.cluster.membership.refusals import Refusals
 from flip.cluster.membership.roster import Roster
@@ -202,7 +202,9 @@ class Membership(Service):
         self.confirmations = Confirmations(self.roster, self.quorum_tracker)
         self._seal = seal
         self._guests: tuple[str, ...] = ()
-        self._dissemination = Dissemination(self.roster, self._room(config), rng)
+        self._dissemination = Dissemination(
+            self.roster, self._room(config, config.max_packet), rng, self._room(config, LARGEST)
+        )
         self.protocol = GossipProtocol(
             reactor, seal, self.roster, self._dissemination, addresses, barred
         )
@@ -356,7 +358,9 @@ class Membership(Service):
         )
         self.refusals.switch(config)
         self.confirmations.switch()
-        self._dissemination.switch(self._room(config))
+        self._dissemination.switch(
+            self._room(config, config.max_packet), self._room(config, LARGEST)
+        )
         addresses = _addresses(config)
         self.protocol.switch(addresses)
         self.sync.switch(addresses)
@@ -400,8 +404,8 @@ class Membership(Service):
     def _witness_replied(self, since: float) -> bool:
         return self.witness is not None and self.witness.reached(since)
 
-    def _room(self, config: Config) -> int:
-        return piggyback_room(config.max_packet, self._seal.overhead, config.servers)
+    def _room(self, config: Config, packet_size: int) -> int:
+        return piggyback_room(packet_size, self._seal.overhead, config.servers)
 
     def startService(self) -> None:
         """Start failure detection."""
@@ -464,7 +468,7 @@ class Membership(Service):
             self._push_to(peer)
 
     def _push_to(self, peer: str) -> None:
-        """Send the queued updates, and over TCP an own record that is too large for a datagram."""
+        """Send the queued updates, and an oversized own record over TCP too: fragments may drop."""
         self.protocol.gossip(peer)
         if self._dissemination.about(self.roster.me) is not None:
             return

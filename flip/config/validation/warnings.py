@@ -500,19 +500,17 @@ def _sharing_obstacle(system: System, host: Host) -> str | None:
 
 
 def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn if a node's record would not fit in a datagram when it is ineligible for all systems."""
+    """Warn if a node's record would fit in no datagram when it is ineligible for all systems."""
     needed = needed_packet_size(config)
-    if needed <= config.max_packet:
+    if needed <= LARGEST_PACKET:
         return
-    remedy = "Increase it to that size, or shorten the systems' names"
-    if needed > LARGEST_PACKET:
-        remedy = f"Its maximum is {LARGEST_PACKET}, so shorten the systems' names, or merge systems"
     message = (
-        f"a server's systems require packets of up to {needed} bytes, so peers may learn of a"
-        " drain, a failing check or the state of a returning node only over TCP, and do not take"
-        f" over while that is blocked. {remedy}"
+        f"a server's systems require packets of up to {needed} bytes, but the limit is"
+        f" {LARGEST_PACKET}. Peers may learn of a drain, a failing check or the state of a"
+        " returning node only over TCP, and do not take over while that is blocked. Shorten the"
+        " systems' names, or merge systems"
     )
-    yield ValidationIssue(("max_packet",), message)
+    yield ValidationIssue(("cluster", "system"), message)
 
 
 def memory(config: Config, host: Host) -> Iterator[ValidationIssue]:

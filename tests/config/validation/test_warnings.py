@@ -460,19 +460,20 @@ class SizeTests(ConfigurationCase):
         self.description["ping_timeout"] = 60
         assert_that(self.warnings(), empty())
 
-    def test_max_packet_too_small_for_the_system_names_warns(self) -> None:
-        """A member's record must fit a packet even if it lists every system as failing."""
-        names = [f"system{n:02}" for n in range(50)]
+    def test_only_system_names_beyond_the_largest_datagram_warn(self) -> None:
+        """A member's record must fit a datagram even if it lists every system as failing."""
+        names = [f"{'s' * 57}{n:03}" for n in range(130)]
         for name in names:
             self.systems[name] = self.systems["ip"] | {"data": []}
+        self.servers["flip"]["systems"] = ["ip", *names[:65]]
+        self.servers["flip1"]["systems"] = ["ip", *names[65:]]
+        assert_that("packets" in str(self.warnings()), equal_to(False))
         self.servers["flip"]["systems"] = self.servers["flip1"]["systems"] = ["ip", *names]
-        assert_that(self.warnings(), empty())
-        self.description["max_packet"] = 600
         expected = (
-            "max_packet: a server's systems require packets of up to 897 bytes, so peers may learn"
-            " of a drain, a failing check or the state of a returning node only over TCP, and do"
-            " not take over while that is blocked. Increase it to that size, or shorten the"
-            " systems' names"
+            "cluster.system: a server's systems require packets of up to 8617 bytes, but the limit"
+            " is 8192. Peers may learn of a drain, a failing check or the state of a returning node"
+            " only over TCP, and do not take over while that is blocked. Shorten the systems'"
+            " names, or merge systems"
         )
         assert_that(self.warnings(), equal_to([expected]))
 
