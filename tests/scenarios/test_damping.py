@@ -1,5 +1,7 @@
 """Flap damping (R8): a node that keeps failing stays a standby, but never delays a failover."""
 
+from types import SimpleNamespace
+
 from hamcrest import (
     assert_that,
     close_to,
@@ -14,8 +16,10 @@ from hamcrest import (
 )
 
 from flip.cluster.journal.disk import RUN
+from flip.cluster.journal.run_file import RunRecord
 from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.monitoring.reports.status import status
+from flip.reconciler.candidacy.crashes import Crashes
 from flip.reconciler.candidacy.damping import FLAPPING_WINDOW, VOTE_DELAY
 from tests.control.requests import ask
 from tests.scenarios import draining_case, role_case
@@ -440,6 +444,16 @@ class CrashTests(DampingCase):
         self.begin_with(description)
         self.crash(ids=("n0", "n1"))
         assert_that(self.crashes(), equal_to(0))
+
+    def test_answer_of_a_run_whose_record_has_yet_to_arrive_proves_no_crash(self):
+        self.begin()
+        self.world.run(1)
+        parts = self.world["n0"].running_node.parts
+        peer = parts.membership.roster["n1"]
+        file = SimpleNamespace(previous=RunRecord(peers={"n1": peer.record.boot}))
+        assert_that(Crashes(file, parts.membership, is_writable=True).detect())
+        parts.membership.roster.witness("n1", peer.incarnation + 1)
+        assert_that(not Crashes(file, parts.membership, is_writable=True).detect())
 
     def test_damped_node_serves_after_a_power_cut_of_all_hosts(self):
         self.begin()
