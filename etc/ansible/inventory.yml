@@ -18,5 +18,4 @@ flip:
           ip:
             type: shard
             provider: address
-            config: {kernel_lease: 5000}
             data: [192.0.2.10, 192.0.2.11]

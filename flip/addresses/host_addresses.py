@@ -168,7 +168,7 @@ class HostAddresses:
         self._observers = observers = _Observers()
         self.managed = managed = ManagedAddresses()
         self.detector = InterfaceDetector(clock, kernel, systems, managed, observers.detected)
-        self.lifetimes = lifetimes = Lifetimes(systems, rng)
+        self.lifetimes = lifetimes = Lifetimes(systems, rng, kernel.has_own_ipv4)
         self.provider = AddressProvider(
             clock,
             kernel,

@@ -17,6 +17,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from flip.config.declarations import TYPES, program, value_of
+from flip.config.default_lease import default_leases
 from flip.config.paths import Paths
 from flip.config.quorum import can_be_replaced
 from flip.config.sections import (
@@ -127,12 +128,16 @@ def _order(server: Server) -> tuple[bool, float, str]:
 
 def _systems(parts: PartialDocument, id: str | None = None) -> dict[str, System]:
     """Return the systems, sorted by name, with the overrides of server `id` applied."""
+    leases = default_leases(parts, _quorum(parts))
     return {
-        name: _system(name, system, parts, id) for name, system in sorted(parts.systems.items())
+        name: _system(name, system, parts, id, leases.get(name, 0))
+        for name, system in sorted(parts.systems.items())
     }
 
 
-def _system(name: str, system: Section, parts: PartialDocument, id: str | None) -> System:
+def _system(
+    name: str, system: Section, parts: PartialDocument, id: str | None, default_lease: int
+) -> System:
     value = partial(value_of, SYSTEM, system)
     is_exclusive = value("exclusive")
     config = per_server.merged(parts, name, id).values
@@ -165,7 +170,7 @@ def _system(name: str, system: Section, parts: PartialDocument, id: str | None) 
         check_interval=checks.check_interval(system) / 1000,
         special=points.special(system["data"], config),
         provider=system.get("provider"),
-        addressing=address_provider.addressing(system, config),
+        addressing=address_provider.addressing(system, config, default_lease),
         common_config=per_server.merged(parts, name).values,
         order=tuple(system.get("order", ())),
         units=tuple(system.get("units", ())),
@@ -214,7 +219,9 @@ def _overridden(system: System, server: Server) -> System:
     # Data points and routes depend on `config`, so parse them again. The parsers take JSON, of
     # which `addressing` reads only these two settings.
     data = [points.as_written(system.special.get(datum, datum)) for datum in system.data]
-    addressing = address_provider.addressing({"provider": system.provider, "data": data}, config)
+    lease = system.addressing.kernel_lease if system.addressing else 0  # the same on all servers
+    written = {"provider": system.provider, "data": data}
+    addressing = address_provider.addressing(written, config, lease)
     return replace(
         system, config=config, special=points.special(data, config), addressing=addressing
     )

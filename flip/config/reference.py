@@ -176,7 +176,7 @@ the review of a change that introduces it:
 - a setting that others leave without effect, such as `watchdog_device` without a `fence`,
   `vip_first` without VIPs or a service, or `"on_isolation": "release"` with a `quorum` of 1;
 - a lease too short for the number of addresses;
-- a `max_packet` too small for the system names;
+- system names that together exceed the largest datagram;
 - in the container image, state without a volume, exclusive hooks, units or a fence;
 - a `state_dir` that is lost on reboot.
 """

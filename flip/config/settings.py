@@ -157,7 +157,8 @@ TOP = (
         "max_packet",
         whole(512, LARGEST_PACKET),
         1232,
-        "The maximum size of a UDP datagram between nodes, in bytes.",
+        "The maximum size of a UDP datagram between nodes, in bytes. Only the state of a node with"
+        " very many systems exceeds it, in a separate datagram.",
     ),
     Setting(
         "bind",

@@ -136,7 +136,10 @@ class ConnectionResetter:
         anchor = self._table.anchors(link.number, address.ip, address.prefix)[0]
         # A new lifetime must not harm the route to an IPv6 subnet.
         before, after = routing(address, LAST, self._table, batch)
-        short_lifetime = new_address(address, link.number, valid=LAST, label=None, anchor=anchor)
+        narrowed = self._table.narrowed.has(link.number, address.ip)
+        short_lifetime = new_address(
+            address, link.number, valid=LAST, label=None, anchor=anchor, narrowed=narrowed
+        )
         return [*before, short_lifetime, *after, Request(DELETE_ROUTE, ACK, route)]
 
 

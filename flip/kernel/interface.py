@@ -419,6 +419,9 @@ class Kernel(Protocol):
         Do not wait inside it.
         """
 
+    def has_own_ipv4(self, interface: str) -> bool:
+        """Return whether an interface has an IPv4 address that is neither a VIP nor flip's."""
+
     def has_route(self, interface: str, version: int) -> bool:
         """Return False if no route, except link-local ones, leads through an existing interface."""
 

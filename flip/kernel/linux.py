@@ -16,6 +16,7 @@ from flip.base.timers import Timers
 from flip.errors import AddressError
 from flip.kernel import capabilities
 from flip.kernel.addressing.changes import Changes
+from flip.kernel.addressing.device_routes import has_own_ipv4
 from flip.kernel.addressing.plans import misplaced
 from flip.kernel.addressing.scope import answers_for_host, is_promoting, sysctl
 from flip.kernel.addressing.table import Table
@@ -352,6 +353,10 @@ class LinuxKernel:
             yield
         finally:
             self._sysctl, self._route_exists = before
+
+    def has_own_ipv4(self, interface: str) -> bool:
+        """Return whether an interface has an IPv4 address that is neither a VIP nor flip's."""
+        return has_own_ipv4(interface, self._table, self._vips)
 
     def has_route(self, interface: str, version: int) -> bool:
         """Return False if no route, except link-local ones, leads through an existing interface."""

@@ -199,6 +199,9 @@ class StackClient:
     def cached_settings(self) -> AbstractContextManager[None]:
         return nullcontext()
 
+    def has_own_ipv4(self, interface: str) -> bool:
+        return True  # the machine's own address is not modelled
+
     def has_route(self, interface: str, version: int) -> bool:
         return True
 

@@ -24,12 +24,14 @@ from flip.base.points import Point
 from flip.config import System
 from flip.config.values import Addressing
 from flip.errors import HookFailed
+from flip.kernel.capabilities import marks
 from flip.process.programs.call import Hook, HookCall, HookResult
 from tests.configuration import system
 from tests.kernel.fake import FakeKernel
 
 ADDRESS = Hook("address", ())
 SUCCESS = ""
+LABEL = None if marks() else "flip"  # the default on this kernel
 
 
 def addressing(**settings: Any) -> Addressing:

@@ -3,6 +3,7 @@
 from hamcrest import assert_that, empty, equal_to
 
 from flip.addresses.assignment import provenance
+from flip.addresses.vips import managed
 from flip.addresses.vips.detection import NOWHERE
 from flip.kernel.interface import AddAddress, Assigned, RemoveAddress
 from tests.addresses.case import ProviderCase
@@ -29,6 +30,24 @@ class UnlabelledTests(ProviderCase):
         assert_that(
             self.kernel.take_changes(), equal_to([RemoveAddress(on(VIP)), AddAddress(on(VIP))])
         )
+
+    def default_on_kernel(self, *, has_marks):
+        """Acquire a VIP without the setting; return the changes."""
+        for cached in (managed.assignment, managed._parse_settings):
+            cached.cache_clear()
+            self.addCleanup(cached.cache_clear)
+        self.patch(managed, "marks", lambda: has_marks)
+        self.run_call("alive", VIP)
+        return self.kernel.take_changes()
+
+    def test_default_is_a_label_only_on_a_kernel_without_marks(self):
+        labelled = AddAddress(on(VIP), label="flip")
+        assert_that(self.default_on_kernel(has_marks=False), equal_to([labelled]))
+        assert_that(self.default_on_kernel(has_marks=True), equal_to([AddAddress(on(VIP))]))
+
+    def test_default_does_not_replace_an_address_for_its_label(self):
+        self.kernel.add(on(VIP), Assigned(label="flip"))
+        assert_that(self.default_on_kernel(has_marks=True), equal_to([AddAddress(on(VIP))]))
 
     def test_unmanaged_address_is_not_removed(self):
         self.kernel.add(on(VIP))

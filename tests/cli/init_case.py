@@ -11,6 +11,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, starts_with
 from flip.addresses.diagnosis import witness_routes
 from flip.cli.installation import address_warnings, init_settings, subnet_warnings
 from flip.config import identity, paths
+from flip.kernel import dhcp
 from tests.cli.case import CommandCase
 from tests.kernel.fake import ETH0
 from tests.patching import replaced
@@ -36,6 +37,9 @@ class InitCase(CommandCase):
         self.table = SimpleNamespace(addresses={}, links={"eth0": ETH0})
         self.patch(subnet_warnings, "listed", lambda: self.table)
         self.patch(address_warnings, "listed", lambda: self.table)
+        self.patch(init_settings, "marks", lambda: True)
+        self.leased = set()  # the IPs that a DHCP client has added without a lifetime
+        self.patch(dhcp, "is_leased", lambda number, ip: ip in self.leased)
         self.enterContext(replaced(identity.is_local, lambda ip: ip == self.address))
         self.move_to("192.0.2.1")
 

@@ -15,6 +15,7 @@ from flip.cli import main
 from flip.cli.installation.keygen import new_key
 from flip.config import identity
 from flip.config.loading import assemble
+from flip.kernel.capabilities import marks
 from tests.differential.generator import address
 from tests.differential.settings import Holder, Notify, Vip, Watch, probe_of
 from tests.patching import replaced
@@ -137,7 +138,8 @@ def _system(config, name):
 def _vip(text, config):
     ip = ip_interface(text)
     prefix = ip.network.prefixlen if "/" in text else config.get("prefix", ip.max_prefixlen)
-    interface, label = config["interface"], ip.version == 4 and config.get("label", "flip")
+    interface = config["interface"]
+    label = ip.version == 4 and config.get("label", False if marks() else "flip")
     label = f"{interface}:{label}" if label else None
     return str(ip.ip), Vip(prefix, interface, label, config.get("virtual_mac") or None)
 

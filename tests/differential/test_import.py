@@ -31,8 +31,10 @@ DAMAGE = {
     "check": lambda system: system.pop("check", None),
     "new check": lambda system: system.update(check={"link": "other"}),
     "number of owners": lambda system: system.pop("all_unfit", None),
-    "label": lambda system: system["config"].update(label="other"),
-    "route": lambda system: system["config"].update(routes=["blackhole 10.1.0.0/16"]),
+    "label": lambda system: system.setdefault("config", {}).update(label="other"),
+    "route": lambda system: system.setdefault("config", {}).update(
+        routes=["blackhole 10.1.0.0/16"]
+    ),
     "addresses": lambda system: system["data"].append("10.77.0.99"),
 }
 

@@ -31,7 +31,7 @@ def with_draining(text):
     settings, _ = parse(text.encode())
     system = settings["cluster"]["system"]["ip"]
     system["type"] = "failover"
-    system["config"]["connection_draining"] = 600_000
+    system.setdefault("config", {})["connection_draining"] = 600_000
     return json.dumps(settings)
 
 

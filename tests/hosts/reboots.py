@@ -296,7 +296,9 @@ class UnitTests(ClusterCase):
         owner = self.owner
         (peer,) = (host for host in self.hosts if host is not owner)
         settings, _ = parse(owner.run(f"cat {FILE}").encode())
-        settings["cluster"]["system"]["ip"]["config"]["connection_draining"] = 600_000
+        settings["cluster"]["system"]["ip"].setdefault("config", {})["connection_draining"] = (
+            600_000
+        )
         owner.write("/root/edited", json.dumps(settings))
         owner.run(f"cp /root/edited {FILE}; flip reload")
 

@@ -70,6 +70,7 @@ class Entry(NamedTuple):
     label: bytes = b""
     protocol: int = 0
     scope: int = 0
+    metric: int = 0  # recorded only for an IPv6 /128
 
 
 PERMANENT = Entry()
@@ -216,6 +217,7 @@ class ScriptedKernel:
                 attribute(8, struct.pack("=I", entry.flags)),
                 attribute(6, struct.pack("=IIII", entry.preferred, entry.valid, 1, 2)),
                 attribute(11, bytes((entry.protocol,))) if entry.protocol else b"",
+                attribute(9, struct.pack("=I", entry.metric)) if entry.metric else b"",
             )
         )
 
@@ -317,7 +319,9 @@ class ScriptedKernel:
         label = found.get(3, b"").rstrip(b"\0")
         if place in self.addresses:
             label, scope = self.addresses[place].label, self.addresses[place].scope
-        self.add(place, Entry(valid, preferred, flags, label, found.get(11, b"\0")[0], scope))
+        metric = struct.unpack("=I", found[9])[0] if 9 in found and place[2] == 128 else 0
+        protocol = found.get(11, b"\0")[0]
+        self.add(place, Entry(valid, preferred, flags, label, protocol, scope, metric))
         return 0, ""
 
 

@@ -31,6 +31,7 @@ VIP, SECOND = Address("eth0", "fd00::10", 64), Address("eth0", "fd00::11", 64)
 OWN, STAND_IN = "fd00::1", "fd00::ffff:ffff:ffff:ffff"
 STATIC, DYNAMIC = Entry(flags=0x80), Entry(500, 500)
 SHARED, ADVERTISED, EXPIRING = 256, 0x40000, 0x400000
+DELETIONS = [f"-{VIP.ip}"] * 2  # of a VIP that Linux has as a /128: with each prefix length
 
 
 def place(ip):
@@ -68,12 +69,12 @@ class SubnetRouteTests(ChangesTestCase):
 
     def test_vip_beside_a_dynamic_address_gets_a_route_with_its_lifetime(self):
         self.host.add(place(OWN), DYNAMIC)
-        self.apply(AddAddress(VIP))
+        self.apply(AddAddress(VIP, 9))
         self.successResultOf(self.kernel.apply(Renewal([AddAddress(VIP, 5)])))
         self.host.diagnosed.connect(VIP.ip)
         self.apply(RemoveAddress(VIP, resets=True))
         added = f"+{VIP.ip}"
-        expected = ["+own None", added, "+own 5", added, "+own 1", added, f"-{VIP.ip}", "-own"]
+        expected = ["+own 9", added, "+own 5", added, "+own 1", added, *DELETIONS, "-own"]
         assert_that(self.sent(), equal_to(expected))
 
     def test_each_vip_route_has_a_different_metric(self):
@@ -94,7 +95,7 @@ class SubnetRouteTests(ChangesTestCase):
         self.harness.advance()
         assert_that(self.kernel.misplaced(), contains_exactly(VIP))
         self.apply(AddAddress(VIP, 5), RemoveAddress(VIP))
-        expected = ["+own 5", f"+{VIP.ip}", f"-{VIP.ip}", "-own", "-shared"]
+        expected = ["+own 5", f"+{VIP.ip}", *DELETIONS, "-own", "-shared"]
         assert_that(self.sent(), equal_to(expected))
 
     def test_shared_route_is_kept_if_the_host_address_returns(self):
@@ -110,7 +111,7 @@ class SubnetRouteTests(ChangesTestCase):
         self.host.add(place(OWN), STATIC)
         self.host.add(place(VIP.ip), Entry(flags=0x280))
         self.apply(AddAddress(VIP, 5))
-        assert_that(self.sent(), equal_to([f"+{VIP.ip}", "-own"]))
+        assert_that(self.sent(), equal_to([f"-{VIP.ip}", f"+{VIP.ip}", "-own"]))
 
     def test_last_inherited_vip_removes_the_shared_route(self):
         for vip in (VIP, SECOND):
@@ -119,7 +120,9 @@ class SubnetRouteTests(ChangesTestCase):
         begin, end = f"+{STAND_IN}", f"-{STAND_IN}"
         removal = [begin, f"-{SECOND.ip}", end, "-own"]
         sent = [one for one in self.sent() if "own" not in one[:4] or one in removal]
-        assert_that(sent, equal_to([*removal, begin, f"+{VIP.ip}", end, "-shared", "-own"]))
+        assert_that(
+            sent, equal_to([*removal, begin, f"-{VIP.ip}", f"+{VIP.ip}", end, "-shared", "-own"])
+        )
         assert_that(self.kernel.misplaced(), contains_exactly(VIP))
 
     def test_advertised_or_expiring_shared_route_is_kept(self):

@@ -3,6 +3,7 @@
 from collections import defaultdict
 
 from flip.base.unit_names import RESTART, instance
+from flip.kernel.capabilities import marks
 from flip.simulation.observer import WorldObserver
 from flip.simulation.placement import addresses_in, has_service, units_of
 
@@ -67,7 +68,8 @@ def terms(machine):
         for datum, point in system.points.items():
             given = point.config
             if system.provider is not None:
-                label, mac = given.get("label", "flip"), given.get("virtual_mac", False)
+                label = given.get("label", False if marks() else "flip")
+                mac = given.get("virtual_mac", False)
                 given = addresses[name, datum], label, mac
             service = units_of(system, datum) if system.units else [f"service of {datum}"]
             entry = name, datum, point.members, system.exclusive, given

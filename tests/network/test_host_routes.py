@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import random
+from functools import partial
 from ipaddress import ip_interface
 
 from hamcrest import assert_that, empty, equal_to, has_entries, has_key
@@ -217,6 +218,12 @@ class HostRouteTests(KernelTestCase):
 
     def hand_over(self):
         for vip in self.some(self.held)[:1]:
+            # Linux adds the local route of a new IPv6 address a moment later.
+            version = "-6" if ":" in vip[1] else "-4"
+            local_route = partial(
+                self.one.run, "ip", version, "route", "show", "table", "local", vip[1]
+            )
+            wait_until(lambda show=local_route: show().stdout, "the VIP receives packets")
             self.ask("hand_over", vip)
             del self.held[vip]
             return vip

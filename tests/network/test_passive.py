@@ -96,7 +96,7 @@ class PassiveTests(AddressTestCase):
             assert_that(cluster.resolve(ip), equal_to(old.mac()))
 
     def test_muting_ends_with_the_process_and_resumes_in_the_next(self) -> None:
-        cluster = self.lan()
+        cluster = self.lan(kernel_lease=False)
         cluster.block_gossip(OLD)
         cluster.await_muted(OLD, cluster.data)
         cluster.kill(OLD)

@@ -27,7 +27,7 @@ class FailoverTests(AddressTestCase):
 
     def test_vips_follow_a_crash_a_return_a_stop_and_a_restart(self) -> None:
         require("ping")
-        cluster = self.cluster_with()
+        cluster = self.cluster_with(config={"kernel_lease": False})  # so that VIPs are left over
         self.crash_and_return(cluster)
         self.stop(cluster)
         self.restart(cluster)

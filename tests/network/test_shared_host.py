@@ -57,7 +57,8 @@ class SharedHostTests(SynchronousTestCase):
             assert_that([event for event in cluster.events() if not event.present], empty())
 
     def test_provider_keeps_the_vips_of_another_node_on_the_host(self):
-        self.check_returns(OneHost(FOUR, system={"failback": "manual"}, **QUICK_GOSSIP))
+        permanent = {"kernel_lease": False}  # an expiry would count as a removal
+        self.check_returns(OneHost(FOUR, permanent, system={"failback": "manual"}, **QUICK_GOSSIP))
 
     def test_hooks_keep_the_vips_of_another_node_on_the_host(self):
         hooks = {"alive": "ip_up", "down": "ip_down", "failback": "manual"}

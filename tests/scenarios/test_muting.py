@@ -153,7 +153,7 @@ class MutingTests(ClusterTestCase):
         self.assertNotIn("address-not-muted", alarms())
 
     def test_node_starting_without_quorum_mutes_a_leftover_vip(self):
-        world = self.started()
+        world = self.started(kernel_lease=False)
         world[OLD].kill()
         world.await_served(NEW, {VIP}, 10)
         world.cut([OLD], world.others(OLD))

@@ -245,7 +245,9 @@ class WatchingTests(ServiceCase):
         self.expect_steps(2, *on("n0", DOWN[1:]), *on("n0", UP[:2]))
 
     def test_restart_is_not_repeated_because_the_vip_fails(self):
-        self.running(**UNITS, verify={"tcp": "127.0.0.1:5432", "fall": 1}, alive_attempts=9)
+        # The fault also refuses renewals, so a leased VIP would expire.
+        system = UNITS | {"config": {"interface": "eth0", "kernel_lease": False}}
+        self.running(**system, verify={"tcp": "127.0.0.1:5432", "fall": 1}, alive_attempts=9)
         self.fault(f"hang-unit n0/{DB}", "fail-hook n0/alive")
         self.expect_steps(5, *on("n0", DOWN[1:]), *on("n0", UP[:2]))
 

@@ -104,5 +104,4 @@ class ExclusiveSystems(Systems):
         configuration = super().configuration()
         for system in configuration["cluster"]["system"].values():
             system["exclusive"] = True
-            del system["config"]["kernel_lease"]
         return configuration

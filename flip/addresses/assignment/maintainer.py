@@ -99,6 +99,9 @@ class AddressMaintainer:
             if self.has_expired(held, now) and not self._lifetimes.exclusive(system):
                 lost.append(point)  # an exclusive one may be restored while its grants last
                 continue
+            if self.is_exempt(held):
+                renewed.append((held, None))
+                continue
             try:
                 renewed.append((held, self._lifetime(point, now)))
             except HookFailed:
@@ -177,6 +180,10 @@ class AddressMaintainer:
     def _is_held(self, held: ManagedPoint) -> bool:
         """Return False if a data point was released, or acquired again, during a renewal."""
         return self._managed.by_point.get(held.point) is held
+
+    def is_exempt(self, held: ManagedPoint) -> bool:
+        """Return whether a data point must have no lifetime, although its system has a lease."""
+        return self._lifetimes.exemptions.covers(held.point, held.assignment)
 
     def is_intact(self, held: ManagedPoint, now: float) -> bool:
         """Return whether a data point is intact and idle, so that it can join a group renewal."""

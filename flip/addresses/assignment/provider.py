@@ -343,6 +343,8 @@ class AddressProvider:
         """
         addresses = job.assignment.addresses
         lifetime, deadline, anchor = terms
+        if self._lifetimes.exemptions.covers(job.point, job.assignment):
+            lifetime = None
         job.lifetime = None if lifetime is None else RequestedLifetime(now, lifetime, deadline)
         if job.call.undo is not None:  # a failure is to be rolled back
             job.already_present = [address for address in addresses if address in present]
@@ -376,10 +378,13 @@ class AddressProvider:
         job.changes = [*ours, *self._provenance.stale_copies(job)]
 
     def _wrongly_labelled(self, job: AddressJob) -> list[RemoveAddress]:
-        """Return removals for addresses with an unwanted label, which Linux cannot take off."""
+        """Return removals for addresses with a forbidden label, which Linux cannot take off.
+
+        A label that is merely not the default stays, because a removal interrupts the VIP.
+        """
         present = self._kernel.addresses()
         parsed = job.assignment
-        if parsed.label is not None:
+        if not parsed.forbids_label:
             return []
         return [
             RemoveAddress(address)

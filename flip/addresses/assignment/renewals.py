@@ -1,7 +1,8 @@
 """Schedules lifetime renewals: one timer per interval, and one batch per cohort of systems.
 
 `flip.addresses.vips.managed` describes cohorts and their groups. A data point is *intact* if none
-of its addresses is missing or expired, and no renewal of it is in flight or failing.
+of its addresses is missing or expired, and no renewal of it is in flight or failing. One that is
+*exempt* from the default lease joins no group, and is renewed only to take its lifetime away.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import LoopingCall
 
 from flip.addresses.assignment.maintainer import EARLY, AddressMaintainer
-from flip.addresses.vips.lifetimes import Lifetimes
+from flip.addresses.vips.lifetimes import SHORTEST, Lifetimes
 from flip.addresses.vips.managed import LifetimeGroup, ManagedAddresses, ManagedPoint
 from flip.base.observers import isolated
 from flip.base.points import Point
@@ -64,6 +65,7 @@ class RenewalScheduler:
         self._previous_ends: defaultdict[str, set[float]] = defaultdict(set)
         # The exclusive systems whose addresses may expire before the next periodic renewal.
         self._expiring: set[str] = set()
+        self._exemptions_revision = lifetimes.exemptions.revision  # that the groups follow
         self._started = False
         self.switch(systems)
 
@@ -141,9 +143,17 @@ class RenewalScheduler:
 
     def _renew_cohorts(self, cohorts: Iterable[str], min_gain: float) -> None:
         self._lifetimes.update_sharing(self._clock.seconds())
+        self._follow_exemptions()
         renew = isolated(self._renew_cohort)
         for cohort in cohorts:
             renew(cohort, min_gain)
+
+    def _follow_exemptions(self) -> None:
+        """Dissolve all groups if some of their members may have become exempt."""
+        revision = self._lifetimes.exemptions.revision
+        if revision != self._exemptions_revision:
+            self._exemptions_revision = revision
+            self._managed.set_cohorts(self._cohorts, changed=self._settings)
 
     def _renew_cohort(self, system: str, min_gain: float) -> None:
         """Renew a cohort's groups and other data points, if they gain over `min_gain` seconds.
@@ -161,7 +171,7 @@ class RenewalScheduler:
             elif self._gains(group, first, now, min_gain):
                 self._maintainer.renew_group(group, first)
         ungrouped = [managed[point] for point in managed.ungrouped[system]]
-        gaining = [held.point for held in ungrouped if self._gains(held, held.point, now, min_gain)]
+        gaining = [held.point for held in ungrouped if self._is_due(held, now, min_gain)]
         if gaining:
             self._maintainer.renew(gaining)
         if self._lifetimes.exclusive(system):
@@ -189,16 +199,25 @@ class RenewalScheduler:
         groups = managed.groups[system]
         is_intact = self._maintainer.is_intact
         ungrouped = [managed[point] for point in managed.ungrouped[system]]
-        intact = tuple(held for held in ungrouped if is_intact(held, now))
+        leased = (held for held in ungrouped if not self._maintainer.is_exempt(held))
+        intact = tuple(held for held in leased if is_intact(held, now))
         if intact:
             managed.join(system, intact)
         elif len(groups) > 1 and all(is_intact(group.each[0], now) for group in groups):
             managed.merge(system)  # a group shares one term, so its first data point stands for all
 
+    def _is_due(self, held: ManagedPoint, now: float, min_gain: float) -> bool:
+        """Return whether a data point outside the groups needs a renewal."""
+        if self._maintainer.is_exempt(held):
+            return held.term.ends is not None
+        return self._gains(held, held.point, now, min_gain)
+
     def _gains(
         self, held: ManagedPoint | LifetimeGroup, point: Point, now: float, min_gain: float
     ) -> bool:
         """Return whether a renewal would extend the lifetime by more than `min_gain` seconds.
+
+        A lifetime from a longer kernel lease needs a renewal too, which shortens it.
 
         Return False while a renewal is in flight. If the kernel took longer than the renewal
         interval, renewals would otherwise pile up and delay the releases queued behind them.
@@ -211,7 +230,10 @@ class RenewalScheduler:
         except HookFailed:
             return False  # too late: the kernel expires it, and the reconciler releases it
         ends = held.term.ends
-        return valid is None or ends is None or now + valid > ends + min_gain
+        if valid is None or ends is None:
+            return True
+        is_too_long = ends > now + valid + SHORTEST and not self._lifetimes.exclusive(point[0])
+        return is_too_long or now + valid > ends + min_gain
 
     def _schedule_exact(self, system: str, now: float) -> None:
         """Schedule an extra renewal if the lease voters have stopped extending a deadline.

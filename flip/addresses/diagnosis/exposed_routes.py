@@ -48,8 +48,7 @@ def leased_only(systems: Collection[System], table: Table) -> list[tuple[str, st
     vips = set()
     leased = set()
     for system in systems:
-        # The VIPs of an exclusive system always have a lifetime.
-        expires = system.addressing and (system.exclusive or system.addressing.kernel_lease)
+        expires = _leases_every_vip(system)
         for ip, vip in data_of(system):
             vips.add(ip)
             is_ipv4 = ":" not in ip
@@ -58,6 +57,14 @@ def leased_only(systems: Collection[System], table: Table) -> list[tuple[str, st
                 leased.add((system.name, place.address.interface))
     unnumbered = _without_host_address(table, vips)
     return sorted((name, interface) for name, interface in leased if interface in unnumbered)
+
+
+def _leases_every_vip(system: System) -> bool:
+    """Return whether even an interface's only address gets a lifetime, unlike by default."""
+    addressing = system.addressing
+    if addressing is None or addressing.has_default_lease:
+        return False
+    return system.exclusive or addressing.kernel_lease > 0
 
 
 def _without_host_address(table: Table, vips: Collection[str]) -> set[str]:

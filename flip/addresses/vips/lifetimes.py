@@ -3,7 +3,8 @@
 See docs/reference/lease-timing.md for the arithmetic, and docs/internals/leases.md for the safety
 argument for exclusive systems.
 
-- In an ordinary system, the lifetime is the `kernel_lease` setting, or infinite without one.
+- In an ordinary system, the lifetime is the kernel lease, or infinite without one. See
+  `flip.addresses.vips.exemptions` for the data points that the default lease does not cover.
 - In an exclusive system, each data point has a *deadline*, which follows from the lease voters'
   grants. Its addresses must expire by its *end*, which is earlier by the *sweep*: the time that the
   kernel needs to remove the addresses of all systems with that lease, which expire together.
@@ -26,6 +27,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
 from typing import NamedTuple
 
+from flip.addresses.vips.exemptions import LeaseExemptions
 from flip.base.points import Point
 from flip.cluster.leases.lease import LeaseTerms
 from flip.config import System
@@ -68,6 +70,8 @@ class Lifetimes:
     :param systems: the systems that use this provider, by name.
     :param rng: picks anchors. They are random so that this process does not renew addresses of an
         earlier run or of a different cluster.
+    :param has_own_ipv4: see `LeaseExemptions`.
+    :ivar exemptions: the data points whose lifetime is infinite, whatever `valid` returns.
     :ivar anchors: the anchor address of each system with `shared_lease`.
     :ivar unshared: the systems whose addresses must not use their anchor, because the host's
         settings do not allow it. `flip.addresses.diagnosis.links` maintains this.
@@ -75,8 +79,14 @@ class Lifetimes:
         `flip.addresses.service` sets it.
     """
 
-    def __init__(self, systems: Mapping[str, System], rng: random.Random) -> None:
+    def __init__(
+        self,
+        systems: Mapping[str, System],
+        rng: random.Random,
+        has_own_ipv4: Callable[[str], bool] = lambda interface: True,
+    ) -> None:
         self._rng = rng
+        self.exemptions = LeaseExemptions(has_own_ipv4)
         self.anchors: dict[str, str] = {}
         self.unshared: set[str] = set()
         self.until = -math.inf
@@ -88,7 +98,8 @@ class Lifetimes:
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration."""
-        self._leases = {  # the `kernel_lease` setting, by system
+        self.exemptions.switch(systems)
+        self._leases = {  # the kernel lease, by system
             name: system.addressing.kernel_lease
             for name, system in systems.items()
             if system.addressing is not None
@@ -150,11 +161,12 @@ class Lifetimes:
         return {system: len(data) for system, data in self._deadlines.items() if data}
 
     def update_sharing(self, now: float) -> None:
-        """Decide which systems can share a lifetime; call before sending lifetimes to the kernel.
+        """Decide which addresses can have and share a lifetime; call before sending any.
 
         An anchor cannot be renewed while the grants of one of its addresses end within a second.
         Each address then gets its own lifetime, so that the others do not expire with it.
         """
+        self.exemptions.update()
         self._expiring = {
             system
             for system in self.anchors

@@ -32,6 +32,7 @@ from flip.config import Config, System
 from flip.config.sections.address_settings import DEFAULT_LABEL, VIRTUAL_MAC
 from flip.config.validator import conforms
 from flip.errors import HookFailed
+from flip.kernel.capabilities import marks
 from flip.kernel.interface import (
     AddAddress,
     Address,
@@ -291,12 +292,14 @@ class Assignment(NamedTuple):
     :ivar label: the label of the IPv4 addresses, or None.
     :ivar resets: whether to reset TCP connections to the addresses when they are released.
     :ivar macvlan: the interface of the addresses, if they have a virtual MAC.
+    :ivar forbids_label: whether `label` is false, so that not even an adopted address may have one.
     """
 
     addresses: tuple[Address, ...]
     label: str | None
     resets: bool = True
     macvlan: Macvlan | None = None
+    forbids_label: bool = False
 
     @property
     def interface(self) -> str:
@@ -336,6 +339,7 @@ class _AddressSettings(NamedTuple):
     label: str | None
     resets: bool
     macvlan: Macvlan | None
+    forbids_label: bool
 
 
 @lru_cache(maxsize=CACHE_SIZE)
@@ -351,7 +355,9 @@ def assignment(members: tuple[str, ...], config: str) -> Assignment:
     """
     settings = _parse_settings(config)
     addresses = tuple(placed(member, settings.interface, settings.prefix) for member in members)
-    return Assignment(addresses, settings.label, settings.resets, settings.macvlan)
+    return Assignment(
+        addresses, settings.label, settings.resets, settings.macvlan, settings.forbids_label
+    )
 
 
 def placed(member: str, interface: str, prefix: int | None) -> Address:
@@ -398,12 +404,16 @@ def _parse_settings(config: str) -> _AddressSettings:
         label=_choose_label(interface, label),
         resets=settings.get("reset_connections") is not False,
         macvlan=macvlan,
+        forbids_label=label is False,
     )
 
 
 def _choose_label(interface: str, configured: object) -> str | None:
-    """Return the IPv4 label for a `label` setting, or None if it is off or does not fit."""
-    if configured is False:
+    """Return the IPv4 label for a `label` setting, or None if it is off or does not fit.
+
+    By default, only a kernel that cannot mark flip's addresses needs a label to recognize them.
+    """
+    if configured is False or (configured is None and marks()):
         return None
     label = configured if isinstance(configured, str) else (default_label(interface) or "")
     return label if label_fits(interface, label) else None
@@ -422,7 +432,7 @@ def macvlan_of(parent: str, virtual_mac: object) -> Macvlan | None:
 
 
 def default_label(interface: str) -> str | None:
-    """Return the default IPv4 label, or None if the interface name leaves no room for one."""
+    """Return flip's own IPv4 label, or None if the interface name leaves no room for one."""
     return DEFAULT_LABEL[: room_for_label(interface)] or None
 
 

@@ -16,12 +16,10 @@ from typing import Any
 import flip.migration.importer.keepalived.conversion
 from flip.cli.installation.init_settings import (
     KEY_FILE,
-    SYSTEM_COMMENTS,
     TOP_COMMENTS,
     Comments,
     read_nodes,
 )
-from flip.cli.installation.ipv6_prefixes import advertisement_note
 from flip.cli.installation.keygen import new_key
 from flip.cli.installation.private_files import service_group
 from flip.cli.installation.unsafe_review import unsafe_problems
@@ -30,15 +28,15 @@ from flip.config.hosts import host
 from flip.config.identity import UnidentifiedHost, identify, is_local
 from flip.config.loading import assemble
 from flip.config.locations import place, shown
-from flip.config.packet_size import needed_packet_size
 from flip.config.sections.points import members_at, written_points
 from flip.config.sections.routes import unknown_tables
-from flip.config.settings import LARGEST_PACKET, PORT
+from flip.config.settings import PORT
 from flip.errors import ConfigError, HookNotFound, UnusableOption
+from flip.kernel.capabilities import marks
 from flip.kernel.fib.table_names import table_number
 from flip.migration.importer import vippy
 from flip.migration.importer.keepalived.scripts import COST
-from flip.migration.importer.model import Conversion, ImportOptions, ReportNote
+from flip.migration.importer.model import Conversion, ImportedSystem, ImportOptions, ReportNote
 from flip.migration.importer.script_effects import why_closed
 from flip.migration.importer.source import (
     FileFormat,
@@ -49,8 +47,6 @@ from flip.migration.importer.source import (
 )
 from flip.process.programs.hooks import find_hook
 
-UDP_HEADERS = 48  # bytes of the UDP and IPv6 headers; IPv4 needs fewer
-ETHERNET_MTU = 1500
 BY_HAND = "To change such a setting, save the file that --dry-run prints, and edit it"
 CONVERTERS = {
     FileFormat.KEEPALIVED: flip.migration.importer.keepalived.conversion.convert,
@@ -95,14 +91,12 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
             " instance or group whose VIPs share one interface and label; omit it",
         )
     port = PORT if args.port is None else args.port
+    if marks():
+        for system in conversion.systems.values():
+            _omit_default_label(system)
     settings = _settings(conversion, options, port)
     here = _this_host({**conversion.nodes, **options.arbiters})
     config = _validated(conversion, settings, here, file)
-    needed = needed_packet_size(config)
-    if needed > config.max_packet:
-        _raise_max_packet(conversion, needed)
-        settings = _settings(conversion, options, port)
-        config = _validated(conversion, settings, here, file)
     obstacles = [*_shared_addresses(settings), *_missing_programs(conversion, here, file)]
     if here:
         tables = (issue.problem for issue in unknown_tables(config, table_number))
@@ -111,10 +105,17 @@ def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
         raise ImportRefused(obstacles)
     if here:
         conversion.actions += (ReportNote("warning", str(warning)) for warning in config.warnings)
-    if note := advertisement_note(config):
-        conversion.actions.append(ReportNote("router advertisements", note))
     unsafe = tuple(_located(unsafe_problems(config, BY_HAND), conversion)) if here else ()
     return ImportedCluster(conversion, settings, _comments(conversion), here, config, unsafe)
+
+
+def _omit_default_label(system: ImportedSystem) -> None:
+    """Remove `"label": false` from a system's `config`, for a kernel on which it is the default."""
+    config = system.settings.get("config", {})
+    if config.get("label") is False:
+        del config["label"]
+    if not config:
+        system.settings.pop("config", None)
 
 
 def _validated(
@@ -126,29 +127,6 @@ def _validated(
         return assemble(file, {**settings, "key": new_key()}, id=id, needs_socket=bool(here))
     except ConfigError as error:
         raise ImportRefused(_located(error.problems, conversion)) from None
-
-
-def _raise_max_packet(conversion: Conversion, needed: int) -> None:
-    """Set `max_packet` as near to `needed` bytes as it allows, and report the consequences."""
-    size = min(needed, LARGEST_PACKET)
-    conversion.settings["max_packet"] = size
-    conversion.comments["max_packet"] = (
-        "Bytes per datagram; the default is too small for these systems."
-    )
-    mtu = size + UDP_HEADERS
-    example = "as on ordinary Ethernet" if mtu > ETHERNET_MTU else "as in some VPNs"
-    text = (
-        f'"max_packet" is set to {size}, because a node\'s state can list all of its systems. Where'
-        f" the MTU between the nodes is below {mtu}, {example}, such datagrams can be fragmented."
-        " Make sure that firewalls pass IP fragments, or nodes may suspect healthy peers."
-    )
-    if needed > size:
-        text += (
-            f" That is the maximum, but the systems need up to {needed} bytes. Shorten their names,"
-            " or merge systems. Otherwise peers may learn of a drain or a failing check only over"
-            " TCP, and do not take over while that is blocked."
-        )
-    conversion.actions.append(ReportNote("packet size", text))
 
 
 def _options(args: argparse.Namespace) -> ImportOptions:
@@ -221,11 +199,8 @@ def _comments(conversion: Conversion) -> Comments:
     comments = dict(TOP_COMMENTS)
     for name, text in conversion.comments.items():
         comments[(name,)] = text
-    lease = ("config", "kernel_lease")
-    for number, (name, system) in enumerate(conversion.systems.items()):
-        # Explain the kernel lease only in the first system.
-        explained = {lease: SYSTEM_COMMENTS[lease]} if number == 0 else {}
-        for path, text in (explained | system.comments).items():
+    for name, system in conversion.systems.items():
+        for path, text in system.comments.items():
             comments["cluster", "system", name, *path] = text
     return comments
 

@@ -117,7 +117,9 @@ def _system(system: dict[str, Any], args: argparse.Namespace) -> dict[str, Any]:
     if args.type is not None:
         added["type"] = args.type
     if args.connection_draining is not None:
-        added["config"] = system["config"] | {"connection_draining": args.connection_draining}
+        added["config"] = system.get("config", {}) | {
+            "connection_draining": args.connection_draining
+        }
     if len(checks) == 1:
         added["check"] = checks[0]
     elif checks:

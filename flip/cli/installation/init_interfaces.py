@@ -39,8 +39,10 @@ def with_detection(settings: Settings) -> Settings:
     """Return the settings without the `interface` of any system or VIP."""
     changed = deepcopy(dict(settings))
     for system in changed["cluster"]["system"].values():
-        if "config" in system:
-            system["config"].pop("interface", None)
+        if "provider" in system:
+            system.get("config", {}).pop("interface", None)
+            if system.get("config") == {}:
+                del system["config"]
             system["data"] = [
                 datum["id"] if isinstance(datum, dict) else datum for datum in system["data"]
             ]

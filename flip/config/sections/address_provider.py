@@ -45,10 +45,11 @@ MULTICAST = 0x01  # the group bit in the first byte of a MAC address
 ONE_NODE = "a MAC address can be on only one node"
 
 
-def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
+def addressing(system: Section, config: Mapping[str, Any], default_lease: int) -> Addressing | None:
     """Return the address settings of a validated system, or None if it has no provider.
 
     :param config: the system's `config`, merged with `cluster.config`.
+    :param default_lease: the seconds of the kernel lease if `config` sets none; 0: no lease.
     """
     if system.get("provider") != "address":
         return None
@@ -58,8 +59,10 @@ def addressing(system: Section, config: Mapping[str, Any]) -> Addressing | None:
     repeat = value_of(ANNOUNCE, announce, "repeat")
     # Each pause is `PAUSES` times the previous one. By default, they are 1 s and 4 s.
     pauses = (interval / 1000 * PAUSES**power for power in range(int(count) - 1))
+    lease = config.get("kernel_lease")
     return Addressing(
-        kernel_lease=int(config.get("kernel_lease", 0)) // WHOLE_SECOND,
+        kernel_lease=default_lease if lease is None else int(lease) // WHOLE_SECOND,
+        has_default_lease=lease is None and default_lease > 0,
         wait_for_lease=bool(config.get("wait_for_lease")),
         on_conflict=config.get("on_conflict", "take"),
         announcements=(0.0, *accumulate(pauses)),
@@ -197,7 +200,10 @@ def _invalid_values(
 
 
 def _lease_faults(system: Section, config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
-    """Yield the errors in `kernel_lease`, `shared_lease` and `wait_for_lease`."""
+    """Yield the errors in `kernel_lease`, `shared_lease` and `wait_for_lease`.
+
+    The last two rely on a lease for every VIP, which the default does not give.
+    """
     lease = config.get("kernel_lease", False)
     where = (*path, "config", "kernel_lease")
     if lease and system.get("exclusive"):

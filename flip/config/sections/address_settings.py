@@ -98,10 +98,10 @@ OWN = (
     Setting(
         "label",
         LABEL,
-        DEFAULT_LABEL,
-        "Gives IPv4 VIPs the label `INTERFACE:LABEL`, of at most 15 bytes in total. Set it to"
-        " false if a program such as dnsmasq mistakes labels for interfaces.",
-        f"`{DEFAULT_LABEL}`, truncated if the interface name is long",
+        None,
+        "Gives IPv4 VIPs the label `INTERFACE:LABEL`, of at most 15 bytes in total, or none if it"
+        " is false. Programs such as dnsmasq mistake labels for interfaces.",
+        f"none; before Linux 5.18 `{DEFAULT_LABEL}`, truncated if the interface name is long",
     ),
     Setting(
         "virtual_mac",
@@ -116,16 +116,18 @@ SHARED = (
     Setting(
         "kernel_lease",
         KERNEL_LEASE,
-        False,
+        None,
         "Gives the VIPs a lifetime that flip keeps renewing, so that the kernel removes them if"
-        " the daemon dies or stalls. It must be a multiple of 1000. Not allowed with"
-        " `exclusive`, where the lifetime follows from `lease`.",
+        " the daemon dies or stalls. It must be a multiple of 1000; false turns it off. Not"
+        " allowed with `exclusive`, where the lifetime follows from `lease`.",
+        "`3000`, with [exceptions](../reference/addresses.md#the-default-kernel-lease)",
     ),
     Setting(
         "wait_for_lease",
         FLAG,
         False,
-        "Delays a takeover until the failed node's `kernel_lease` has expired.",
+        "Delays a takeover until the failed node's `kernel_lease` has expired. Requires that"
+        " setting.",
     ),
     Setting(
         "shared_lease",
@@ -133,7 +135,7 @@ SHARED = (
         False,
         "Lets all IPv4 VIPs without a prefix length [share one"
         " lifetime](../reference/addresses.md#shared-lease), which is faster to renew if there"
-        " are many. Requires `kernel_lease` or `exclusive`.",
+        " are many. Requires the setting `kernel_lease` or `exclusive`.",
     ),
     Setting(
         "announce",

@@ -6,7 +6,7 @@ that need a VIP, as their source or to reach their gateway, are then rejected.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Container, Iterable, Sequence
 from typing import NamedTuple
 
 from flip.kernel.addressing.table import Table
@@ -61,6 +61,18 @@ def emptied(changes: Sequence[AddAddress | RemoveAddress], table: Table) -> set[
         ):
             names.discard(address.interface)
     return {table.links[name].number for name in names if not is_macvlan(name)}
+
+
+def has_own_ipv4(interface: str, table: Table, vips: Container[str]) -> bool:
+    """Return whether an interface keeps an IPv4 address, and so its routes, without flip's."""
+    for address, assigned in table.addresses.items():
+        if address.interface != interface or address.version != 4:
+            continue
+        # Before Linux 5.18, flip's loopback addresses have no mark. None is in 127.0.0.0/16.
+        is_anchor = address.ip.startswith("127.") and not address.ip.startswith("127.0.")
+        if not (assigned.marked or is_anchor or address.ip in vips):
+            return True
+    return False
 
 
 def routes_through(number: int, version: int = 4) -> Request:

@@ -5,6 +5,7 @@ Most changes need one request. The others work around these properties of Linux:
 - Deleting a primary IPv4 address deletes the rest of its subnet; see `_promoting`.
 - An address's scope, position and anchor cannot be changed in place; see `_replacing`.
 - IPv6 addresses share the route to their subnet; see `flip.kernel.addressing.subnet_routes`.
+- An IPv6 prefix must not get a VIP's lifetime; see `flip.kernel.addressing.narrowing`.
 
 An interface's `number` is its index. An *anchor* is an address in 127.0.0.0/8 whose lifetime other
 addresses share; see `flip.kernel.addressing.table.AnchorIndex`.
@@ -211,6 +212,11 @@ def _plan_add(
         table.order.sources.claim(number, address.ip)
         is_source = table.order.sources.prefers(number, address.ip)
     valid = None if anchor else change.valid  # an anchored address expires with its anchor
+    present = table.addresses.get(address)
+    # Before `choose`, which changes what a deletion names.
+    deletions = _deleting(existing or address, number, table) if address.version == 6 else []
+    must_narrow = table.narrowed.must_replace(change, number, present)
+    narrowed = table.narrowed.choose(change, number, is_new=present is None or must_narrow)
     add = new_address(
         address,
         number,
@@ -220,14 +226,13 @@ def _plan_add(
         marked=change.marked,
         anchor=anchor,
         source=is_source,
+        narrowed=narrowed,
     )
     if existing:  # from an earlier configuration; an interface can have an IPv6 address only once
         before_deletion, after_deletion = _unrouting(existing, number, table, batch)
-        return Plan(
-            change,
-            number,
-            [*before_deletion, delete_address(existing, number), *after_deletion, add],
-        )
+        return Plan(change, number, [*before_deletion, *deletions, *after_deletion, add])
+    if must_narrow:
+        return Plan(change, number, [*deletions, add])
     addition = _replacing(change, number, table, add=add, anchor=anchor, scope=scope)
     if anchor is None:
         return addition
@@ -283,6 +288,12 @@ def _replacing(
 
 def _deleting(address: Address, number: int, table: Table) -> list[Request]:
     """Return the requests that delete an address, one for each anchor that it has."""
+    if address.prefix < 128 and table.narrowed.has(number, address.ip):
+        # The first is for an address whose narrowing was planned, but has failed.
+        return [
+            delete_address(address, number),
+            delete_address(address._replace(prefix=128), number),
+        ]
     anchors = table.anchors(number, address.ip, address.prefix)
     return [delete_address(address, number, anchor) for anchor in anchors]
 

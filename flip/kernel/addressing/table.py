@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence, Set
 from types import MappingProxyType
 
+from flip.kernel.addressing.narrowing import NarrowedAddresses
 from flip.kernel.addressing.order import AddressOrder
 from flip.kernel.addressing.subnet_routes import SubnetRoutes
 from flip.kernel.arp_ndp.frames import BROADCAST, SIZES
@@ -122,6 +123,7 @@ class Table:
         self.not_receiving: set[Address] = set()
         self.moved: dict[Address, int] = {}
         self.anchor_index = AnchorIndex()
+        self.narrowed = NarrowedAddresses()
         self.revision = 0
         self.losses = 0
         # The keys of `_addresses` by IP, usually one each. Only `_set` and `_drop` change the two.
@@ -202,6 +204,7 @@ class Table:
         if has_unexpected_scope:
             self.revision += 1
         self.subnet_routes.update(message)
+        self.narrowed.update(message)
 
     def remove_address(self, message: AddressMessage) -> None:
         """Record a deletion; the address stays if it is still present with a different anchor."""

@@ -52,6 +52,7 @@ CACHE_INFO = 6
 FLAGS = 8
 ORIGIN = 11  # IFA_PROTO
 METRIC = 9  # IFA_RT_PRIORITY
+NARROWED = 0xF11B0000  # plus the real prefix length: the metric of a narrowed address
 LAST_RESORT = 65535  # the metric of a macvlan's prefix routes
 # Flags of an address (IFA_F_*).
 NO_DUPLICATE_DETECTION = 0x02
@@ -132,6 +133,7 @@ class AddressMessage(NamedTuple):
     :ivar marked: whether it carries flip's `PROTOCOL`.
     :ivar anchor: the address with which it expires, if any.
     :ivar metric: of the route to its subnet; 0 for the default.
+    :ivar narrowed: whether Linux has it as a /128; see `flip.kernel.addressing.narrowing`.
     """
 
     number: int
@@ -144,6 +146,7 @@ class AddressMessage(NamedTuple):
     scope: int = UNIVERSE
     anchor: str | None = None
     metric: int = 0
+    narrowed: bool = False
 
 
 class LinkMessage(NamedTuple):
@@ -178,12 +181,14 @@ def new_address(
     marked: bool = True,
     anchor: str | None = None,
     source: bool = False,
+    narrowed: bool = False,
 ) -> Request:
     """Return a request that adds an address, or sets the lifetime of an existing one.
 
     :param scope: IPv4 only; an existing address keeps its scope.
     :param marked: whether to set flip's `PROTOCOL`.
     :param source: whether an IPv6 /128 may be selected as a source; otherwise it is deprecated.
+    :param narrowed: whether Linux gets an IPv6 address as a /128, whatever its prefix length.
     :raises AddressError: the address, lifetime or label is invalid.
     """
     lifetime = FOR_EVER if valid is None else valid
@@ -198,8 +203,9 @@ def new_address(
         flags = NO_DUPLICATE_DETECTION | NO_PREFIX_ROUTE  # see `addressing.subnet_routes`
         if address.prefix == 128 and not source:
             preferred = 0
+    sent = address._replace(prefix=128) if narrowed else address
     payload = _addition_payload(
-        address, number, flags, (preferred, lifetime), scope=scope, marked=marked, anchor=anchor
+        sent, number, flags, (preferred, lifetime), scope=scope, marked=marked, anchor=anchor
     )
     if label is not None and address.version == 4:
         if not label_fits(address.interface, label):
@@ -209,7 +215,9 @@ def new_address(
                 errno.EINVAL,
             )
         payload += attribute(LABEL, os.fsencode(f"{address.interface}:{label}") + b"\0")
-    if is_macvlan(address.interface):  # the host's own traffic must prefer the parent
+    if narrowed:  # the metric has no other effect, because Linux adds no route
+        payload += attribute(METRIC, NUMBER.pack(NARROWED + address.prefix))
+    elif is_macvlan(address.interface):  # the host's own traffic must prefer the parent
         payload += attribute(METRIC, NUMBER.pack(LAST_RESORT))
     return Request(NEW_ADDRESS, ACK | CREATE | REPLACE, payload)
 
@@ -312,7 +320,12 @@ def read_address(payload: memoryview) -> AddressMessage | None:
     anchored = is_single_ipv4 and peer[0] == 127 and peer != packed
     anchor = format_ip(family, peer) if anchored else None
     metric = unpack(NUMBER, fields[METRIC])[0] if METRIC in fields else 0
-    return AddressMessage(number, ip, prefix, flags, valid, label, marked, scope, anchor, metric)
+    narrowed = prefix == 128 and NARROWED < metric < NARROWED + 128
+    if narrowed:
+        prefix = metric - NARROWED
+    return AddressMessage(
+        number, ip, prefix, flags, valid, label, marked, scope, anchor, metric, narrowed
+    )
 
 
 def read_new_address(message: Message) -> AddressMessage | None:

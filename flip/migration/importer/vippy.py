@@ -31,7 +31,6 @@ _DURATIONS = {"interval": "gossip_interval", "stale": "ping_timeout", "mature": 
 _DEFAULTS = {"interval": 1, "stale": 3, "mature": 5}  # vippy's, in seconds
 _SHORTEST_DURATION = 100  # milliseconds
 _LONGEST_DURATION = 86_400_000  # milliseconds
-_SHORTEST_LEASE = 3000  # milliseconds
 # flip's level for each of vippy's severities, the most detailed first.
 _LOG_LEVELS = {
     "debug": "debug",
@@ -252,9 +251,6 @@ def _system(type: str, points: Sequence[_Point], file: VippyFile, comment: str) 
     if common and not others:
         config["interface"] = common
         points = [point._replace(interface=None) for point in points]
-    # An address outlives a killed node only until about the time that its peers take over.
-    stale = _milliseconds(file, "stale")
-    config["kernel_lease"] = max(_SHORTEST_LEASE, math.ceil(stale / 1000) * 1000)
     data = [point.written() for point in points]
     settings = {"provider": "address", "type": type, "config": config, "data": data}
     comments: dict[tuple[str, ...], str] = {(): comment}  # () is the path of the system itself

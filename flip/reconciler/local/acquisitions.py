@@ -15,7 +15,8 @@ from typing import Any, NamedTuple
 from flip.config import System
 from flip.config.declarations import value_of
 from flip.config.hosts import host
-from flip.config.sections.address_settings import OWN
+from flip.config.sections.address_settings import DEFAULT_LABEL, OWN
+from flip.kernel.capabilities import marks
 from flip.process.programs.call import Hook
 
 PLACE = frozenset(setting.name for setting in OWN)  # settings that locate an address
@@ -147,6 +148,7 @@ def as_json(config: Mapping[str, Any]) -> str:
 def _place(config: str) -> Mapping[str, Any]:
     """Return the settings that locate an address, given a config as JSON."""
     values = json.loads(config)
+    values.setdefault("label", False if marks() else DEFAULT_LABEL)
     return {name: value_of(OWN, values, name) for name in PLACE}
 
 

@@ -534,6 +534,11 @@ def _commands(hooks: Mapping[str, Hook]) -> dict[str, tuple[str, ...]]:
     return {event: hooks[event].recorded for event in ("alive", "down", "verify") if event in hooks}
 
 
-def _lease(system: System) -> int:
-    """Return the kernel lifetime of a system's addresses; 0 if unlimited or not applicable."""
-    return system.addressing.kernel_lease if system.addressing is not None else 0
+def _lease(system: System) -> int | None:
+    """Return the kernel lifetime of a system's addresses; 0 if unlimited or not applicable.
+
+    The default lease is None. Its length follows other settings, whose changes must run no hook.
+    """
+    if system.addressing is None:
+        return 0
+    return None if system.addressing.has_default_lease else system.addressing.kernel_lease

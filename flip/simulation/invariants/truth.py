@@ -14,6 +14,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 
+from flip.addresses.vips.managed import placed
 from flip.allocation.topology import TOPOLOGIES
 from flip.base.points import Point
 from flip.cluster.membership.detector import rotation
@@ -23,6 +24,7 @@ from flip.cluster.membership.probe import TRIES
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState
 from flip.config.values import System
+from flip.kernel.interface import is_link_local
 from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import Configurations, resources
@@ -473,13 +475,13 @@ class PromisedLeases(WorldObserver):
 
     def _configured(self, machine: Machine, point: Point) -> float:
         system = self._configs.system(machine, point[0])
-        return math.inf if system is None else lease_of(system)
+        return math.inf if system is None else lease_of(system, point[1])
 
     def reconfigured(self, machine: Machine) -> None:
         """Record the addresses whose lease has become shorter."""
         before = self._configs.previous(machine).systems
         for point in sorted(machine.addressed):
-            former = lease_of(before[point[0]]) if point[0] in before else 0.0
+            former = lease_of(before[point[0]], point[1]) if point[0] in before else 0.0
             if former > self._configured(machine, point):
                 self._former[machine, point] = max(former, self.lease(machine, point))
                 self._disturbed[machine] = self._world.now
@@ -521,13 +523,26 @@ class PromisedLeases(WorldObserver):
         return False
 
 
-def lease_of(system: System) -> float:
+def lease_of(system: System, datum: str) -> float:
     """Return the seconds until the kernel removes an unrenewed address; infinite if never."""
     if system.addressing is None:
         return math.inf
     if system.exclusive:
         return system.lease
+    if system.addressing.has_default_lease and _has_ipv6_subnet(system, datum):
+        return math.inf
     return system.addressing.kernel_lease or math.inf
+
+
+def _has_ipv6_subnet(system: System, datum: str) -> bool:
+    """Return whether a data point has an IPv6 VIP with a prefix, other than a link-local one."""
+    point = system.points.get(datum)
+    if point is None:
+        return False
+    return any(
+        address.version == 6 and address.prefix < 128 and not is_link_local(address.ip)
+        for address in (placed(member, "", point.config.get("prefix")) for member in point.members)
+    )
 
 
 def holds(machine: Machine, point: Point) -> bool:

@@ -17,7 +17,7 @@ from flip.config.kernel_expiry import LATENESS
 from flip.errors import AddressError, HookFailed
 from flip.guard.interface import Deadline
 from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
-from tests.addresses.case import SUCCESS, ProviderCase, addresses, call, outcome_of
+from tests.addresses.case import LABEL, SUCCESS, ProviderCase, addresses, call, outcome_of
 from tests.kernel.fake import on
 from tests.samples import examples
 
@@ -41,7 +41,7 @@ class KernelLeaseTests(ProviderCase):
         self.run_call("alive", "10.0.0.2")
         self.kernel.batches.clear()
         self.pass_time(3)
-        renewal = [AddAddress(on(ip), 3, "flip") for ip in ("10.0.0.1", "10.0.0.2")]
+        renewal = [AddAddress(on(ip), 3, LABEL) for ip in ("10.0.0.1", "10.0.0.2")]
         assert_that(self.kernel.batches, equal_to([renewal] * 3))
 
     def test_renewal_is_reused_until_the_addresses_change(self) -> None:
@@ -204,7 +204,7 @@ class ExclusiveTests(ProviderCase):
         self.arm(3.9)
         self.alive()
         assert_that(
-            self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip", 1003.9)])
+            self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), 3, LABEL, 1003.9)])
         )
 
     def test_alive_fails_with_less_than_a_second_of_lease(self) -> None:
@@ -234,7 +234,7 @@ class ExclusiveTests(ProviderCase):
         self.kernel.take_changes()
         self.clock.advance(0.5)
         assert_that(
-            self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip", 1004.4)])
+            self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), 3, LABEL, 1004.4)])
         )
 
     def test_lifetime_ends_with_the_lease_when_voters_are_silent(self) -> None:

@@ -7,18 +7,16 @@ from errno import EPERM
 from hamcrest import all_of, assert_that, contains_string, empty, equal_to, has_length
 
 from flip.kernel.interface import AddAddress, Assigned, RemoveAddress
-from tests.addresses.case import SUCCESS, ProviderCase, addresses, outcome_of
+from tests.addresses.case import LABEL, SUCCESS, ProviderCase, addresses, outcome_of
 from tests.kernel.fake import on
 
 
 class AliveTests(ProviderCase):
     """Adding and announcing addresses."""
 
-    def test_address_is_added_permanently_with_the_flip_label(self) -> None:
+    def test_address_is_added_permanently_with_the_default_label(self) -> None:
         assert_that(self.run_call("alive", "10.0.0.1"), equal_to(SUCCESS))
-        assert_that(
-            self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), None, "flip")])
-        )
+        assert_that(self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), None, LABEL)]))
 
     def test_ipv6_address_has_no_label_and_prefix_128(self) -> None:
         self.run_call("alive", "fd00::1")
@@ -292,7 +290,7 @@ class LeaseTests(ProviderCase):
 
     def test_address_is_added_with_the_lease_as_its_lifetime(self) -> None:
         self.run_call("alive", "10.0.0.1")
-        assert_that(self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), 3, "flip")]))
+        assert_that(self.kernel.take_changes(), equal_to([AddAddress(on("10.0.0.1"), 3, LABEL)]))
 
     def test_alive_fails_without_the_interface(self) -> None:
         self.kernel.link("eth0", None)

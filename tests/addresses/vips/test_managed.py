@@ -8,7 +8,7 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.vips.managed import assignment
+from flip.addresses.vips.managed import assignment, default_label
 from flip.errors import HookFailed
 from flip.kernel.interface import Address
 
@@ -22,8 +22,7 @@ class AssignmentTests(SynchronousTestCase):
 
     def test_default_label_is_shortened_for_a_long_interface_name(self) -> None:
         for name, label in (("eth0", "flip"), ("enp129s0f1np1", "f"), ("enp129s0f1np1x", None)):
-            found = assignment(("10.0.0.1",), f'{{"interface": "{name}"}}')
-            assert_that(found.label, equal_to(label))
+            assert_that(default_label(name), equal_to(label))
 
     def test_invalid_stored_record_raises_hook_failed(self) -> None:
         for text in ("", "[]", "null", "{}", '{"interface": 3}'):

@@ -102,17 +102,16 @@ class ImportTests(ImportCase):
         assert_that(self.run_line(self.out.getvalue()), equal_to(0))
         self.assertRegex(self.err.getvalue(), "port 2200.*UDP port 2201")
 
-    def test_short_ipv6_prefix_gets_a_note_on_router_advertisements_on_any_host(self):
-        for vip in ("2001:db8::10/64", "2001:db8::10"):
-            self.path.write_text(
-                "vrrp_instance dns {\ninterface eth0\nvirtual_router_id 5\n"
-                f"virtual_ipaddress {{\n{vip}\n}}\n}}\n"
+    def test_label_is_written_only_for_a_kernel_without_marks_and_the_lease_never(self):
+        for has_marks in (True, False):
+            self.patch(import_settings, "marks", lambda has_marks=has_marks: has_marks)
+            self.path.write_text(instance(vips="192.0.2.10").replace(";", "\n"))
+            self.move_to("192.0.2.1")
+            assert_that(self.convert(), equal_to(0), self.err.getvalue())
+            text = self.files()["flip.json"]
+            assert_that(
+                ('"label"' in text, "kernel_lease" in text), equal_to((not has_marks, False))
             )
-            for address in ("192.0.2.1", "192.0.2.99"):
-                self.move_to(address)
-                assert_that(self.convert(), equal_to(0), self.err.getvalue())
-                for text in (self.files()["import-report.txt"], self.err.getvalue()):
-                    assert_that("Router advertisements" in text, equal_to("/" in vip), text)
 
     def test_other_hosts_get_the_same_files(self):
         self.convert()
@@ -382,29 +381,10 @@ class PacketSizeTests(ImportCase):
         )
         return "".join(blocks).replace(";", "\n")
 
-    def assert_raised(self, config):
-        assert_that(config.max_packet, equal_to(needed_packet_size(config)))
-        assert_that(self.report, contains_string(f'"max_packet" is set to {config.max_packet}'))
-        assert_that(self.report, contains_string("IP fragments"))
-        assert_that(f"{config.warnings}{self.report}", not_(contains_string("require packets")))
+    def test_many_instances_need_no_max_packet(self):
+        config = self.imported(self.instances(50))
+        assert_that(f"{self.files()}{config.warnings}", not_(contains_string("packet")))
 
-    def test_sufficient_default_is_not_written(self):
-        self.imported(self.instances(20))
-        assert_that(str(self.files()), not_(contains_string("max_packet")))
-
-    def test_many_instances_get_the_size_that_they_need(self):
-        self.assert_raised(self.imported(self.instances(50)))
-
-    def test_many_groups_of_vippy_get_the_size_that_they_need(self):
-        groups = [
-            [{"interface": f"eth{link}", "ip": f"10.0.{link}.{number}/24"} for link in (0, 1)]
-            for number in range(1, 100)
-        ]
-        self.assert_raised(self.imported(f"{{nodes: ['web1', 'web2'], vips: {groups}}}"))
-
-    def test_need_beyond_the_maximum_is_reported_even_on_a_host_that_is_no_node(self):
-        self.move_to("192.0.2.99")
+    def test_need_beyond_the_largest_datagram_is_reported(self):
         config = self.imported(self.instances(300))
-        assert_that(config.max_packet, equal_to(8192))
-        assert_that(self.report, contains_string(f"need up to {needed_packet_size(config)} bytes"))
-        assert_that(str(config.warnings), contains_string("Its maximum is 8192"))
+        assert_that(self.report, contains_string(f"up to {needed_packet_size(config)} bytes"))

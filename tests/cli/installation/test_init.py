@@ -125,31 +125,23 @@ class InitTests(InitCommandCase):
             assert_that(self.init(options), equal_to(0))
             assert_that(unsafe_settings(*load_cluster(self.file)), empty())
 
-    def test_file_has_comments_and_a_kernel_lease_but_no_key_or_witness(self):
+    def test_file_has_comments_but_no_key_witness_or_config(self):
         self.line()
         text, settings = self.file.read_text(), read_document(self.file).value
         assert_that(text, contains_string("// The VIPs."))
         assert settings["key"] not in text
         assert "witness" not in settings
-        config = settings["cluster"]["system"]["ip"]["config"]
-        assert_that(config, equal_to({"label": False, "kernel_lease": 3000}))
+        assert "config" not in settings["cluster"]["system"]["ip"]
 
-    def test_label_is_turned_off_only_in_a_system_with_an_ipv4_vip(self):
+    def test_kernel_without_marks_gets_no_label_for_an_ipv4_vip(self):
+        self.patch(init_settings, "marks", lambda: False)
         ipv6 = THREE.replace("192.0.2.10", "2001:db8::10")
         for options, expected in ((ipv6, None), (f"{ipv6} --vip 192.0.2.10/24", False)):
             for units in ("", "--unit a.service"):
                 self.move_to("192.0.2.1")
                 assert_that(self.init(f"{options} {units}"), equal_to(0))
                 (system,) = read_document(self.file).value["cluster"]["system"].values()
-                assert_that(system["config"].get("label"), equal_to(expected))
-
-    def test_only_a_short_ipv6_prefix_gets_a_note_on_router_advertisements(self):
-        for vip in ("2001:db8::10/64", "2001:db8::10/128", "2001:db8::10", "192.0.2.11/24"):
-            for units in ("", "--unit a.service"):
-                self.move_to("192.0.2.1")
-                assert_that(self.init(f"{THREE} --vip {vip} {units}"), equal_to(0))
-                is_noted = "router advertisements" in self.err.getvalue()
-                assert_that(is_noted, equal_to(vip.endswith("/64")), vip)
+                assert_that(system.get("config", {}).get("label"), equal_to(expected))
 
     def test_printed_command_writes_identical_files_on_other_hosts(self):
         line, files = self.line(), self.files()

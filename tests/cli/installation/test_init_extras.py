@@ -57,7 +57,7 @@ class SettingsTests(ExtrasCase):
         settings = self.written(EVERYTHING)
         alert = {"mail": "ops@example.org", "smtp": "192.0.2.25:587", "from": "flip@example.org"}
         assert_that(settings, has_entries(alert=alert, http={}))
-        config = {"label": False, "kernel_lease": 3000, "connection_draining": 90_000}
+        config = {"connection_draining": 90_000}
         system = settings["cluster"]["system"]["ip"]
         assert_that(system, has_entries(type="failover", check={"http": URL}, config=config))
         files, line = self.files(), self.out.getvalue()
@@ -114,7 +114,7 @@ class SettingsTests(ExtrasCase):
 
     def test_interface_is_written_only_if_it_is_given(self):
         for options in ("", "--dashboard"):
-            assert_that(self.system(options)["config"], is_not(has_key("interface")))
+            assert_that(self.system(options), is_not(has_key("config")))
             config = self.system(f"{options} --interface eth0")["config"]
             assert_that(config, has_entries(interface="eth0"))
 

@@ -54,7 +54,7 @@ class InterfaceTests(InitCommandCase):
         text = files["flip.json"]
         for change in (
             {"flip.json": f"// mine\n{text}"},
-            {"flip.json": text.replace("3000", "4000")},
+            {"flip.json": text.replace('"shard"', '"failover"')},
             {"flip.json": '{"cluster": []}'},
             {"flip.json": "{"},
             {"flip.key": "a different key\n"},

@@ -19,8 +19,8 @@ class ValueTests(ProviderCase):
     """Valid settings."""
 
     def test_omitted_settings_get_their_defaults(self) -> None:
-        """No kernel lease, no wait on a conflict, and announcements at 0, 1 and 5 s."""
-        expected = Addressing(0, False, "take", (0.0, 1.0, 5.0), 0.0)
+        """A kernel lease of 3 s, no wait on a conflict, and announcements at 0, 1 and 5 s."""
+        expected = Addressing(3, False, "take", (0.0, 1.0, 5.0), 0.0, has_default_lease=True)
         assert_that(self.addressing(), equal_to(expected))
 
     def test_explicit_settings_override_the_defaults(self) -> None:

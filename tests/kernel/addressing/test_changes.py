@@ -77,9 +77,24 @@ class AddTests(ChangesTestCase):
         self.apply(AddAddress(ADDRESS6, 3, "flip"))
         entry = self.host.addresses[PLACE6]
         assert_that(entry, equal_to(Entry(3, 0, 0x02 | 0x200, b"", PROTOCOL)))
-        self.apply(AddAddress(Address("eth0", "fd00::2", 64), 3))
+        self.apply(AddAddress(Address("eth0", "fd00::2", 64)))
         entry = self.host.addresses[2, PLACE6[1][:-1] + b"\2", 64]
-        assert_that(entry, equal_to(Entry(3, 3, 0x02 | 0x200, b"", PROTOCOL)))
+        assert_that(entry, equal_to(Entry(FOREVER, FOREVER, 0x02 | 0x200, b"", PROTOCOL)))
+
+    def test_leased_ipv6_prefix_is_a_128_only_to_linux(self) -> None:
+        address = ADDRESS6._replace(prefix=64)
+        self.apply(AddAddress(address, 3))
+        self.harness.advance()
+        expected = Entry(3, 3, 0x02 | 0x200, b"", PROTOCOL, metric=0xF11B0040)
+        assert_that(self.host.addresses[PLACE6], equal_to(expected))
+        assert_that([*self.kernel.places(address.ip)], equal_to([address]))
+        self.apply(RemoveAddress(address))
+        assert_that(PLACE6 in self.host.addresses, equal_to(False))
+
+    def test_ipv6_prefix_that_an_earlier_release_has_leased_is_not_replaced(self) -> None:
+        self.host.add((*PLACE6[:2], 64), Entry(9, 9, 0x02 | 0x200, b"", PROTOCOL))
+        self.apply(AddAddress(ADDRESS6._replace(prefix=64), 3))
+        assert_that(self.host.addresses[*PLACE6[:2], 64].valid, equal_to(3))
 
     def test_existing_32_gets_host_scope_without_a_gap(self) -> None:
         """Host scope keeps it from being selected as a source."""

@@ -184,7 +184,7 @@ class PropertyTests(SynchronousTestCase):
         assert news is not None
         assert_that(
             news._replace(flags=0, scope=0),
-            equal_to((number, *address[1:], 0, valid, whole, True, 0, None, 0)),
+            equal_to((number, *address[1:], 0, valid, whole, True, 0, None, 0, False)),
         )
 
     @examples(300)

@@ -72,7 +72,7 @@ class ConversionTests(VippyTestCase):
             result.systems["vips"].settings,
             has_entries(
                 type="shard",
-                config={"interface": "net0", "kernel_lease": 3000},
+                config={"interface": "net0"},
                 data=data,
                 failback={"after": 8000},
             ),

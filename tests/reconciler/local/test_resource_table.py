@@ -17,6 +17,7 @@ from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.config import System
 from flip.config.values import Point
+from flip.kernel.capabilities import marks
 from flip.process.programs.call import Hook
 from flip.reconciler.local.acquisitions import outdated
 from flip.reconciler.local.claim_state import ClaimState
@@ -76,7 +77,8 @@ class ResourceTableTests(SynchronousTestCase):
 
     def test_explicit_defaults_and_interface_detection_need_no_release(self) -> None:
         before = addresses(["10.0.0.1"], config={"interface": "eth0"})
-        spelled = {"interface": "eth0", "prefix": 32, "label": "flip", "virtual_mac": False}
+        label = False if marks() else "flip"
+        spelled = {"interface": "eth0", "prefix": 32, "label": label, "virtual_mac": False}
         for config in ({}, spelled):
             after = addresses(["10.0.0.1"], config=config)
             assert_that((outdated(before, after), outdated(after, before)), only_contains(empty()))

@@ -95,7 +95,10 @@ class LinkTests(FaultTestCase):
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
     def test_fail_hook_makes_the_kernel_refuse_addresses(self) -> None:
-        world = self.faulty(addresses(), "fail-hook flip/alive@5", "kill flip1@6")
+        described = addresses()
+        # The kernel would also refuse to renew the address that the node already has.
+        described["cluster"]["system"]["ip"]["config"]["kernel_lease"] = False
+        world = self.faulty(described, "fail-hook flip/alive@5", "kill flip1@6")
         world.run(6)
         assert_that(holdings(world)["flip"], equal_to({ONE}))
 

@@ -7,7 +7,6 @@ Mistakes are collected in the ledger, so that the operator sees as many as possi
 
 from __future__ import annotations
 
-import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
@@ -40,7 +39,6 @@ from flip.migration.importer.source import ImportRefused, Location, Obstacle
 
 DEFAULT_TIMING = {"gossip_interval": 1000, "ping_timeout": 1500}  # flip's, and advert_int 1
 FASTEST_TIMING = {"gossip_interval": 100, "ping_timeout": 300}  # reliable on a quiet LAN
-SHORTEST_LEASE = 3  # seconds
 
 _ParsedFile = tuple[str, str | None, syntax.KeepalivedFile]  # path, `@ID` host and contents
 
@@ -75,7 +73,7 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
         return _convert(paths, options, len(nodes.addresses))
     conversion = Conversion("keepalived", nodes.addresses)
     elections = [instance.election for file in files for instance in file.instances]
-    lease = _add_timing(ledger, conversion, elections)
+    _add_timing(ledger, conversion, elections)
     if realtime := max(file.realtime for file in files):
         conversion.settings["realtime"] = realtime
     mail.add_alert(ledger, conversion, (parsed.directives for _, _, parsed in parsed_files))
@@ -85,7 +83,7 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
     services = units.exclusive(map(units.service, plans.values()))
     for plan, service in zip(plans.values(), services, strict=True):
         managed_service = service if options.units else None
-        system, tracked = _system(ledger, plan, lease, managed_service)
+        system, tracked = _system(ledger, plan, managed_service)
         conversion.systems[plan.name] = system
         conversion.programs += scripts.add(plan, system, tracked, service)
     ledger.stop_if_refused()
@@ -181,8 +179,8 @@ def _leave_out(ledger: Ledger, plan: SystemPlan) -> None:
                 ledger.unsupported(command.directive, "")
 
 
-def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Election]) -> int:
-    """Match the failure detector to the fastest instance, and return the kernel lease in ms."""
+def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Election]) -> None:
+    """Match the failure detector to the fastest instance."""
     fastest = min(elections, key=lambda election: election.interval * election.missed)
     silence = fastest.interval * fastest.missed  # seconds after which a backup takes over
     wanted = {"gossip_interval": fastest.interval, "ping_timeout": silence / 2}
@@ -194,14 +192,12 @@ def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Elec
     timeout = timing["ping_timeout"] / 1000
     # VRRP adds a skew of up to one interval, which depends on the priority.
     slowest = max(election.interval * (election.missed + 1) for election in elections)
-    lease = max(SHORTEST_LEASE, math.ceil(2 * timeout))
     ledger.difference(
         "failover time",
         f"flip detects a crash in {timeout:g} to {timeout + interval:g} s for all systems;"
         f" keepalived took {silence - fastest.interval:g} to {slowest:g} s. If flip is killed or"
-        f" stalls, the kernel removes its addresses within {lease} s.",
+        " stalls, the kernel normally removes its addresses within seconds.",
     )
-    return lease * 1000
 
 
 def _plan(routers: Sequence[Router], nodes: Nodes, taken: Mapping[str, SystemPlan]) -> SystemPlan:
@@ -215,7 +211,7 @@ def _plan(routers: Sequence[Router], nodes: Nodes, taken: Mapping[str, SystemPla
 
 
 def _system(
-    ledger: Ledger, plan: SystemPlan, lease: int, service: Service | None
+    ledger: Ledger, plan: SystemPlan, service: Service | None
 ) -> tuple[ImportedSystem, dict[str, health.Tracked]]:
     """Return a system without its notify scripts, and the trackers of each of its checks.
 
@@ -241,7 +237,6 @@ def _system(
     system.comments[()] = f"From {plan.causes[0].keyword} at {places}."
     system.comments[("order",)] = _order_comment(plan, ranking)
     add_addresses(ledger, plan, system)
-    settings["config"]["kernel_lease"] = lease
     if service:
         _add_units(system, service)
     _add_failback(system, ranking)

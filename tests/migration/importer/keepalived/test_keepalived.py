@@ -82,7 +82,6 @@ class ElectionTests(ConversionCase):
             slow = instance("advert_int 9", name="W", router=2, vips="192.0.2.11")
             self.convert(instance(f"version 3;advert_int {seconds}") + slow)
             assert_that([*self.result.settings.values()], equal_to(timing))
-        assert_that(self.result.systems["V"].settings["config"], has_entries(kernel_lease=12000))
 
 
 class CheckTests(ConversionCase):
