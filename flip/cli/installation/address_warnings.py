@@ -14,6 +14,7 @@ from flip.config import Config
 from flip.config.locations import ValidationIssue
 from flip.config.lost_address import KEEP_ADDRESS
 from flip.errors import AddressError
+from flip.kernel import dhcp
 from flip.kernel.addressing.table import Table
 from flip.kernel.blocking import listed
 from flip.kernel.interface import Address
@@ -30,18 +31,23 @@ def address_warnings(config: Config) -> Iterator[ValidationIssue]:
     for address, assigned in table.addresses.items():
         if address.ip != config.me.ip:
             continue
-        if assigned.until is not None:
+        if assigned.until is not None or _is_lease_without_lifetime(address, table):
             yield ValidationIssue(where, _leased(address))
         if _has_own_link(config, address, table):
             yield ValidationIssue(where, _on_own_link(address))
 
 
+def _is_lease_without_lifetime(address: Address, table: Table) -> bool:
+    link = table.links.get(address.interface)
+    return address.version == 4 and link is not None and dhcp.is_leased(link.number, address.ip)
+
+
 def _leased(address: Address) -> str:
     source = "is a DHCP lease" if address.version == 4 else "comes from DHCP or a router (SLAAC)"
     return (
-        f"{address.ip} on {address.interface} {source}, to judge by its limited lifetime. If the"
-        " host gets a different address, as after a power cut, this node cannot start. Make a DHCP"
-        " reservation for it, unless it has one, or use a static address"
+        f"{address.ip} on {address.interface} {source}. If the host gets a different address, as"
+        " after a power cut, this node cannot start. Make a DHCP reservation for it, unless it has"
+        " one, or use a static address"
     )
 
 

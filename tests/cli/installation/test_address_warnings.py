@@ -46,6 +46,12 @@ class AddressWarningTests(InitCommandCase):
         for warning in self.warnings(THREE):
             assert_that(warning, contains_string("DHCP reservation"))
 
+    def test_lease_without_a_lifetime_is_reported(self):
+        self.table.addresses[on("192.0.2.1", 24)] = Assigned()
+        self.leased.add("192.0.2.1")
+        for warning in self.warnings(THREE):
+            assert_that(warning, contains_string("DHCP reservation"))
+
     def test_link_of_a_pair_is_reported_unless_the_node_binds_a_different_address(self):
         self.connect_cable()
         of_init, of_check = self.warnings(CABLE)
