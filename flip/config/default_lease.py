@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
+from collections.abc import Sequence
 
 from flip.config.declarations import ONE_OWNER, TYPES, value_of
 from flip.config.quorum import smallest_quorum
@@ -18,9 +19,10 @@ from flip.config.validation.partial import PartialDocument, Section, listed
 
 SHORTEST = 3  # seconds
 TIMEOUTS = 2  # times `ping_timeout`, so that a stall which the peers tolerate costs no VIP
-# Seconds per square of the number of VIPs. Linux searches all addresses for each one that it
-# renews, and this is the time of 60 such renewals, which leaves room for a busy host.
-GROWTH = 3e-7
+# Seconds that Linux needs to renew an address, per address of its IP version: it searches them all.
+IPV4_SEARCH = 5e-9
+IPV6_SEARCH = 4.5e-7
+RENEWAL_TIMES = 60  # added to the lease, so that renewals take at most 5 % of the time
 
 
 def default_leases(parts: PartialDocument, quorum: int) -> dict[str, int]:
@@ -29,8 +31,9 @@ def default_leases(parts: PartialDocument, quorum: int) -> dict[str, int]:
     if smallest_quorum(servers, quorum, has_witness="witness" in parts.top) >= servers:
         return {}  # the peers of a hung node have no quorum
     provided = {name: system for name, system in parts.systems.items() if "provider" in system}
-    vips = sum(map(_count_vips, provided.values()))
-    seconds = duration(vips, value_of(TOP, parts.top, "ping_timeout") / 1000)
+    vips = [vip for system in provided.values() for vip in _vips(system)]
+    ping_timeout = value_of(TOP, parts.top, "ping_timeout") / 1000
+    seconds = max(SHORTEST, math.ceil(TIMEOUTS * ping_timeout)) + _allowance(vips)
     listings = Counter(name for server in parts.servers.values() for name in listed(server))
     return {
         name: seconds
@@ -39,15 +42,15 @@ def default_leases(parts: PartialDocument, quorum: int) -> dict[str, int]:
     }
 
 
-def duration(vips: int, ping_timeout: float) -> int:
-    """Return the seconds of the default lease in a cluster with this many VIPs.
+def _allowance(vips: Sequence[str]) -> int:
+    """Return the seconds that a lease needs in addition, to renew this many VIPs."""
+    ipv6 = len([vip for vip in vips if ":" in vip])
+    renewal = IPV4_SEARCH * (len(vips) - ipv6) ** 2 + IPV6_SEARCH * ipv6**2
+    return math.floor(RENEWAL_TIMES * renewal)
 
-    :param ping_timeout: in seconds.
-    """
-    return max(SHORTEST, math.ceil(TIMEOUTS * ping_timeout)) + math.floor(GROWTH * vips**2)
 
-
-def _count_vips(system: Section) -> int:
+def _vips(system: Section) -> list[str]:
     data = system["data"]
-    special = [written for written in data if type(written) is not str]  # faster than a call
-    return len(data) - len(special) + sum(len([*members_at(written)]) for written in special)
+    plain = [written for written in data if type(written) is str]  # faster than a call
+    special = [written for written in data if type(written) is not str]
+    return plain + [member for written in special for _, member in members_at(written)]

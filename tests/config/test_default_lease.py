@@ -50,6 +50,11 @@ class DefaultLeaseTests(SynchronousTestCase):
         leases = [lease(vips=count) for count in (1000, 2000, 5000, 10_000)]
         assert_that(leases, equal_to([3, 4, 10, 33]))
 
+    def test_ipv6_needs_a_longer_lease_also_in_groups(self):
+        vips = [f"2001:db8::{number + 1:x}" for number in range(500)]
+        assert_that([lease(data=data) for data in (vips[:100], vips)], equal_to([3, 9]))
+        assert_that(lease(data=[vips[at : at + 2] for at in range(0, 500, 2)]), equal_to(9))
+
     def test_lease_outlasts_the_stalls_that_peers_tolerate(self):
         assert_that(lease(top={"ping_timeout": 10_000}), equal_to(20))
         assert_that(lease(top={"ping_timeout": 200}), equal_to(3))
