@@ -116,9 +116,7 @@ class AddressInvariantTests(ClusterTestCase):
         assert_that(caught.exception, violation_of("RegainAfterStall", f"flip1 .*{TWO}"))
 
     def test_removed_address_that_is_not_restored_is_a_violation(self) -> None:
-        self.world = (
-            self.converged_cluster()
-        )  # no lease, because a renewal would restore the address
+        self.world = self.converged_cluster(kernel_lease=False)  # a renewal would restore it
         with patch.object(Repair, "vanished", lambda self, address: None):
             self.world["flip1"].take_away(("ip", TWO))
             self.assert_broken(
@@ -126,7 +124,7 @@ class AddressInvariantTests(ClusterTestCase):
             )
 
     def test_giving_up_after_the_kernel_refused_an_address_is_a_violation(self) -> None:
-        self.world = self.converged_cluster()
+        self.world = self.converged_cluster(kernel_lease=False)
         with patch.object(AddressMaintainer, "_try_again", lambda self: None):
             self.refuse(3.2)
             self.world["flip1"].take_away(("ip", TWO))
@@ -134,7 +132,7 @@ class AddressInvariantTests(ClusterTestCase):
             self.assert_broken(0.2, violation_of("AddressRestored", f"flip1 .*{TWO}"))
 
     def test_address_not_restored_after_a_link_flap_is_a_violation(self) -> None:
-        self.world = self.converged_cluster()
+        self.world = self.converged_cluster(kernel_lease=False)
         machine = self.world["flip1"]
         off = (
             patch.object(Repair, "vanished", nothing),
@@ -149,7 +147,7 @@ class AddressInvariantTests(ClusterTestCase):
             )
 
     def test_missing_address_is_excused_while_the_kernel_refuses_it(self) -> None:
-        self.world = self.converged_cluster()
+        self.world = self.converged_cluster(kernel_lease=False)
         self.refuse(RESTORE_TIME - 0.2)
         self.world["flip1"].take_away(("ip", TWO))
         self.world.run(RESTORE_TIME - 0.1)
