@@ -58,10 +58,8 @@ class LargeRecordTests(ClusterTestCase):
         for protocol in protocols:
             protocol.mute = True
         self.owner.reconciler.failback.drain()
-        self.cluster.run(0.05)
-        for _ in range(10):  # until the record has left the queue
-            self.owner.membership.push_to_all()
-        self.cluster.run(0.05)
+        self.cluster.run(0.5)
+        self.owner.membership._dissemination.forget()  # as after its last retransmission
         for protocol in protocols:
             protocol.mute = False
         self.await_owner("n1", 3)
