@@ -85,11 +85,11 @@ class WeakKeyTests(KeyCase):
         self.expect_serving()
         assert_that(self.hooks_since(began), empty())
 
-    def test_servers_can_be_added_during_a_rotation(self):
+    def test_servers_can_be_added_and_removed_during_a_rotation(self):
         self.existing(WEAK)
         self.rotate()
-        for addition in ("n3 10.0.9.9", "n4 10.0.9.8"):
-            assert_that(self.on("n0", f"server add {addition} --yes"), equal_to(0), self.printed())
+        for change in ("add n3 10.0.9.9", "remove n3"):
+            assert_that(self.on("n0", f"server {change} --yes"), equal_to(0), self.printed())
             self.world.run(5)
 
     def test_rotation_by_lists_of_keys_commits(self):
