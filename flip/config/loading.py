@@ -134,7 +134,12 @@ def assemble(
 
 
 def read_document(path: Path | str, descriptor: int | None = None) -> Document:
-    """Read a configuration file and its key file, without validating the settings.
+    """Read a configuration file like `read_settings`, and also its key file."""
+    return key_file.with_key(read_settings(path, descriptor), Path(os.path.abspath(path)).parent)
+
+
+def read_settings(path: Path | str, descriptor: int | None = None) -> Document:
+    """Read a configuration file, without validating the settings.
 
     The default `port` is made explicit, so that it is part of any revision made from the file.
     A valid `$schema` is dropped, so that it cannot reach a revision, or a file that flip writes.
@@ -158,7 +163,7 @@ def read_document(path: Path | str, descriptor: int | None = None) -> Document:
     for server in servers_of(document.value).values():
         if isinstance(server, dict):
             server.setdefault("port", PORT)
-    return key_file.with_key(document, Path(os.path.abspath(path)).parent)
+    return document
 
 
 def from_document(
@@ -168,10 +173,12 @@ def from_document(
     environ: Mapping[str, str] = os.environ,
     *,
     needs_socket: bool = True,
+    host: Host | None = None,
 ) -> Config:
     """Validate a document and return its configuration.
 
     :param needs_socket: see `Paths`.
+    :param host: the host for which to warn; by default, this one.
     :raises ConfigError: as with `load`.
     """
     value = document.value
@@ -199,22 +206,24 @@ def from_document(
     errors += paths.faults
     if me is None or errors:
         raise InvalidDocument(str(path), _problems(value, errors))
-    return with_warnings(build.config(parts, me, file, paths), document)
+    return with_warnings(build.config(parts, me, file, paths), document, host)
 
 
-def with_warnings(config: Config, document: Document) -> Config:
-    """Return a valid document's configuration with this host's warnings and unsafe set-ups."""
+def with_warnings(config: Config, document: Document, host: Host | None = None) -> Config:
+    """Return a valid document's configuration with a host's warnings and its unsafe set-ups."""
     parts = PartialDocument(document.value)
+    found = warnings(config, host or _this_host(document), parts)
+    return dataclasses.replace(config, warnings=found, unsafe=unsafe_setups(config, parts))
+
+
+def _this_host(document: Document) -> Host:
     interfaces = [name for _, name in socket.if_nameindex()]
-    host = Host(
+    return Host(
         interfaces=interfaces,
         encoding=sys.getfilesystemencoding(),
         mounts=_mounts(),
         promoting=_promoting(interfaces),
         settings_mode=document.mode,
-    )
-    return dataclasses.replace(
-        config, warnings=warnings(config, host, parts), unsafe=unsafe_setups(config, parts)
     )
 
 

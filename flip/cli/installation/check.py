@@ -17,6 +17,7 @@ from ipaddress import ip_address
 from socket import AF_INET, AF_INET6
 from typing import TYPE_CHECKING, Any
 
+from flip.base.abbreviation import few
 from flip.base.container import Remedy
 from flip.base.plurals import portion
 from flip.cli.arguments import add_config
@@ -35,6 +36,8 @@ from flip.units.systemd import Systemd
 if TYPE_CHECKING:
     from flip.process.programs.call import Hook
 
+ELSEWHERE = "To check the file without its key, or on a host that is no server, add --file-only."
+
 
 def add(subparsers: Any) -> None:
     parser = add_command(
@@ -45,9 +48,14 @@ def add(subparsers: Any) -> None:
         " executable. As root, with the file of the installed service, also load it and run its"
         " health checks as that service would.",
         notes=["exit status: 0 valid, possibly with warnings; 2 invalid or unsafe"],
-        examples=["flip check -c etc/flip.json --id flip1"],
+        examples=["flip check -c etc/flip.json --id flip1", "flip check --file-only"],
     )
     add_config(parser)
+    parser.add_argument(
+        "--file-only",
+        action="store_true",
+        help="validate the file for all servers, without the key and without testing this host",
+    )
     parser.add_argument("--json", action="store_true", help="print JSON")
     parser.set_defaults(run=run)
 
@@ -56,6 +64,8 @@ def run(args: argparse.Namespace) -> int:
     from flip.cli.installation.unsafe_review import reviewed
     from flip.process.programs.hooks import find_hooks
 
+    if args.file_only:
+        return _check_file(args)
     config = None  # stays None if the file cannot be loaded
     try:
         config = load(args.config, id=args.id)
@@ -72,6 +82,8 @@ def run(args: argparse.Namespace) -> int:
             if config:
                 _print_warnings(_warnings(config, valid=False), Page(sys.stderr))
             print(error, file=sys.stderr)
+            if any(problem.place in ("id", "key_file") for problem in error.problems):
+                print(ELSEWHERE, file=sys.stderr)
         return BAD_CONFIGURATION
     if args.json:
         _print_json(args.config, config, hooks, problems=())
@@ -82,11 +94,38 @@ def run(args: argparse.Namespace) -> int:
     return 0
 
 
+def _check_file(args: argparse.Namespace) -> int:
+    """Run ``flip check --file-only``."""
+    from flip.config.any_host import load_servers
+    from flip.config.validation.unsafe_rules import issue_of
+
+    try:
+        configs = load_servers(args.config, args.id)
+        unsafe = (issue_of(setup).problem for config in configs for setup in config.unsafe)
+        if problems := tuple(dict.fromkeys(unsafe)):
+            raise ConfigError(args.config, problems)
+    except ConfigError as error:
+        if args.json:
+            _print_json(args.config, None, hooks={}, problems=error.problems)
+        else:
+            print(error, file=sys.stderr)
+        return BAD_CONFIGURATION
+    ids = [config.id for config in configs]
+    warnings = [*dict.fromkeys(warning for config in configs for warning in config.warnings)]
+    if args.json:
+        answer = {"ok": True, "file": args.config, "problems": [], "ids": ids}
+        print(json.dumps(answer | {"warnings": [*map(_described, warnings)]}, indent=2))
+        return 0
+    page = Page()
+    _print_warnings(warnings, page)
+    untested = "the key, programs, units and interfaces were not tested"
+    page.line(Cell(f"{args.config} is valid", "bold green"), f" for {few(ids)}; {untested}")
+    return 0
+
+
 def _purpose(config: Config) -> str:
     """Describe the node that a valid file configures."""
     if config.joining:
-        from flip.base.abbreviation import few
-
         others = few([id for id in config.servers if id != config.id])
         return f"joining: node {config.id} fetches the cluster configuration from {others}"
     served = len(config.me.systems)

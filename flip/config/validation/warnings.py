@@ -71,6 +71,7 @@ class Host:
     :ivar mounts: the file system type by mount point.
     :ivar promoting: the interfaces with `promote_secondaries` on; "all" applies to every interface.
     :ivar settings_mode: the permission bits of the configuration file.
+    :ivar is_known: False if the file is meant for some other host.
     """
 
     interfaces: Collection[str]
@@ -78,7 +79,14 @@ class Host:
     mounts: Mapping[str, str]
     promoting: Collection[str] = ()
     settings_mode: int = 0
+    is_known: bool = True
 
+    def lacks(self, interface: str) -> bool:
+        """Return whether the host is known not to have an interface."""
+        return self.is_known and interface not in self.interfaces
+
+
+ANY_HOST = Host(interfaces=(), encoding="utf-8", mounts={}, is_known=False)
 
 WarningRule = Callable[[Config, Host], Iterator[ValidationIssue]]
 
@@ -186,11 +194,11 @@ def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
             for at, id in enumerate(system.data)
             if id in system.special
         ]
-        known = {*host.interfaces}  # and those that have been reported
+        reported = set()
         for settings, where in places:
             interface = settings.get("interface")
-            if isinstance(interface, str) and interface not in known:
-                known.add(interface)
+            if isinstance(interface, str) and host.lacks(interface) and interface not in reported:
+                reported.add(interface)
                 message = _no_interface(interface, host)
                 if system.provider is not None:
                     message += ". This node is ineligible for the system until the interface exists"
@@ -204,7 +212,7 @@ def routes(config: Config, host: Host) -> Iterator[ValidationIssue]:
     for path, entry in local_entries(config):
         # The rule `interfaces` reports those of the VIPs.
         for name in filter(None, map(entry.words.get, ("dev", "iif", "oif"))):
-            if name not in host.interfaces and name not in vip_interfaces(entry.addresses):
+            if host.lacks(name) and name not in vip_interfaces(entry.addresses):
                 yield ValidationIssue(path, _no_interface(name, host))
 
 
@@ -287,7 +295,7 @@ def preferences(config: Config, host: Host) -> Iterator[ValidationIssue]:
 def checks(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn of health checks that always fail, and of role checks that a hung service passes."""
     for check, path in _placed_checks(config):
-        if check.kind == "link" and check.target not in host.interfaces:
+        if check.kind == "link" and host.lacks(check.target):
             _, _, system_name, *_ = path
             if system_name in config.me.systems:
                 yield ValidationIssue((*path, "link"), _no_interface(check.target, host))
@@ -552,6 +560,6 @@ RULES: tuple[WarningRule, ...] = (
     leases,
     record_size,
     memory,
-    lambda config, host: container_warnings.faults(config),
+    lambda config, host: container_warnings.faults(config) if host.is_known else iter(()),
 )
 FILE_RULES = (parameter_warnings.misplaced, effect_warnings.ineffective)

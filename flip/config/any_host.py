@@ -1,0 +1,32 @@
+"""Validates a file for all of its servers, without their hosts and without the cluster key."""
+
+from __future__ import annotations
+
+import secrets
+from pathlib import Path
+
+from flip.config.loading import from_document, read_settings, refuse_join_file
+from flip.config.sections import key_file
+from flip.config.unvalidated import servers_of
+from flip.config.validation.warnings import ANY_HOST
+from flip.config.values import Config
+
+
+def load_servers(path: Path | str, id: str | None = None) -> list[Config]:
+    """Return the configuration of each server that may use a file, with a made-up key.
+
+    :param id: the only server to load it for; by default, the file's own `id`, or else all.
+    :raises ConfigError: with the errors of the first server that has any.
+    """
+    document = read_settings(path)
+    value = document.value
+    if {"key", key_file.SETTING} <= value.keys():
+        document = key_file.with_key(document, Path(path).parent)  # reports that, and reads nothing
+    elif "key" in value or key_file.SETTING in value:
+        document = document._replace(value={**value, "key": secrets.token_urlsafe()})
+    ids: list[str | None] = [id]
+    if id is None and "id" not in value and servers_of(value):
+        ids = [*servers_of(value)]
+    configs = [from_document(path, document, id, needs_socket=False, host=ANY_HOST) for id in ids]
+    refuse_join_file(path, configs[0])
+    return configs
