@@ -127,7 +127,7 @@ class AddressesTests(KernelTestCase):
             lasted = agent.wait("vanished", text) - began
             assert_that(lasted, all_of(at_least(1.9), less_than(2 + EXPIRY_DELAY)))
         left = {ip: entry.get("prefixlen") for ip, entry in self.listing(self.one).items()}
-        assert_that(left, has_entries({"10.77.9.2": 32, "fd77::9:2": 64}))
+        assert_that(left, has_entries({"10.77.9.2": 32, "fd77::9:2": 128}))  # see `narrowing`
         renewed = time.monotonic()
         agent.ask("add", [other4, other6], 2)
         agent.close()
