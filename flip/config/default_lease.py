@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from flip.config.declarations import ONE_OWNER, TYPES, value_of
 from flip.config.quorum import smallest_quorum
@@ -31,15 +31,20 @@ def default_leases(parts: PartialDocument, quorum: int) -> dict[str, int]:
     if smallest_quorum(servers, quorum, has_witness="witness" in parts.top) >= servers:
         return {}  # the peers of a hung node have no quorum
     provided = {name: system for name, system in parts.systems.items() if "provider" in system}
-    vips = [vip for system in provided.values() for vip in _vips(system)]
-    ping_timeout = value_of(TOP, parts.top, "ping_timeout") / 1000
-    seconds = max(SHORTEST, math.ceil(TIMEOUTS * ping_timeout)) + _allowance(vips)
+    seconds = lease_seconds(parts.top, provided.values())
     listings = Counter(name for server in parts.servers.values() for name in listed(server))
     return {
         name: seconds
         for name, system in provided.items()
         if listings[name] > 1 and TYPES[system["type"]] in ONE_OWNER and not system.get("exclusive")
     }
+
+
+def lease_seconds(top: Section, systems: Iterable[Section]) -> int:
+    """Return the lease that suits a file's top-level settings, and its systems with VIPs."""
+    vips = [vip for system in systems for vip in vips_of(system)]
+    ping_timeout: float = value_of(TOP, top, "ping_timeout") / 1000
+    return max(SHORTEST, math.ceil(TIMEOUTS * ping_timeout)) + _allowance(vips)
 
 
 def _allowance(vips: Sequence[str]) -> int:
@@ -49,7 +54,8 @@ def _allowance(vips: Sequence[str]) -> int:
     return math.floor(RENEWAL_TIMES * renewal)
 
 
-def _vips(system: Section) -> list[str]:
+def vips_of(system: Section) -> list[str]:
+    """Return the members of all data points of a system."""
     data = system["data"]
     plain = [written for written in data if type(written) is str]  # faster than a call
     special = [written for written in data if type(written) is not str]

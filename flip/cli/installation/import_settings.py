@@ -21,6 +21,7 @@ from flip.cli.installation.init_settings import (
     read_nodes,
 )
 from flip.cli.installation.keygen import new_key
+from flip.cli.installation.prefix_leases import with_prefix_leases
 from flip.cli.installation.private_files import service_group
 from flip.cli.installation.unsafe_review import unsafe_problems
 from flip.config import Config, Problem, paths
@@ -191,7 +192,7 @@ def _settings(conversion: Conversion, options: ImportOptions, port: int) -> dict
     if options.witness:
         settings["witness"] = {"ping": [*options.witness]}
     systems = {name: system.settings for name, system in conversion.systems.items()}
-    return settings | conversion.settings | {"cluster": {"system": systems}}
+    return with_prefix_leases(settings | conversion.settings | {"cluster": {"system": systems}})
 
 
 def _comments(conversion: Conversion) -> Comments:

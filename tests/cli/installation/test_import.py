@@ -205,6 +205,12 @@ class ImportTests(ImportCase):
         self.path.write_text(FILE.replace("SCRIPT", str(script)))
         self.assert_refused(PAIR, f"{self.path}:3: flip's user cannot run {script}")
 
+    def test_ipv6_prefix_gets_a_lease(self):
+        self.path.write_text(self.path.read_text().replace("192.0.2.10/24", "2001:db8::10/64"))
+        assert_that(self.convert(), equal_to(0), self.err.getvalue())
+        addressing = load(self.file).systems["web"].addressing
+        assert_that((addressing.kernel_lease, addressing.has_default_lease), equal_to((3, False)))
+
     def test_units_are_allowed_on_every_host(self):
         self.assert_refused(f"{PAIR} --units", "--units converts nothing")
         scripts = 'notify_master "service web start"\nnotify_backup "service web stop"'

@@ -143,6 +143,13 @@ class InitTests(InitCommandCase):
                 (system,) = read_document(self.file).value["cluster"]["system"].values()
                 assert_that(system.get("config", {}).get("label"), equal_to(expected))
 
+    def test_only_an_ipv6_prefix_needs_a_lease_in_the_file(self):
+        for vip, lease in (("2001:db8::10/64", 3000), ("2001:db8::10", None)):
+            self.move_to("192.0.2.1")
+            assert_that(self.init(f"{THREE} --vip {vip}"), equal_to(0), self.err.getvalue())
+            system = read_document(self.file).value["cluster"]["system"]["ip"]
+            assert_that(system.get("config", {}).get("kernel_lease"), equal_to(lease))
+
     def test_printed_command_writes_identical_files_on_other_hosts(self):
         line, files = self.line(), self.files()
         for number, options in ((2, line), (3, f"--from {line.partition('<<<')[2]}")):
