@@ -48,13 +48,13 @@ def slots(system: System) -> Iterator[ResourceSlot]:
 
 
 def linked_resource(member: str, config: Mapping[str, Any]) -> str:
-    """Like `resource_of`, but an IPv6 link-local address is a different resource on each link.
+    """Like `resource_of`, but a link-local address is a different resource on each link.
 
     The rules that make a node wait must use `resource_of`: hosts may name one link differently.
     """
-    may_be_link_local = member[:2].lower() == "fe"  # fe80::/10; saves parsing all the others
-    address = host(member) if may_be_link_local else None
-    local = address is not None and address.is_link_local
+    may_be_ipv6_local = member[:2].lower() == "fe"  # fe80::/10; saves parsing all the others
+    address = host(member) if may_be_ipv6_local else None
+    local = member.startswith("169.254.") or (address is not None and address.is_link_local)
     return resource_of(member) + (f"%{config.get('interface')}" if local else "")
 
 

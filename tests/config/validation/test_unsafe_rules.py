@@ -37,7 +37,8 @@ class SharedVipTests(RuleCase):
 
     def test_names_and_link_local_addresses_of_different_links_may_repeat(self):
         assert_that(self.share("job", "job"), empty())
-        assert_that(self.share("fe80::1", "fe80::1", config={"interface": "lo"}), empty())
+        for vip in ("fe80::1", "169.254.0.1"):
+            assert_that(self.share(vip, vip, config={"interface": "lo"}), empty())
 
     def test_one_of_the_two_systems_can_accept_it(self):
         accepted = ["vip-in-two-systems"]
