@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import secrets
 from pathlib import Path
 
 from flip.config.loading import from_document, read_settings, refuse_join_file
@@ -12,9 +11,10 @@ from flip.config.validation.warnings import ANY_HOST
 from flip.config.values import Config
 
 
-def load_servers(path: Path | str, id: str | None = None) -> list[Config]:
-    """Return the configuration of each server that may use a file, with a made-up key.
+def load_servers(path: Path | str, key: str, id: str | None = None) -> list[Config]:
+    """Return the configuration of each server that may use a file.
 
+    :param key: stands in for the file's key.
     :param id: the only server to load it for; by default, the file's own `id`, or else all.
     :raises ConfigError: with the errors of the first server that has any.
     """
@@ -23,7 +23,7 @@ def load_servers(path: Path | str, id: str | None = None) -> list[Config]:
     if {"key", key_file.SETTING} <= value.keys():
         document = key_file.with_key(document, Path(path).parent)  # reports that, and reads nothing
     elif "key" in value or key_file.SETTING in value:
-        document = document._replace(value={**value, "key": secrets.token_urlsafe()})
+        document = document._replace(value={**value, "key": key})
     ids: list[str | None] = [id]
     if id is None and "id" not in value and servers_of(value):
         ids = [*servers_of(value)]

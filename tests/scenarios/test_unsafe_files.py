@@ -9,7 +9,7 @@ from flip.monitoring import unsafe_watch
 from flip.monitoring.reports.status import status
 from flip.simulation.host import SimulatedHost
 from tests.scenarios.case import ADDRESSES, SETTLING, larger
-from tests.scenarios.test_unsafe_setups import SERVICE, UnsafeCase, silent_systemd, with_system
+from tests.scenarios.unsafe_case import SERVICE, UnsafeCase, silent_systemd, with_system
 
 WEAK_KEY = "tulips"
 STRONG_KEY = "q3Zr8LwT1vXk5NbYc0HsJd7GmPa2UeRf9OiVt4KxWn8="

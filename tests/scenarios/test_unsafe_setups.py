@@ -6,98 +6,22 @@ from dataclasses import replace
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
 
-from flip.cluster.membership import service
-from flip.cluster.wire.messages import FEATURES, READS_ADDITIONS
 from flip.config.unsafe import UnsafeKind
-from flip.errors import ConfigError, SystemdUnavailable
+from flip.errors import ConfigError
 from flip.monitoring import unsafe_watch
 from flip.monitoring.alerts import ledger
-from flip.monitoring.reports.status import status
 from flip.simulation.host import SimulatedHost
-from flip.simulation.world import World
 from tests.monitoring.alerts.case import AlertCase, codes
-from tests.scenarios.case import SETTLING, holdings
-from tests.scenarios.command_line_case import CommandLineCase
+from tests.scenarios.case import SETTLING
 from tests.scenarios.role_case import ROLE, describe
 from tests.scenarios.service_case import DB, MOUNT, UNITS, described
+from tests.scenarios.unsafe_case import SERVICE, UnsafeCase, silent_systemd, with_system
 
 ACCEPTED = describe(check=ROLE)
 UNSAFE = copy.deepcopy(ACCEPTED)
 del UNSAFE["cluster"]["system"]["ip"]["accept_unsafe"]
 SAFE = copy.deepcopy(UNSAFE)
 SAFE["cluster"]["system"]["ip"]["check"] |= {"expect": "role:master", "standby": "role:slave"}
-SERVICE = described(**UNITS)
-
-
-def with_system(description, **settings):
-    changed = copy.deepcopy(description)
-    changed["cluster"]["system"]["ip"] |= settings
-    return changed
-
-
-def silent_systemd(host, systems):
-    raise SystemdUnavailable("timed out")
-
-
-class UnsafeCase(CommandLineCase):
-    unsafe_units = ()
-
-    def cluster(self, description, seed=1):
-        """Leave out the invariants, which expect every healthy node to serve."""
-        world = World(description, seed)
-        self.addCleanup(world.close)
-        for machine in world.machines.values():
-            machine.forces_start = False
-            machine.unsafe_units = dict(self.unsafe_units)
-        return world
-
-    def existing(self, description):
-        """Start a cluster that has had its set-up before."""
-        self.launch(description)
-        assert_that(self.on("n0", "force-start"), equal_to(0), self.err.getvalue())
-        self.world.run(SETTLING)
-
-    def owners(self):
-        return [id for id, held in holdings(self.world).items() if held]
-
-    def problems(self, id):
-        troubles = status(self.world[id].running_node.parts)["troubles"]
-        return {one["code"]: one for one in troubles}
-
-    def change(self, description):
-        self.printed()
-        self.description = description
-        exit_status = self.flip("apply", "--yes", str(self.write()), "--socket", "n0")
-        self.world.run(5)
-        return exit_status
-
-    def expect_refused(self, description, phrase):
-        assert_that(self.change(description), is_not(0))
-        assert_that(" ".join(self.printed().split()), contains_string(phrase))
-
-    def printed(self):
-        """Return and forget the output of the commands."""
-        text = self.out.getvalue() + self.err.getvalue()
-        for stream in (self.out, self.err):
-            stream.seek(0)
-            stream.truncate()
-        return text
-
-    def expect_changed(self, description):
-        assert_that(self.change(description), equal_to(0), self.err.getvalue())
-
-    def downgrade(self, id):
-        old = self.patch(service, "FEATURES", FEATURES & ~READS_ADDITIONS)
-        self.restart(id)
-        old.restore()
-
-    def restart(self, *ids, stateless=False):
-        for id in ids:
-            self.world[id].reboot()
-            if stateless:
-                self.world[id].lose_disk()
-        self.world.start(*ids)
-        self.world.run(2 * SETTLING)
 
 
 class FoundingTests(UnsafeCase):

@@ -96,11 +96,12 @@ def run(args: argparse.Namespace) -> int:
 
 def _check_file(args: argparse.Namespace) -> int:
     """Run ``flip check --file-only``."""
+    from flip.cli.installation.keygen import new_key
     from flip.config.any_host import load_servers
     from flip.config.validation.unsafe_rules import issue_of
 
     try:
-        configs = load_servers(args.config, args.id)
+        configs = load_servers(args.config, new_key(), args.id)
         unsafe = (issue_of(setup).problem for config in configs for setup in config.unsafe)
         if problems := tuple(dict.fromkeys(unsafe)):
             raise ConfigError(args.config, problems)
