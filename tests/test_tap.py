@@ -363,7 +363,7 @@ class DaemonTests(TapTestCase):
         output: list[str] = []
         self.patch(flip.node.daemon._log, "warn", lambda format, doubt: output.append(str(doubt)))
         self.patch(sys, "excepthook", sys.excepthook)
-        daemon = self.daemon(key="short")
+        daemon = self.daemon(hook_dir="$HOME/hooks")
 
         def refuse() -> None:
             raise CannotListen("(taken)")
@@ -371,4 +371,4 @@ class DaemonTests(TapTestCase):
         self.patch(daemon.node, "startService", refuse)
         self.assertRaises(CannotListen, daemon.startService)
         assert_that(output, not_(empty()))
-        assert_that(output[0], contains_string("key"))
+        assert_that(output[0], contains_string("hook_dir"))

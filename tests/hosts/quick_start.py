@@ -101,7 +101,7 @@ class MistakeTests(QuickStartCase):
     def test_running_nodes_follow_a_host_whose_interface_has_a_different_name(self):
         self.install(3)
         lb3 = self.hosts[2]
-        line = self.invitation(self.lb1.run(f"{PLAIN}; {ENABLE}"))
+        line = self.invitation(self.lb1.run(f"{PLAIN} --interface eth0; {ENABLE}"))
         lb3.run(f"{line}; {ENABLE}")
         changed_line = self.invitation(self.lb2.run(f"{line}; {ENABLE}"))
         for host in (self.lb1, lb3):

@@ -103,9 +103,9 @@ def _settings() -> Iterator[ManualEntry]:
             paths = [place + key for place in places for key in keys]
             text = f"# {paths[0]} (setting)\n{description}\n- Value: {value}\n- Default: {default}"
             yield ManualEntry(group, paths, Passage(SETTINGS_PAGE, text))
-    # The two keys of `cluster` are described in the paragraph above its table.
+    # The keys of `cluster` are described in the paragraph above its table.
     paragraph = tables["cluster"].split("\n\n")[1].replace("settings below", "[settings](#cluster)")
-    for path in ("cluster.system", "cluster.config"):
+    for path in ("cluster.system", "cluster.config", "cluster.accept_unsafe"):
         passage = Passage(SETTINGS_PAGE, f"# {path} (setting)\n{paragraph}")
         yield ManualEntry("Settings in cluster", [path, f"{path}.NAME"], passage)
 
