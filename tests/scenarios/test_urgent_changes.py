@@ -2,7 +2,7 @@
 
 import re
 
-from hamcrest import assert_that, contains_string, equal_to, has_key, is_not
+from hamcrest import assert_that, contains_string, empty, equal_to, has_key, is_not
 
 from flip.cluster.consensus.revision import shared
 from tests.node.reconfiguration.case import ReconfigurationCase, with_data
@@ -17,6 +17,7 @@ class UrgentChangeScenarios:
     def lose_a(self):
         """Power off both hosts, and boot only b."""
         file = witness_pair.described() | {"key": "not from the manual"}
+        del file["cluster"]["system"]["ip"]["config"]["kernel_lease"]
         self.running(file, founded=self.founded)
         for machine in self.world.machines.values():
             machine.reboot()
@@ -43,6 +44,12 @@ class UrgentChangeScenarios:
         self.world["b"].reboot()
         self.world.run(SETTLING)
         assert_that(self.served(), equal_to(VIPS))
+
+    def test_vips_still_expire_when_the_remaining_daemon_hangs(self):
+        self.follow_advice(self.lose_a())
+        self.world["b"].freeze()
+        self.world.run(5)
+        assert_that(self.served(), empty())
 
     def test_peer_returns_with_its_former_file(self):
         edited = self.lose_a()

@@ -97,9 +97,26 @@ def committed(host: HostAccess, id: str, file: Values, revision: Revision) -> Co
         # its own, vote them down and take their resources.
         settings = {name: value for name, value in settings.items() if name != "witness"}
     config = replace(configure(host, settings, id), failbacks=revision.failbacks)
+    if id in revision.wanted and not revision.lost.keys().isdisjoint(revision.wanted):
+        config = _with_default_leases(config, configure(host, {**revision.file, **local(file)}, id))
     default_owners = revision.homes
     blocked_data_points = revision.fenced  # until the leases under their former names have ended
     return with_revision(config, revision.number, default_owners, blocked_data_points)
+
+
+def _with_default_leases(config: Config, complete: Config) -> Config:
+    """Return a configuration with the default kernel leases that it has with all of its servers.
+
+    A server that a forced reconfiguration has left out can return, and take the VIPs over.
+    """
+    systems = dict(config.systems)
+    for name, system in config.systems.items():
+        final = complete.systems[name].addressing
+        if system.addressing and final and final.has_default_lease:
+            lease = final.kernel_lease
+            addressing = replace(system.addressing, kernel_lease=lease, has_default_lease=True)
+            systems[name] = replace(system, addressing=addressing)
+    return replace(config, systems=systems)
 
 
 def renumbered(
