@@ -492,15 +492,17 @@ def _describe_units(system: Mapping[str, Any]) -> str:
 
 def _show_assigned(name: str, managed: Mapping[str, Any], page: Page) -> None:
     """Print on which interfaces this host has a system's VIPs, and when the first would expire."""
-    assigned = [entry for entry in managed.values() if entry["interface"] is not None]
+    assigned = {datum: entry for datum, entry in managed.items() if entry["interface"] is not None}
     if not assigned:
         return
-    interfaces = ", ".join(sorted({entry["interface"] for entry in assigned}))
+    interfaces = ", ".join(sorted({entry["interface"] for entry in assigned.values()}))
     text = f"addresses of {quantity(len(assigned), 'data point')} are on {interfaces}"
     # "left" is the time until the kernel removes the addresses; None if it never does.
-    lifetimes = [entry["left"] for entry in assigned if entry["left"] is not None]
+    lifetimes = [entry["left"] for entry in assigned.values() if entry["left"] is not None]
     if lifetimes:
         text += f"; if flip dies, the kernel removes them in {min(lifetimes):.1f} s"
+        if lasting := [datum for datum, entry in assigned.items() if entry["left"] is None]:
+            text += f", except {few(lasting, MOST_LINES)}, for lack of a kernel_lease"
     page.paragraph(Cell(f"{name}:"), text)
 
 

@@ -51,6 +51,10 @@ class ShowTests(SynchronousTestCase):
         ]
         assert_that(self.shown(ip=points), equal_to(expected))
 
+    def test_data_points_that_would_stay_are_named(self) -> None:
+        shown = " ".join(self.shown(ip={"a": held(left=2.4), "b": held()}))
+        assert_that(" ".join(shown.split()), contains_string("in 2.4 s, except b, for lack of"))
+
     def test_expiry_is_omitted_without_a_lease(self) -> None:
         expected = "ip: addresses of 1 data point are on eth0"
         assert_that(self.shown(ip={"a": held()}), equal_to([expected]))
