@@ -53,6 +53,13 @@ class WeakKeyTests(KeyCase):
         assert_that(self.problems("n0"), has_item("start-refused"))
         assert_that(self.hooks_since(0), is_not(has_item(has_item("alive"))))
 
+    def test_change_to_a_new_key_names_the_remaining_step(self):
+        self.launch(WEAK)
+        self.expect_changed(STRONG)
+        assert_that(
+            " ".join(self.printed().split()), contains_string("the weak key stays accepted")
+        )
+
     def test_restart_with_a_new_key_starts_the_cluster(self):
         self.launch(WEAK)
         self.world.agree(STRONG)

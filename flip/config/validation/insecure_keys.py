@@ -39,7 +39,8 @@ _PLACEHOLDER_PHRASE = re.compile(
     r"(please )?(change|replace|insert|enter|put|paste|set|add|your|my|the|some|super|very)?"
     r"( ?(this|it|me|a|an|the|your|my|own|here|with|by|top|very|super|long|new|real|random|strong"
     r"|shared|cluster|flip|default|example|sample|test|dummy|secret|key|keygen|password|passphrase"
-    r"|passwd|pass|phrase|token|to|do|placeholder|demo|value|string|text|now|later|please))+"
+    r"|passwd|pass|phrase|token|to|do|placeholder|demo|value|string|text|now|later|please"
+    r"|output|of|from|line|sensitive|redacted|variable|is|not|defined))+"
 )
 
 
@@ -58,7 +59,8 @@ def unsafe_keys(config: Config, chmod: str | None) -> Iterator[UnsafeSetup]:
                 f" 'flip key --rotate', {steps}"
             )
         else:
-            remedy = f"it is not the first key, so remove it. If the nodes run, use {steps}"
+            remedy = f"it is the previous key, which is still accepted. Run {steps}"
+            remedy += ", or remove it from a list of keys"
         message = (
             f"a key is published, a placeholder, repetitive or shorter than {SHORTEST} characters,"
             f" and whoever guesses it can run programs on every node; {remedy}"

@@ -18,6 +18,7 @@ from flip.cluster.wire.messages import ConsensusResponse
 from flip.config import Config
 from flip.config.changes.description import describe
 from flip.config.resources import exclusive_slots
+from flip.config.validation.insecure_keys import is_weak
 from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration import effects
 from flip.node.reconfiguration.peer_state import responsive_peers
@@ -79,10 +80,14 @@ def _kill_warnings(before: Config, after: Config) -> Iterator[str]:
 
 
 def key_warnings(current: Revision, wanted: Revision) -> list[str]:
-    """Return a warning if a change makes the previous key the current one again."""
+    """Return a warning if a change makes the previous key current again, or leaves a weak one."""
     has_rotated = current.sealing and current.old_key
     if has_rotated and wanted.old_key != current.old_key and current.old_key in wanted.keys:
         return ["key: this is the previous key, so the last rotation is undone"]
+    if wanted.old_key not in ("", current.old_key) and is_weak(wanted.old_key):
+        return [
+            "key: the weak key stays accepted, which is unsafe, until you run 'flip key --drop'"
+        ]
     return []
 
 

@@ -40,6 +40,8 @@ class WeaknessTests(SynchronousTestCase):
         variables = ["${FLIP_CLUSTER_KEY}", "$FLIP_CLUSTER_KEY", "{{ vault_flip_key }}"]
         markers = ["<KEY OF THE CLUSTER>", "%FLIP_CLUSTER_KEY%", "X" * 20, "A" * 43 + "="]
         phrases = ["CHANGE_ME_PLEASE", "your-secret-key-here", "Replace this key!"]
+        phrases += ["REPLACE_WITH_OUTPUT_OF_flip_keygen"]
+        phrases += ["Sensitive [value redacted]", "VARIABLE IS NOT DEFINED!"]  # Puppet, Ansible
         paths = ["/etc/flip/cluster.key", "/run/secrets/flip", "file:///run/secrets/flip"]
         self.expect([*variables, *markers, *phrases, *paths], weak=True)
 
