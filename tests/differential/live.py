@@ -103,6 +103,7 @@ class Comparison:
             file = new.directory / f"{id}.json"
             own = {"state_dir": f"{id}.state", "control": f"{id}.control"}
             file.write_text(json.dumps(self.imported.settings | own))
+            file.chmod(0o600)
             old.commands[id], new.commands[id] = dump.command(self.case, id), node_command(file, id)
 
     def _step(self, *events):

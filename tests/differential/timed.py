@@ -132,6 +132,7 @@ class TimedComparison:
             file = new.directory / f"{id}.json"
             own = {"state_dir": f"{id}.state", "control": f"{id}.control"}
             file.write_text(json.dumps(imported.settings | own))
+            file.chmod(0o600)
             new.commands[id] = node_command(file, id)
             new.act("start", id)
             self._start_keepalived(old, id)
