@@ -3,6 +3,7 @@
 from hamcrest import assert_that, empty, equal_to, has_item
 from msgspec.structs import replace
 
+from flip.cluster.membership import service
 from flip.cluster.wire.claims import claims_hash
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.cluster.wire.messages import Update
@@ -16,6 +17,7 @@ FIRST = NAMES[0]
 
 class OutdatedRecordTests(ClusterTestCase):
     def start(self, **settings):
+        self.patch(service, "LARGEST", 512)  # so that a few systems exceed even that datagram
         description = larger(3, 0, max_packet=512)
         model = description["cluster"]["system"]["ip"] | {"type": "failover"} | settings
         description["cluster"]["system"] = {
