@@ -58,7 +58,8 @@ class FalseAlarmTests(SynchronousTestCase):
 
     def test_waiting_while_a_dead_nodes_kernel_answers_is_no_violation(self) -> None:
         """With `on_conflict` set to "wait", the address stays without a live owner."""
-        config = system(provider="address", config={"interface": "eth0", "on_conflict": "wait"})
+        settings = {"interface": "eth0", "on_conflict": "wait", "kernel_lease": False}
+        config = system(provider="address", config=settings)
         for event in ("alive", "down"):
             del config["cluster"]["system"]["ip"][event]
         answers = record_run(Schedule(config, 1, 40, ("kill flip1@10",))).answers
