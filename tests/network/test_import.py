@@ -147,7 +147,8 @@ def owners(site: Site, setups: dict[str, Setup]) -> dict[str, str]:
     for number, (name, setup) in enumerate(setups.items(), 101):
         address = setup.address.format(number)
         address += "" if "/" in address else "/32"
-        found[name] = "".join(id for id in held if address in held[id]) or "-"
+        forms = {address, address.replace("/64", "/128")}  # flip's, because it has a lease
+        found[name] = "".join(id for id in held if forms & held[id]) or "-"
     return found
 
 
