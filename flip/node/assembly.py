@@ -213,6 +213,7 @@ class Assembly:
                     eligibility,
                     holds=lambda system: bool(reconciler.claims_in(system)),
                 ),
+                journal.run_file,
             ),
             consensus=consensus,
             adopted=adopts,

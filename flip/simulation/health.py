@@ -101,7 +101,9 @@ def _failing_and_uncertain(machine: Machine, system: str) -> tuple[set[Check], s
         uncertain += frozen
     for check in checks:
         hangs = _has_fault(machine, faults.hangs, system, check)
-        if hangs and check.timeout_penalty is not None and check in failing:
+        has_full_queue = hangs and _is_silent(machine, system, check)
+        only_demotes = has_full_queue or check.timeout_penalty is not None
+        if hangs and only_demotes and check in failing:
             failing.remove(check)  # it stays failed only if it had failed before it hung
             uncertain.append(check)
     return set(failing), set(uncertain)

@@ -1,10 +1,19 @@
 """Services that accept the connection of a plain TCP check, but do not react."""
 
-from hamcrest import assert_that, empty, equal_to, has_entries, has_item
+from hamcrest import (
+    assert_that,
+    empty,
+    equal_to,
+    has_entries,
+    has_item,
+    has_length,
+    is_not,
+)
 
 from flip.cluster.membership import service
 from flip.cluster.wire.eligibility import SILENCE_PENALTY
 from flip.cluster.wire.messages import FEATURES, REPORTS_SILENCE
+from flip.reconciler.checks.health import STORE_DELAY
 from tests.scenarios.case import SETTLING, holdings
 from tests.scenarios.penalty_case import TIMING, DelayCase
 
@@ -131,6 +140,55 @@ class SilenceTests(DelayCase):
         self.restart()
         self.world.run(WAIT)
         self.expect_owners("n1")
+
+    def start_again(self, id, how):
+        machine = self.world[id]
+        self.world.run(STORE_DELAY + 0.1)
+        getattr(machine, how)()
+        self.world.run(WAIT)
+        self.forget_hooks()
+        machine.start()
+        self.world.run(SETTLING)
+
+    def test_node_that_starts_beside_a_hung_service_takes_nothing_back(self):
+        for how in ("stop", "kill", "reboot"):
+            self.begin()
+            self.silence("n0")
+            self.start_again("n0", how)
+            assert_that(self.world["n0"].runs, is_not(has_item(has_item("alive"))))
+            assert_that(self.check_of("n0"), has_entries(fit=False))
+            self.expect_move(to="n0")
+
+    def fill_queues(self):
+        """Let all services hang, until they no longer accept connections."""
+        self.silence(*ALL)
+        self.world.run(WAIT)
+        for machine in self.world.machines.values():
+            machine.check_faults.hangs.add("ip")
+        self.world.run(WAIT)
+
+    def test_full_queue_is_still_silence_after_a_start(self):
+        self.begin()
+        self.fill_queues()
+        for id in ALL:
+            self.start_again(id, "stop")
+        assert_that([id for id, held in holdings(self.world).items() if held], has_length(1))
+
+    def test_first_silent_probe_after_a_start_decides(self):
+        self.begin(check=[PLAIN | {"rise": 100}])
+        self.silence("n0")
+        self.start_again("n0", "stop")
+        assert_that(self.check_of("n0"), has_entries(fit=False))
+
+    def test_reaction_is_forgotten_with_its_check(self):
+        self.begin()
+        self.change([PLAIN | {"expect": ""}])
+        self.world.run(WAIT)
+        self.silence("n0")
+        self.change([PLAIN])
+        self.world.run(WAIT)
+        self.start_again("n0", "stop")
+        self.expect_owners("n0")
 
     def test_new_target_has_never_reacted(self):
         self.begin()

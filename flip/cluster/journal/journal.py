@@ -48,7 +48,7 @@ class Journal:
 
     :ivar path: the location of the database, for use in messages.
     :ivar clean: whether the journal listed everything that the previous run held; see `open`.
-    :ivar run_file: tells the next run whether this one has crashed.
+    :ivar run_file: tells the next run about a crash, and which services have reacted.
     """
 
     def __init__(

@@ -1,21 +1,31 @@
-"""The run file, from which a node's next run learns whether this one has crashed.
+"""The run file, from which a node's next run learns how this one has ended, and what it has seen.
 
 It is synced, because the crash of a host loses the last writes of the state database. It is apart
-from the grant store, so that no lease waits for it. Nothing but flap damping depends on it, so a
-missing, damaged or unwritable file only means that a crash is not counted.
+from the grant store, so that no lease waits for it. A missing, damaged or unwritable file only
+means that a crash is not counted, and that no service has reacted to a plain TCP check yet.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import partial
 
 import msgspec
+from msgspec.structs import replace
 from twisted.python.failure import Failure
 
 from flip.cluster.journal.disk import RUN, Disk
 from flip.cluster.journal.grant_store import GroupCommit, InThread
+
+
+class Reaction(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A plain TCP check whose service has reacted; see `flip.reconciler.checks.check`."""
+
+    system: str
+    check: str
+    target: str
+    hung: bool = False
 
 
 class RunRecord(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -27,6 +37,7 @@ class RunRecord(msgspec.Struct, frozen=True, omit_defaults=True):
 
     crashes: int = 0
     peers: dict[str, int] = {}
+    reactions: tuple[Reaction, ...] = ()
 
 
 class RunFile:
@@ -54,8 +65,15 @@ class RunFile:
         """True while a write is in progress."""
         return self._commits.writing
 
-    def store(self, run: RunRecord) -> None:
-        """Begin to write the file, unless it has this content."""
+    def store_crashes(self, crashes: int, peers: dict[str, int]) -> None:
+        """Begin to write these fields of the record, unless the file has them."""
+        self._store(replace(self._run, crashes=crashes, peers=peers))
+
+    def store_reactions(self, reactions: Iterable[Reaction]) -> None:
+        """Begin to write the reactions, unless the file has them."""
+        self._store(replace(self._run, reactions=tuple(reactions)))
+
+    def _store(self, run: RunRecord) -> None:
         if run != self._run:
             self._run = run
             self._write()

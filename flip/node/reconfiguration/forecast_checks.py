@@ -2,7 +2,8 @@
 
 `forecast.py` calls `failing_checks`. The first of these sources that applies judges a check:
 
-1. the running node's result, if the change leaves the test itself alone or the system is paused;
+1. the running node's result, if the change leaves the test itself alone, the system is paused, or
+   the service of a plain TCP check has stopped reacting;
 2. for a link check, the host's list of interfaces;
 3. one probe, if there is a prober. Without one, the check is assumed to pass.
 """
@@ -147,19 +148,22 @@ def _present_results(
 ) -> Iterator[tuple[Check, CheckResults | None]]:
     """Yield each check of a new system, with the running node's results if they still apply.
 
-    `flip pause` freezes the state of a check, even if the change replaces its test.
+    `flip pause` freezes the state of a check, even if the change replaces its test. A single probe
+    cannot tell that a hung service has a full queue, as the running check can.
 
     :param origins: the running systems whose history it continues, such as its former name.
     """
     former = parts.config.systems.get(system.name)
     paused = any(origin in parts.reconciler.pauses for origin in origins)
-    frozen = parts.health.inherited(system, origins) if paused else {}
+    inherited = parts.health.inherited(system, origins)
     results = {
         _result_key(former, check): result for check, result in parts.health.results(system.name)
     }
     for check in system.checks:
-        if check in frozen and check.pausable:
-            yield check, frozen[check]
+        kept = inherited.get(check)
+        is_frozen = paused and check.pausable
+        if kept is not None and (is_frozen or kept.reactions_for(check).has_stopped_reacting):
+            yield check, kept
         else:
             yield check, results.get(_result_key(system, check))
 

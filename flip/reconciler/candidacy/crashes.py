@@ -75,9 +75,9 @@ class Crashes:
         peers = {}
         if not is_excused:
             peers = {id: boot for id in self._rivals if (boot := self._boot(id)) is not None}
-        self._file.store(RunRecord(self.count, peers))
+        self._file.store_crashes(self.count, peers)
 
     def stop(self) -> None:
         """Record that this run ends on purpose."""
         self._is_stopping = True
-        self._file.store(RunRecord())
+        self._file.store_crashes(0, {})

@@ -17,9 +17,10 @@ Rules for checks that probe:
   that decide the first state. Void failures only set `ignored_since`, for an alarm.
 - A failing check has *timed out* until `fall` of its consecutive failures were not timeouts. Only
   then does a check with a `timeout_penalty` exclude the node, and no timeout reverses that.
-- A plain TCP check passes without a reaction until its service has reacted once. After that, `fall`
-  probes without one make the service *hung*, which `flip.reconciler.checks.silence` ranks. Such
-  probes and other failures end each other's series, and `rise` of them end an exclusion.
+- A plain TCP check passes without a reaction until its service has reacted once, in any run. After
+  that, `fall` probes without one make the service *hung*, which `flip.reconciler.checks.silence`
+  ranks. Such probes and other failures end each other's series, and `rise` of them end an
+  exclusion.
 - A check that counts as passing is *unstable* while many of its recent probes have failed. That
   only raises an alarm.
 
@@ -47,6 +48,7 @@ from flip.base.durations import PLANNED_WORK
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.timers import Timers
+from flip.cluster.journal.run_file import Reaction
 from flip.cluster.journal.store import EventDetails
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import Check
@@ -73,6 +75,7 @@ class HealthCheck:
     :param schedules: those of the node; without them, the check shares no probes.
     :param is_leaving: returns whether this node is shutting down.
     :param is_disabled: returns whether the system is disabled.
+    :param reaction_changed: is called when a probe has changed `reaction`.
     :param silence_changed: is called when a probe has changed `CheckResults.silence`.
     :ivar condition: the current state.
     :ivar last_pass: when the service was last seen to work while the check counted as passing; None
@@ -95,6 +98,7 @@ class HealthCheck:
         schedules: ProbeSchedules | None = None,
         is_leaving: Callable[[], bool] = lambda: False,
         is_disabled: Callable[[], bool] = lambda: False,
+        reaction_changed: Callable[[], None] = lambda: None,
         silence_changed: Callable[[], None] = lambda: None,
     ) -> None:
         self.condition = CheckResults(
@@ -113,6 +117,7 @@ class HealthCheck:
         self._paused = paused
         self._is_leaving = is_leaving
         self._is_disabled = is_disabled
+        self._reaction_changed = reaction_changed
         self._silence_changed = silence_changed
         self._note = note
         self._excused = 0  # consecutive failures ignored because of stalls
@@ -126,6 +131,19 @@ class HealthCheck:
         if self.condition.hung:
             return _NO_PENALTY  # `SilenceRanking` imposes one, depending on the peers
         return self.check.demotion(timed_out=self.condition.timed_out)
+
+    @property
+    def reaction(self) -> Reaction | None:
+        """What a later run must know about a service that has reacted to this check."""
+        state = self.condition
+        if not state.reacted_at:
+            return None
+        return Reaction(self._system, self.check.name, state.reacted_at, state.hung)
+
+    def recall(self, reaction: Reaction) -> None:
+        """Take over an earlier run's `reaction`, before the check starts."""
+        state = self.condition._replace(reacted_at=reaction.target, unreacting=reaction.hung)
+        self.condition = state.reactions_for(self.check)
 
     def start(self) -> None:
         """Start checking; this node is ineligible until the first result."""
@@ -182,14 +200,15 @@ class HealthCheck:
         self._prober = prober
         if check == before:
             return
-        # The result of a different probe says nothing about the role.
+        # The result of a different probe says nothing about the role, or about a reaction.
         role_unknown = check.role and (not before.role or check.probe != before.probe)
+        is_outdated = role_unknown or (check.awaits_reaction and check.probe != before.probe)
         self._forget_results(before, role_unknown=role_unknown)
         if check.name != before.name:  # first, or peers would see the penalty twice
             self._eligibility.penalize(self._system, before.name, _NO_PENALTY)
         self._update_eligibility()
         schedule_changed = (check.kind == "link") != (before.kind == "link")
-        if schedule_changed or role_unknown or check.sharing_key != before.sharing_key:
+        if schedule_changed or is_outdated or check.sharing_key != before.sharing_key:
             self._timers.clear()
             self._unsubscribe()
         self._subscribe()
@@ -293,6 +312,7 @@ class HealthCheck:
     def probe_ended(self, result: ProbeResult) -> None:
         """Handle a probe's result."""
         silence = self.condition.silence
+        reaction = self.reaction
         error = self._note_reaction(result.error) if self.check.awaits_reaction else result.error
         was_proven = self._is_proven
         is_void = self._void_if_paused(result.began)
@@ -306,12 +326,13 @@ class HealthCheck:
             self.last_pass = result.began
         if self.condition.silence is not silence:
             self._silence_changed()
+        if self.reaction != reaction:
+            self._reaction_changed()
 
     def _note_reaction(self, error: CheckFailed | None) -> CheckFailed | None:
         """Record whether a plain TCP check had a reaction; return the error that counts."""
         state = self.condition
-        if state.reacted_at and state.unreacting and isinstance(error, CheckTimedOut):
-            # The probes fill the queue of a hung service, which then ignores further connections.
+        if state.has_stopped_reacting and isinstance(error, CheckTimedOut):
             error = NoReaction(error.details)
         reacted_at = self.check.target if error is None else state.reacted_at
         unreacting = isinstance(error, NoReaction)
@@ -416,7 +437,7 @@ class HealthCheck:
         """Count a probe without a reaction, and declare the service hung if that is due."""
         counts = self.condition = self.condition._replace(unanswered=self.condition.failures)
         needed = self.check.fall if counts.fit else self.check.rise
-        if not counts.hung and counts.unanswered >= needed:
+        if counts.fit is None or (not counts.hung and counts.unanswered >= needed):
             self._become(fit=False, hung=True)
 
     def _judge_health(self, error: CheckFailed) -> None:

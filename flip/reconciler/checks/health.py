@@ -16,6 +16,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.base.event_kinds import EventKind
 from flip.base.timers import Timers
+from flip.cluster.journal.run_file import RunFile
 from flip.cluster.journal.store import EventDetails
 from flip.cluster.membership.health import LagMonitor
 from flip.cluster.wire.silences import Silence
@@ -31,6 +32,7 @@ from flip.reconciler.checks.schedule import Batch, ProbeSchedules
 from flip.reconciler.checks.silence import SilenceRanking
 
 PERIOD = 0.25  # seconds between checks for an event loop stall
+STORE_DELAY = 0.5  # seconds for which new reactions are collected for one write
 
 
 class ChecksMemory(Memory, frozen=True):
@@ -49,6 +51,7 @@ class HealthChecks:
     :param journal_batch: see `Journal.batch`.
     :param is_leaving: returns whether this node is shutting down.
     :param ranking: receives the state of the plain TCP checks.
+    :param run_file: keeps their reactions for later runs.
     """
 
     def __init__(
@@ -63,8 +66,10 @@ class HealthChecks:
         journal_batch: Batch = nullcontext,
         is_leaving: Callable[[], bool] = lambda: False,
         ranking: SilenceRanking | None = None,
+        run_file: RunFile | None = None,
     ) -> None:
         self._ranking = ranking
+        self._run_file = run_file
         self._is_leaving = is_leaving
         self._journal_batch = journal_batch
         self._role_checked = role_checked
@@ -118,8 +123,19 @@ class HealthChecks:
             schedules=self._schedules,
             is_leaving=self._is_leaving,
             is_disabled=lambda: self._config.is_disabled(system),
+            reaction_changed=lambda: self._timers.ensure(STORE_DELAY, self._store_reactions),
             silence_changed=lambda: self._timers.ensure(0, self._report_silences),
         )
+
+    def _store_reactions(self) -> None:
+        if self._run_file is not None:
+            self._run_file.store_reactions(filter(None, (each.reaction for each in self._all())))
+
+    def _recall_reactions(self) -> None:
+        for reaction in self._run_file.previous.reactions if self._run_file else ():
+            for runner in self._checks.get(reaction.system, ()):
+                if runner.check.name == reaction.check:
+                    runner.recall(reaction)
 
     def _report_silences(self) -> None:
         if self._ranking is None:
@@ -164,6 +180,7 @@ class HealthChecks:
         if self._ranking is not None:
             self._ranking.switch(config)
         self._report_silences()
+        self._store_reactions()
         self._lag_monitor.stop()
         self._watch_stalls()
         self._watch_links()
@@ -184,8 +201,8 @@ class HealthChecks:
     def inherited(self, system: System, origins: Iterable[str]) -> dict[Check, CheckResults]:
         """Return the state that each check of a changed system would have right after `switch`.
 
-        The preview of a change uses this for a paused system. A check that would start without a
-        result is omitted. The entries of role checks do not apply, because these cannot be paused.
+        The preview of a change uses this for a paused system and a silent service. A check that
+        would start without a result is omitted. The entries of role checks do not apply.
 
         :param origins: the present systems that it continues.
         """
@@ -243,6 +260,7 @@ class HealthChecks:
         :param penalized: by system, the checks that demoted this node then, and continue to.
         """
         self._watch_stalls()
+        self._recall_reactions()
         with self._eligibility.batch():
             for name, checks in self._checks.items():
                 for runner in checks:
@@ -257,6 +275,7 @@ class HealthChecks:
                     else:
                         runner.start()
             self._report_silences()
+        self._timers.ensure(STORE_DELAY, self._store_reactions)  # the checks may have changed
         self._watch_links()
 
     def report_overdue(self) -> None:

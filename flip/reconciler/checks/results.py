@@ -66,6 +66,11 @@ class CheckResults(NamedTuple):
             return Silence.HUNG
         return Silence.UNCONFIRMED if self.unreacting else Silence.NONE
 
+    @property
+    def has_stopped_reacting(self) -> bool:
+        """Whether a timeout counts as silence, because probes fill the queue of a hung service."""
+        return bool(self.reacted_at) and self.unreacting
+
     def reactions_for(self, check: Check) -> CheckResults:
         """Return the same state, without reactions that say nothing about these settings."""
         if check.awaits_reaction and self.reacted_at in ("", check.target):

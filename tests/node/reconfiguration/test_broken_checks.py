@@ -58,6 +58,26 @@ class BrokenCheckTests(ReconfigurationCase):
             assert_that(holdings(self.world), equal_to(before))
             assert_that(self.apply(file, force=True)["outcome"], equal_to("decided"))
 
+    def start_hung(self):
+        """Start a cluster whose services then hang, until they no longer accept connections."""
+        self.running(with_system(larger(3, 3), check=[WORKING], all_unfit="release"), founded=True)
+        for faults in ("silent", "hangs"):
+            for machine in self.world.machines.values():
+                getattr(machine.check_faults, faults).add("ip")
+            self.world.run(10)
+
+    def test_timeout_can_be_raised_while_all_services_are_hung(self):
+        self.start_hung()
+        before = holdings(self.world)
+        result = self.apply(self.checked(WORKING | {"timeout": 5000}))
+        assert_that(result["outcome"], equal_to("decided"))
+        self.world.run(30)
+        assert_that(holdings(self.world), equal_to(before))
+
+    def test_hung_service_does_not_excuse_a_new_target_that_times_out(self):
+        self.start_hung()
+        self.assert_refused(self.checked(WORKING | {"tcp": "127.0.0.1:81"}), "no node could serve")
+
     def test_local_reload_is_refused(self):
         self.incomplete(with_system(larger(3, 3), check=[WORKING]))
         self.patch(SimulatedProber, "probe", lambda *_: fail(CheckFailed("Connection refused")))
