@@ -182,6 +182,7 @@ class SilenceTests(DelayCase):
 
     def test_reaction_is_forgotten_with_its_check(self):
         self.begin()
+        self.world.run(WAIT)
         self.change([PLAIN | {"expect": ""}])
         self.world.run(WAIT)
         self.silence("n0")
