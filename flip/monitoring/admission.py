@@ -3,7 +3,7 @@
 A node that starts without state cannot tell a new cluster from one that it has been restored into.
 It is therefore eligible for nothing until it is *admitted*: because it has no unsafe set-up,
 because its peers already run each kind that it has, or by ``flip force-start``. An admitted node
-stays so.
+stays so, and stores which node-local set-ups it lacks, so that commands can refuse them as new.
 """
 
 from __future__ import annotations
@@ -61,6 +61,7 @@ class Admission:
         self._precedents: set[str] = set()  # the kinds that peers are known to run
         self._polled: set[str] = set()  # the peers that have had their turn
         self._has_asked = False  # whether a peer has answered, so that a refusal is not premature
+        self._had_private_key = False  # at any examination of this run
         self.is_admitted = True
         if consensus is not None:
             state = consensus[1].state
@@ -122,6 +123,7 @@ class Admission:
     def _decide(self) -> None:
         """Admit a waiting node, or keep it out of its systems."""
         if self.is_admitted:
+            self._store()
             return
         config = self._config.current
         if self._is_examined and not config.joining and not self.refused_setups:
@@ -143,11 +145,19 @@ class Admission:
         self._eligibility.remove(ExclusionCause.UNSAFE)
 
     def _store(self) -> None:
-        """Record that the node is waiting, or its own state would admit it at the next start."""
-        assert self._consensus is not None
+        """Record what the node runs, or that it waits; its state would admit it at a restart."""
+        if self._consensus is None:
+            return
         _, store = self._consensus
-        if store.state.unadmitted == self.is_admitted:
-            store.write(unadmitted=not self.is_admitted).addErrback(log_write_failure)
+        facts = {"unadmitted": not self.is_admitted}
+        if self.is_admitted:
+            facts["lacks_witness"] = self._config.current.witness is None
+        if self.is_admitted and self._is_examined:
+            kinds = {setup.kind for setup in self._setups}
+            self._had_private_key |= UnsafeKind.READABLE_KEY not in kinds
+            facts["had_private_key"] = self._had_private_key
+        if any(getattr(store.state, name) != value for name, value in facts.items()):
+            store.write(**facts).addErrback(log_write_failure)
 
     def _poll(self) -> None:
         if not self.is_admitted:

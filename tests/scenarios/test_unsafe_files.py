@@ -156,6 +156,42 @@ class ReadableKeyTests(KeyCase):
         self.expect_refused(accepting(STRONG, "readable-key"), "needs a newer flip on n2")
 
 
+class ExposedKeyTests(KeyCase):
+    """The key becomes readable while the node runs."""
+
+    edited = with_system(STRONG, retry_after=7000)
+
+    def setUp(self):
+        super().setUp()
+        self.launch(STRONG)
+        self.world["n0"].has_readable_key = True
+
+    def test_reload_is_refused_until_the_chmod_also_after_the_alarm(self):
+        for pause in (0, 2 * unsafe_watch.PERIOD):
+            self.world.run(pause)
+            assert_that(self.reload_file(self.edited), is_not(0))
+            assert_that(self.printed(), contains_string("chmod o-r"))
+        assert_that((self.stored().number, len(self.owners())), equal_to((0, 1)))
+        assert_that(self.problems("n0"), has_item("unsafe-setup"))
+        self.world["n0"].has_readable_key = False
+        assert_that(self.reload_file(self.edited), equal_to(0), self.printed())
+
+    def test_other_changes_commit(self):
+        self.expect_changed(self.edited)
+
+    def test_reload_can_accept_it(self):
+        assert_that(self.reload_file(accepting(STRONG, "readable-key")), equal_to(0))
+
+    def test_file_need_not_repeat_a_committed_acceptance(self):
+        self.expect_changed(accepting(STRONG, "readable-key"))
+        assert_that(self.reload_file(STRONG), equal_to(0), self.printed())
+
+    def test_restarted_node_serves_and_reloads(self):
+        self.restart("n0", "n1", "n2")
+        self.expect_serving("unsafe-setup")
+        assert_that(self.reload_file(self.edited), equal_to(0), self.printed())
+
+
 def with_vips(**data):
     description = larger(3, 1)
     systems = {name: ADDRESSES | {"data": vips} for name, vips in data.items()}
@@ -190,6 +226,21 @@ class WitnessTests(UnsafeCase):
         self.launch(larger(5, 1) | WITNESS)
         assert_that(self.on("n0", "server remove n4 --yes"), is_not(0))
         assert_that(self.printed(), contains_string("witness: unsafe:"))
+
+    def test_reload_cannot_add_it_but_a_restart_serves(self):
+        self.launch(larger(4, 1))
+        assert_that(self.reload_file(larger(4, 1) | WITNESS), is_not(0))
+        assert_that(self.printed(), contains_string("witness: unsafe:"))
+        assert_that(self.stored().lacks_witness, equal_to(True))
+        self.restart("n0", "n1", "n2", "n3")
+        assert_that((len(self.owners()), [*self.problems("n0")]), equal_to((1, ["unsafe-setup"])))
+        assert_that(self.stored().lacks_witness, equal_to(False))
+
+    def test_reload_cannot_bring_it_back(self):
+        self.existing(larger(4, 1) | WITNESS)
+        assert_that(self.reload_file(larger(4, 1)), equal_to(0), self.printed())
+        assert_that(self.stored().lacks_witness, equal_to(True))
+        assert_that(self.reload_file(larger(4, 1) | WITNESS), is_not(0))
 
     def test_existing_cluster_can_change_and_shrink(self):
         self.existing(larger(4, 1) | WITNESS)

@@ -62,6 +62,17 @@ class UnsafeCase(CommandLineCase):
         assert_that(self.change(description), is_not(0))
         assert_that(" ".join(self.printed().split()), contains_string(phrase))
 
+    def reload_file(self, description):
+        """Give n0 a file, and return the exit status of its reload."""
+        self.printed()
+        self.world.agree(description, "n0")
+        exit_status = self.on("n0", "reload")
+        self.world.run(5)
+        return exit_status
+
+    def stored(self):
+        return self.consensus(self.world, "n0").state
+
     def printed(self):
         """Return and forget the output of the commands."""
         text = self.out.getvalue() + self.err.getvalue()

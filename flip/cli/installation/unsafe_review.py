@@ -11,7 +11,7 @@ from flip.cluster.consensus.active_config import configure, stored
 from flip.cluster.consensus.base import base_of
 from flip.cluster.consensus.host import LocalHost
 from flip.cluster.consensus.revision import Values, decode
-from flip.cluster.consensus.unsafe_setups import evident_setups, introduced
+from flip.cluster.consensus.unsafe_setups import evident_setups, exposed_keys, introduced
 from flip.config import Config, Problem
 from flip.config.unsafe import UnsafeKind, UnsafeSetup
 from flip.config.validation.unsafe_rules import issue_of
@@ -82,15 +82,15 @@ def _review(config: Config, setups: Sequence[UnsafeSetup]) -> tuple[Problem, ...
             return (UNDECIDED,)  # only the node can ask its peers what they run
         raise founding
     host = LocalHost(str(config.path))
-    # A node stores no node-local settings, so it may well have these. Its reload can tell.
-    if config.witness is not None:
+    # `former` has no node-local settings. Assume the file's, unless the state says otherwise.
+    if config.witness is not None and not state.lacks_witness:
         former = {**former, "witness": {"ping": [*config.witness.addresses]}}
     try:
         before = replace(configure(host, former, config.id), key_file=config.key_file)
         new = introduced(host, before, config, setups)
     except (ConfigError, SystemdUnavailable):
-        return ()  # the node reviews the file itself before it uses it
-    if new:
+        new = []  # the node reviews the file itself before it uses it
+    if new := [*dict.fromkeys((*new, *exposed_keys(state, setups)))]:
         raise ConfigError(str(config.path), _problems(new))
     return ()
 

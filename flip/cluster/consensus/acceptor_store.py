@@ -58,6 +58,10 @@ class AcceptorState(msgspec.Struct, frozen=True):
 
     :ivar unadmitted: whether the node began without state, and has not been allowed to serve since;
         see `flip.monitoring.admission`.
+    :ivar lacks_witness: whether the node is known to run without a witness. The base cannot tell,
+        because the setting is node-local.
+    :ivar had_private_key: whether the node is known to have run without the set-up `readable-key`
+        since its last start. That set-up is then new, even if it has its alarm already.
     """
 
     disk: str
@@ -76,6 +80,8 @@ class AcceptorState(msgspec.Struct, frozen=True):
     reloaded: bytes = b""
     replaced: tuple[str, ...] = ()
     unadmitted: bool = False
+    lacks_witness: bool = False
+    had_private_key: bool = False
 
 
 class AcceptorStore:

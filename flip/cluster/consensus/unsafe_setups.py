@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from flip.cluster.consensus.acceptor_store import AcceptorState
 from flip.cluster.consensus.host import HostAccess
 from flip.config import Config
 from flip.config.resources import system_origins
@@ -50,6 +51,15 @@ def is_shared(system: str, config: Config) -> bool:
 
 def _is_unshared_disk(setup: UnsafeSetup, config: Config) -> bool:
     return setup.kind is UnsafeKind.UNFENCED_DISK and not is_shared(setup.system, config)
+
+
+def exposed_keys(state: AcceptorState, setups: Iterable[UnsafeSetup]) -> list[UnsafeSetup]:
+    """Return the set-up of a key that has become readable since the node's last start.
+
+    `introduced` cannot find it, because a file has the same mode for both configurations.
+    """
+    readable = [setup for setup in setups if setup.kind is UnsafeKind.READABLE_KEY]
+    return readable if state.had_private_key else []
 
 
 def introduced(

@@ -38,6 +38,8 @@ from flip.cluster.consensus.proposer import Outcome
 from flip.cluster.consensus.replaced_files import was_replaced
 from flip.cluster.consensus.revision import Values, decode, file_digest, shared
 from flip.cluster.consensus.service import ConsensusService
+from flip.cluster.consensus.unsafe_setups import exposed_keys, file_setups
+from flip.config import Config
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.disabled import describe_kept, kept_disabled, with_kept_flags
 from flip.config.changes.merge import MergeConflict, merge
@@ -45,6 +47,8 @@ from flip.config.changes.rules import differences, own_obstacles
 from flip.config.changes.server_references import restricted
 from flip.config.changes.withdrawn import restored
 from flip.config.locations import place
+from flip.config.unsafe import UnsafeSetup
+from flip.config.validation.unsafe_rules import issue_of, unaccepted
 from flip.errors import (
     CannotAgree,
     ConfigError,
@@ -97,7 +101,10 @@ class FileEdits:
         wanted = shared(file)
         await self._uncover_undone(shared(reloader.loaded.file), wanted)
         with reloader.staging(file):  # the edits may need the file's node-local settings
-            if problems := [*own_obstacles(reloader.loaded.config, await reloader.parse(file))]:
+            config = await reloader.parse(file)
+            problems = [*own_obstacles(reloader.loaded.config, config)]
+            problems += map(issue_of, await self._exposed_keys(config))
+            if problems:
                 raise ConfigError(reloader.host.path, tuple(issue.problem for issue in problems))
             try:
                 report = await self.commit(wanted)
@@ -113,6 +120,13 @@ class FileEdits:
         if not consensus.number or consensus.state.reloaded:
             await consensus.accept(wanted)
         return [*report, *(change for change in local_changes if change not in report)]
+
+    async def _exposed_keys(self, config: Config) -> list[UnsafeSetup]:
+        """Return the set-up of a file whose key has become readable, unless that is accepted."""
+        reloader = self._reloader
+        setups = await reloader.in_thread(file_setups, reloader.host, config)
+        # The file may be behind the cluster, and lack its `accept_unsafe`.
+        return [*unaccepted(exposed_keys(self._consensus.state, setups), reloader.loaded.config)]
 
     async def _uncover_undone(self, loaded: Values, wanted: Values) -> None:
         """Deal with the edits since the last reload that the cluster has undone.

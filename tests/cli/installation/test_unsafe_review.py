@@ -4,6 +4,7 @@ import socket
 
 from hamcrest import assert_that, contains_string, equal_to, is_not
 
+from flip.cluster.consensus import host
 from flip.cluster.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.cluster.consensus.host import LocalHost
 from flip.cluster.consensus.revision import encode, shared
@@ -11,6 +12,7 @@ from flip.config import load
 from tests.units.case import UnitsCase
 
 WRAPPER = {"Type": "oneshot", "RemainAfterExit": "yes"}
+STRONG_KEY = "q3Zr8LwT1vXk5NbYc0HsJd7GmPa2UeRf9OiVt4KxWn8="
 
 
 class CheckTests(UnitsCase):
@@ -70,6 +72,29 @@ class CheckTests(UnitsCase):
         assert_that(self.check(0), contains_string("a.service is only a wrapper"))
         self.configure("a.service", "b.service")
         assert_that(self.check(2), contains_string("b.service is only a wrapper"))
+
+    def spread(self):
+        """Configure four servers, of which three are not on loopback."""
+        self.configure("a.service", verify={"tcp": "127.0.0.1:80"})
+        self.description["key"] = STRONG_KEY
+        servers = self.description["servers"]
+        servers |= {f"web{n}": servers["web2"] | {"ip": f"198.51.100.{n}"} for n in (2, 3, 4)}
+        self.write()
+
+    def test_witness_is_refused_if_the_node_is_known_to_have_had_none(self):
+        self.spread()
+        self.description["witness"] = {"ping": ["198.51.100.254"]}
+        self.write()
+        for lacks_witness, exit_status in ((False, 0), (True, 2)):
+            self.store(lacks_witness=lacks_witness)
+            assert_that(self.check(exit_status), contains_string("witness: unsafe:"))
+
+    def test_readable_key_is_refused_if_it_is_known_to_have_been_private(self):
+        self.spread()
+        self.patch(host, "chmod_for_key", lambda config: "chmod o-r flip.json")
+        for had_private_key, exit_status in ((False, 0), (True, 2)):
+            self.store(had_private_key=had_private_key)
+            assert_that(self.check(exit_status), contains_string("chmod o-r flip.json"))
 
     def test_state_of_a_refused_start_excuses_nothing(self):
         self.configure("a.service")
