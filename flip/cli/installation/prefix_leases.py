@@ -7,11 +7,17 @@ appears on its host. A new cluster has no such VIP yet.
 from __future__ import annotations
 
 from collections.abc import Mapping
-from ipaddress import ip_interface
+from contextlib import suppress
+from itertools import product
 from typing import Any
 
-from flip.config.default_lease import lease_seconds, vips_of
-from flip.config.validation.partial import Section
+from flip.addresses.vips.managed import placed
+from flip.config.default_lease import lease_seconds
+from flip.config.sections import per_server
+from flip.config.sections.points import members_at
+from flip.config.validation.partial import PartialDocument
+from flip.errors import HookFailed
+from flip.kernel.addressing.narrowing import is_advertisable
 
 
 def with_prefix_leases(settings: Mapping[str, Any]) -> dict[str, Any]:
@@ -22,17 +28,19 @@ def with_prefix_leases(settings: Mapping[str, Any]) -> dict[str, Any]:
     leased = {
         name: system | {"config": system.get("config", {}) | lease}
         for name, system in provided.items()
-        if not system.get("exclusive") and _has_prefix(system)
+        if not system.get("exclusive") and _has_advertisable_vip(PartialDocument(settings), name)
     }
     return {**settings, "cluster": settings["cluster"] | {"system": systems | leased}}
 
 
-def _has_prefix(system: Section) -> bool:
-    for vip in vips_of(system):
-        try:
-            address = ip_interface(vip)
-        except ValueError:
-            continue  # the validation reports it
-        if address.version == 6 and address.network.prefixlen < 128 and not address.is_link_local:
-            return True
+def _has_advertisable_vip(parts: PartialDocument, name: str) -> bool:
+    """Return whether a system has such a VIP on any server, however its prefix is given."""
+    configs = [config for config, _, _ in per_server.variants(parts, name)]
+    for config, written in product(configs, parts.systems[name]["data"]):
+        own = written.get("config", {}) if isinstance(written, Mapping) else {}
+        prefix = own.get("prefix", config.get("prefix"))
+        for _, member in members_at(written):
+            with suppress(HookFailed):  # the validation reports it
+                if is_advertisable(placed(member, "", prefix)):
+                    return True
     return False

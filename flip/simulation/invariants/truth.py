@@ -24,7 +24,7 @@ from flip.cluster.membership.probe import TRIES
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState
 from flip.config.values import System
-from flip.kernel.interface import is_link_local
+from flip.kernel.addressing.narrowing import is_advertisable
 from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import Configurations, resources
@@ -539,10 +539,8 @@ def _has_ipv6_subnet(system: System, datum: str) -> bool:
     point = system.points.get(datum)
     if point is None:
         return False
-    return any(
-        address.version == 6 and address.prefix < 128 and not is_link_local(address.ip)
-        for address in (placed(member, "", point.config.get("prefix")) for member in point.members)
-    )
+    prefix = point.config.get("prefix")
+    return any(is_advertisable(placed(member, "", prefix)) for member in point.members)
 
 
 def holds(machine: Machine, point: Point) -> bool:
