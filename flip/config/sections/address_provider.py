@@ -33,6 +33,7 @@ from flip.config.sections.address_settings import (
 )
 from flip.config.sections.points import id_of, members_at, written_points
 from flip.config.sections.units import has_service
+from flip.config.validation.parameter_warnings import home_of
 from flip.config.validation.partial import PartialDocument, Section, listed
 from flip.config.validator import conforms
 from flip.config.values import Addressing
@@ -180,7 +181,9 @@ def _unknown_settings(
     known = [setting.name for setting in settings]
     for key in config:
         if key not in known:
-            yield ValidationIssue((*path, key), f"unknown setting{suggestion(key, known)}")
+            home = home_of(key) if settings is CONFIG else None
+            hint = f' inside "config"; move it {home}' if home else suggestion(key, known)
+            yield ValidationIssue((*path, key), f"unknown setting{hint}")
 
 
 def _invalid_values(

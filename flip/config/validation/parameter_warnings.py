@@ -79,6 +79,12 @@ def misplaced(config: Config, parts: PartialDocument) -> Iterator[ValidationIssu
                 yield ValidationIssue((*layer.path, name), message)
 
 
+def home_of(name: str) -> str | None:
+    """Return where to move a name from a `config`, if it is clearly one of the other settings."""
+    is_distinct = name in DISTINCT_NAMES or name in DISTINCT_WITH_VALUE
+    return OTHER_SETTINGS[name][1] if is_distinct and name in OTHER_SETTINGS else None
+
+
 def systems_without_safeguard(layer: Layer, name: str) -> list[System]:
     """Return the systems that lack one of `SAFEGUARDS`, although a layer seems to turn it on."""
     if name not in SAFEGUARDS or not layer.values[name]:

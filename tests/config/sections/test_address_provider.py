@@ -76,6 +76,11 @@ class ErrorTests(ProviderCase):
         self.config["kernel-lease"] = 3000
         self.expect(f'{PLACE}.config.kernel-lease: unknown setting; did you mean "kernel_lease"?')
 
+    def test_setting_of_the_system_gets_the_advice_to_move_it(self) -> None:
+        advice = 'unknown setting inside "config"; move it into the system, beside "type"'
+        self.config |= {"exclusive": True, "fence": "watchdog"}
+        self.expect(f"{PLACE}.config.exclusive: {advice}", f"{PLACE}.config.fence: {advice}")
+
     def test_invalid_values_are_reported_where_they_are_written(self) -> None:
         self.description["cluster"]["config"] = {"on_conflict": "fight"}
         self.config |= {"prefix": 0, "kernel_lease": True, "announce": {"count": 11, "evry": 1}}
