@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from flip.config.loading import from_document, read_settings, refuse_join_file
+from flip.config.loading import for_servers, read_settings, refuse_join_file
 from flip.config.sections import key_file
 from flip.config.unvalidated import servers_of
 from flip.config.validation.warnings import ANY_HOST
@@ -27,6 +27,6 @@ def load_servers(path: Path | str, key: str, id: str | None = None) -> list[Conf
     ids: list[str | None] = [id]
     if id is None and "id" not in value and servers_of(value):
         ids = [*servers_of(value)]
-    configs = [from_document(path, document, id, needs_socket=False, host=ANY_HOST) for id in ids]
+    configs = [*for_servers(path, document, ids, needs_socket=False, host=ANY_HOST)]
     refuse_join_file(path, configs[0])
     return configs

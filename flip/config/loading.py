@@ -12,7 +12,7 @@ import json
 import os
 import socket
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -181,10 +181,23 @@ def from_document(
     :param host: the host for which to warn; by default, this one.
     :raises ConfigError: as with `load`.
     """
+    (config,) = for_servers(path, document, [id], environ, needs_socket=needs_socket, host=host)
+    return config
+
+
+def for_servers(
+    path: Path | str,
+    document: Document,
+    ids: Iterable[str | None],
+    environ: Mapping[str, str] = os.environ,
+    *,
+    needs_socket: bool = True,
+    host: Host | None = None,
+) -> Iterator[Config]:
+    """Like `from_document` for each of `ids`, but apply the rules that ignore the ID only once."""
     value = document.value
-    errors = [*document.faults, *faults(value)]  # the parser's and the schema's
-    parts = usable(value, errors)
-    me = _own_id(parts, id, environ, errors)
+    common = [*document.faults, *faults(value)]  # the parser's and the schema's
+    parts = usable(value, common)
     # The order matters only for two errors in one value; `_problems` reports the first.
     for module in (
         rules,
@@ -199,14 +212,17 @@ def from_document(
         alert,
         keepalived_notify,
     ):
-        errors += module.faults(parts)
-    errors += addresses.faults(parts, me)
+        common += module.faults(parts)
     file = Path(os.path.abspath(path))
-    paths = Paths(parts.top, me, file.parent, environ, os.geteuid(), needs_socket=needs_socket)
-    errors += paths.faults
-    if me is None or errors:
-        raise InvalidDocument(str(path), _problems(value, errors))
-    return with_warnings(build.config(parts, me, file, paths), document, host)
+    for id in ids:
+        errors = [*common]
+        me = _own_id(parts, id, environ, errors)
+        errors += addresses.faults(parts, me)
+        paths = Paths(parts.top, me, file.parent, environ, os.geteuid(), needs_socket=needs_socket)
+        errors += paths.faults
+        if me is None or errors:
+            raise InvalidDocument(str(path), _problems(value, errors))
+        yield with_warnings(build.config(parts, me, file, paths), document, host)
 
 
 def with_warnings(config: Config, document: Document, host: Host | None = None) -> Config:

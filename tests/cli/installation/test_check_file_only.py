@@ -4,6 +4,7 @@ import json
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, is_not
 
+from flip.config import loading
 from tests.cli.case import CommandCase
 
 VIP = "192.0.2.10"
@@ -55,6 +56,12 @@ class FileOnlyTests(CommandCase):
         self.description["servers"]["lb3"]["config"] = {"interface": "a name with spaces"}
         del self.system["config"]
         assert_that(self.check(2, "--file-only"), contains_string("servers.lb3.config.interface"))
+
+    def test_schema_is_applied_once_for_all_servers(self):
+        validated = []
+        self.patch(loading, "faults", lambda value: validated.append(value) or ())
+        self.check(0, "--file-only")
+        assert_that(len(validated), equal_to(1))
 
     def test_unsafe_setup_is_refused(self):
         self.system["check"] = {"role": True, "tcp": "127.0.0.1:6379", "expect": "role:master"}
