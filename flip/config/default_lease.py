@@ -50,8 +50,12 @@ def lease_seconds(top: Section, systems: Iterable[Section]) -> int:
 def _allowance(vips: Sequence[str]) -> int:
     """Return the seconds that a lease needs in addition, to renew this many VIPs."""
     ipv6 = len([vip for vip in vips if ":" in vip])
-    renewal = IPV4_SEARCH * (len(vips) - ipv6) ** 2 + IPV6_SEARCH * ipv6**2
-    return math.floor(RENEWAL_TIMES * renewal)
+    return math.floor(RENEWAL_TIMES * renewal_seconds(len(vips) - ipv6, ipv6))
+
+
+def renewal_seconds(ipv4: int, ipv6: int) -> float:
+    """Estimate the time that Linux needs to renew these numbers of addresses once."""
+    return IPV4_SEARCH * ipv4**2 + IPV6_SEARCH * ipv6**2
 
 
 def vips_of(system: Section) -> list[str]:

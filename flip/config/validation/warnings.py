@@ -24,6 +24,7 @@ from flip.base.advice import sysctl_command
 from flip.base.plurals import quantity
 from flip.config.changes.disclosure import public_address, public_program
 from flip.config.declarations import ONE_OWNER, executable
+from flip.config.default_lease import renewal_seconds
 from flip.config.hosts import INVALID_HOST, is_address, is_host_name
 from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.packet_size import needed_packet_size
@@ -46,7 +47,6 @@ from flip.config.values import Check, Config, Problem, Program, System
 
 MAX_PER_RULE = 50  # maximum warnings reported per rule
 SHORT_HOOK = 0.1  # seconds; starting Python alone takes 0.02
-SEARCH = 5e-9  # seconds that the kernel needs to renew an address, per address on the interface
 RENEWALS = 3  # per lease
 BUSY = 0.1  # the fraction of the lease that the renewals may take
 SWEEPING = 0.15  # the fraction of an exclusive lease that removing the addresses may take
@@ -436,12 +436,12 @@ def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
                 ("cluster", "system", name, "config", "shared_lease"),
                 f"has no effect on this host, so each address has its own lifetime: {obstacle}",
             )
-        if shared and not obstacle:
-            renewed = sum(":" in datum for datum in system.data)  # IPv6 cannot share
-        else:
-            renewed = len(system.data)
+        vips = [datum for datum in system.data if datum not in system.special]
+        vips += (member for point in system.special.values() for member in point.members)
+        ipv6 = len([vip for vip in vips if ":" in vip])  # these cannot share a lease
+        ipv4 = 0 if shared and not obstacle else len(vips) - ipv6
         lease = system.lease if system.exclusive else system.addressing.kernel_lease
-        leased = _LeasedSystem(name, len(system.data), renewed, shared)
+        leased = _LeasedSystem(name, len(vips), ipv4, ipv6, shared)
         by_lease.setdefault((system.exclusive, lease), []).append(leased)
     for (exclusive, lease), systems in by_lease.items():
         yield from _lease_warnings(systems, lease, exclusive=exclusive)
@@ -452,7 +452,8 @@ class _LeasedSystem(NamedTuple):
 
     name: str
     addresses: int
-    renewed: int
+    renewed_ipv4: int
+    renewed_ipv6: int
     shared_lease: bool
 
 
@@ -467,9 +468,11 @@ def _lease_warnings(
     addresses = sum(system.addresses for system in systems)
     if exclusive and (problem := _slow_removal(addresses, lease)):
         yield ValidationIssue(path, f"{problem}{scope}")
-    renewed = sum(system.renewed for system in systems)
-    if lease and (problem := _slow_renewal(renewed, lease)):
-        alternative = "" if largest.shared_lease else ", or set shared_lease"
+    ipv4 = sum(system.renewed_ipv4 for system in systems)
+    ipv6 = sum(system.renewed_ipv6 for system in systems)
+    if lease and (problem := _slow_renewal(ipv4, ipv6, lease)):
+        sharing_helps = not (largest.shared_lease or _slow_renewal(0, ipv6, lease))
+        alternative = ", or set shared_lease" if sharing_helps else ""
         yield ValidationIssue(path, f"{problem}{alternative}{scope}")
 
 
@@ -485,14 +488,14 @@ def _slow_removal(count: int, lease: float) -> str | None:
     )
 
 
-def _slow_renewal(count: int, lease: float) -> str | None:
-    """Return a warning if renewing `count` addresses takes too much of a lease, or else None."""
-    seconds = SEARCH * count**2  # the kernel scans all addresses for each one that it renews
+def _slow_renewal(ipv4: int, ipv6: int, lease: float) -> str | None:
+    """Return a warning if renewing the addresses takes too much of a lease, or else None."""
+    seconds = renewal_seconds(ipv4, ipv6)
     if RENEWALS * seconds <= BUSY * lease:
         return None
     least = math.ceil(RENEWALS * seconds / BUSY)
     return (
-        f"the kernel needs {seconds:.1f} s for each renewal of {count} addresses, so they"
+        f"the kernel needs {seconds:.1f} s for each renewal of {ipv4 + ipv6} addresses, so they"
         f" may expire while this node is running; use at least {1000 * least}"
     )
 

@@ -90,6 +90,15 @@ class LeaseTests(ConfigurationCase):
         assert_that(warning, contains_string("use at least 15000"))
         assert_that(self.provide(10_000, 15_000), empty())
 
+    def test_1000_ipv6_addresses_warn_also_in_a_group_and_cannot_share(self) -> None:
+        self.provide(1, 3000)
+        vips = [f"2001:db8::1:{n:x}" for n in range(1000)]
+        groups = [{"id": f"g{n}", "members": vips[n::100]} for n in range(100)]
+        for data in (vips, groups):
+            self.systems["ip"]["data"] = data
+            (warning,) = (one for one in self.warnings() if "renew" in one)
+            assert_that(warning.partition("use at least ")[2], equal_to("14000"))
+
     def share(self, promotes: int, **settings: object) -> str:
         """Return the lease warnings for 10,000 addresses with a shared lease."""
         self.provide(10_000, 3000)
