@@ -63,7 +63,7 @@ def unsafe_keys(config: Config, chmod: str | None) -> Iterator[UnsafeSetup]:
             remedy += ", or remove it from a list of keys"
         message = (
             f"a key is published, a placeholder, repetitive or shorter than {SHORTEST} characters,"
-            f" and whoever guesses it can run programs on every node; {remedy}"
+            f" and an attacker who guesses it can run programs on every node; {remedy}"
         )
         yield UnsafeSetup(UnsafeKind.WEAK_KEY, ("key",), message)
     if chmod is not None:
