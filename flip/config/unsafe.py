@@ -9,6 +9,7 @@ systemd. Commands, reviews and nodes then treat it like all others.
 from __future__ import annotations
 
 import enum
+from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 SETTING = "accept_unsafe"
@@ -86,3 +87,16 @@ class UnsafeSetup(NamedTuple):
                 " instead"
             )
         return text
+
+
+def without_repeats(setups: Iterable[UnsafeSetup]) -> Iterator[UnsafeSetup]:
+    """Yield the set-ups to report: not one whose members have all been reported for other systems.
+
+    Reviews need them all, because either of two systems may be renamed or removed.
+    """
+    reported: set[tuple[UnsafeKind, str]] = set()
+    for setup in setups:
+        members = {(setup.kind, member) for member in setup.members}
+        if not (members and members <= reported):
+            yield setup
+        reported |= members

@@ -15,7 +15,7 @@ from flip.base.timers import Timers
 from flip.cluster.consensus import older_nodes
 from flip.cluster.membership.service import Membership
 from flip.config import Config, ConfigSource
-from flip.config.unsafe import UnsafeSetup
+from flip.config.unsafe import UnsafeSetup, without_repeats
 from flip.config.validation.unsafe_rules import issue_of
 from flip.errors import SystemdUnavailable
 from flip.monitoring.admission import Admission
@@ -98,9 +98,10 @@ class UnsafeWatch:
             # A rolling upgrade proceeds only while each node is healthy.
             is_reported = self._setups and older_nodes.all_upgraded(self._membership.roster)
             if is_reported:
-                yield from (_alarm(AlarmCode.UNSAFE_SETUP, setup) for setup in self._setups)
+                for setup in without_repeats(self._setups):
+                    yield _alarm(AlarmCode.UNSAFE_SETUP, setup)
         elif self._admission.has_refused:
-            for setup in self._admission.refused_setups:
+            for setup in without_repeats(self._admission.refused_setups):
                 yield _alarm(AlarmCode.START_REFUSED, setup)
 
     def _review(self) -> None:
@@ -122,7 +123,7 @@ class UnsafeWatch:
         if self._timers.stopped or config is not self._config.current:
             return
         if setups is not None:
-            for setup in filterfalse(self._setups.__contains__, setups):
+            for setup in filterfalse(self._setups.__contains__, without_repeats(setups)):
                 _log.warn("configuration warning: {doubt}", doubt=issue_of(setup).problem)
             self._setups = setups
             self._is_examined = True

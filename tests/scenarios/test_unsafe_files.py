@@ -205,7 +205,16 @@ class SharedVipTests(UnsafeCase):
     def test_data_add_is_refused(self):
         self.launch(with_vips(mail=["192.0.2.11"], web=["192.0.2.10"]))
         assert_that(self.on("n0", "data add mail 192.0.2.10/24 --yes"), is_not(0))
-        assert_that(self.printed(), contains_string("unsafe: this system shares"))
+        printed = self.printed()
+        assert_that(printed, contains_string("system.mail.data: unsafe: this system shares"))
+        assert_that(printed, is_not(contains_string("system.web.data: unsafe")))
+
+    def test_each_pair_of_systems_has_one_alarm(self):
+        first, second = ["192.0.2.10"], ["192.0.2.11"]
+        self.existing(with_vips(a=first, b=first, c=second, d=second))
+        alarms = status(self.world["n0"].running_node.parts)["active_alarms"]
+        subjects = [alarm["subject"] for alarm in alarms if alarm["code"] == "unsafe-setup"]
+        assert_that(sorted(subjects), equal_to(["a/vip-in-two-systems", "c/vip-in-two-systems"]))
 
     def test_shared_vip_survives_a_rename_but_allows_no_further_one(self):
         both = ["192.0.2.10", "192.0.2.11"]

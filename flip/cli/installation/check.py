@@ -98,12 +98,13 @@ def _check_file(args: argparse.Namespace) -> int:
     """Run ``flip check --file-only``."""
     from flip.cli.installation.keygen import new_key
     from flip.config.any_host import load_servers
+    from flip.config.unsafe import without_repeats
     from flip.config.validation.unsafe_rules import issue_of
 
     try:
         configs = load_servers(args.config, new_key(), args.id)
-        unsafe = (issue_of(setup).problem for config in configs for setup in config.unsafe)
-        if problems := tuple(dict.fromkeys(unsafe)):
+        setups = without_repeats(setup for config in configs for setup in config.unsafe)
+        if problems := tuple(dict.fromkeys(issue_of(setup).problem for setup in setups)):
             raise ConfigError(args.config, problems)
     except ConfigError as error:
         if args.json:

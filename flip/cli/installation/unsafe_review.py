@@ -13,7 +13,7 @@ from flip.cluster.consensus.host import LocalHost
 from flip.cluster.consensus.revision import Values, decode
 from flip.cluster.consensus.unsafe_setups import evident_setups, exposed_keys, introduced
 from flip.config import Config, Problem
-from flip.config.unsafe import UnsafeKind, UnsafeSetup
+from flip.config.unsafe import UnsafeKind, UnsafeSetup, without_repeats
 from flip.config.validation.unsafe_rules import issue_of
 from flip.control import client
 from flip.errors import ConfigError, FlipError, SystemdUnavailable
@@ -56,7 +56,7 @@ def reviewed(config: Config) -> Config:
 
 
 def _problems(setups: Sequence[UnsafeSetup]) -> tuple[Problem, ...]:
-    return tuple(issue_of(setup).problem for setup in setups)
+    return tuple(issue_of(setup).problem for setup in without_repeats(setups))
 
 
 def _setups(config: Config) -> Sequence[UnsafeSetup]:

@@ -19,6 +19,7 @@ from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
 from flip.config.resources import system_origins
 from flip.config.sections.routes import unknown_sources, unknown_tables
+from flip.config.unsafe import without_repeats
 from flip.config.validation.unsafe_rules import issue_of
 from flip.errors import HookFailed, SystemdUnavailable
 from flip.kernel.interface import AddAddress
@@ -184,7 +185,7 @@ def new_unsafe_setups(host: HostAccess, before: Config, after: Config) -> list[V
         setups = introduced(host, before, after, unsafe_setups(host, after, changed))
     except SystemdUnavailable as error:
         return [ValidationIssue(("cluster",), f"the units cannot be examined: {error.details}")]
-    return [issue_of(setup) for setup in setups]
+    return [issue_of(setup) for setup in without_repeats(setups)]
 
 
 def new_unit_hazards(host: HostAccess, before: Config, after: Config) -> list[tuple[str, str]]:
