@@ -1,6 +1,6 @@
 """How a plain TCP check counts probes without a reaction."""
 
-from hamcrest import assert_that, equal_to, has_length, less_than_or_equal_to
+from hamcrest import assert_that, equal_to, has_length, less_than_or_equal_to, none
 from twisted.internet.task import Clock
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
@@ -28,27 +28,33 @@ class SilenceTests(SynchronousTestCase):
     The check then passes (.), passes without a reaction (?), is hung (H) or unhealthy (U).
     """
 
-    def expect(self, results, effects):
-        clock = Clock()
-        prober = Prober()
-        scheduler = PassScheduler(clock, lambda: None)
-        eligibility = Eligibility(clock, scheduler, FakeMembership(config(system())), ("ip",))
+    def start(self):
+        self.clock = Clock()
+        self.prober = Prober()
+        scheduler = PassScheduler(self.clock, lambda: None)
+        membership = FakeMembership(config(system()))
+        self.eligibility = Eligibility(self.clock, scheduler, membership, ("ip",))
         runner = HealthCheck(
             "ip",
             check("tcp", "127.0.0.1:80"),
-            clock,
-            prober,
-            eligibility,
+            self.clock,
+            self.prober,
+            self.eligibility,
             stalled=lambda since: False,
             note=lambda *event: None,
         )
         runner.start()
+        return runner
+
+    def expect(self, results, effects):
+        runner = self.start()
         found = ""
         for result in results:
-            prober.pending.pop().callback(None if result == "p" else Failure(ERRORS[result]()))
-            is_unhealthy = eligibility.state("ip") is EligibilityState.UNFIT
+            probe = self.prober.pending.pop()
+            probe.callback(None if result == "p" else Failure(ERRORS[result]()))
+            is_unhealthy = self.eligibility.state("ip") is EligibilityState.UNFIT
             found += "U" if is_unhealthy else ".?H"[runner.condition.silence]
-            clock.advance(1)
+            self.clock.advance(1)
         assert_that(found, equal_to(effects), results)
 
     def test_silence_counts_only_after_a_reaction(self):
@@ -69,6 +75,14 @@ class SilenceTests(SynchronousTestCase):
     def test_silent_service_that_accepts_again_is_eligible_again(self):
         self.expect("pfffss", "...UUH")
         self.expect("fss", "UU?")
+
+    def test_late_reaction_of_the_former_target_is_none_of_the_new_one(self):
+        runner = self.start()
+        former = self.prober.pending.pop()
+        runner.switch(check("tcp", "127.0.0.1:81"), self.prober)
+        if not former.called:
+            former.callback(None)
+        assert_that(runner.reaction, none())
 
 
 class RoomTests(SynchronousTestCase):
