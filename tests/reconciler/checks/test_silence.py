@@ -78,7 +78,7 @@ class SilenceTests(SynchronousTestCase):
 
     def test_late_reaction_of_the_former_target_is_none_of_the_new_one(self):
         runner = self.start()
-        former = self.prober.pending.pop()
+        (former,) = self.prober.pending
         runner.switch(check("tcp", "127.0.0.1:81"), self.prober)
         if not former.called:
             former.callback(None)
