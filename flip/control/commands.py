@@ -94,11 +94,15 @@ class _NodeCommands:
         return expected_drain_time(self._running.parts, self._named_systems(request))
 
     def hand_over(self, request: Mapping[str, Any]) -> dict[str, Any]:
-        """Give the VIPs up before a stop; `host` says whether the whole host is stopping."""
+        """Give the VIPs up before a stop.
+
+        `host` says whether the whole host is stopping, and `ordered` which units outlast flip then.
+        """
         is_host_stopping = request.get("host") is True
         parts = self._running.parts
+        ordered = frozenset(_texts(request, "ordered"))
         return hand_over(
-            parts, is_host_stopping=is_host_stopping, waited=_waited(request)
+            parts, is_host_stopping=is_host_stopping, ordered=ordered, waited=_waited(request)
         )._asdict()
 
     def undrain(self, request: Mapping[str, Any]) -> Deferred[bool]:
@@ -215,3 +219,11 @@ def _text(request: Mapping[str, Any], name: str) -> str:
     if not isinstance(value, str):
         raise BadRequest(f"{name} must be a string, not {value!r}.")
     return value
+
+
+def _texts(request: Mapping[str, Any], name: str) -> list[str]:
+    """Return an optional list of strings."""
+    values = request.get(name, [])
+    if not (isinstance(values, list) and all(isinstance(value, str) for value in values)):
+        raise BadRequest(f"{name} must be a list of strings, not {values!r}.")
+    return values

@@ -10,6 +10,7 @@ for this command too. It must therefore start fast, and imports nothing of Twist
 from __future__ import annotations
 
 import os
+import shlex
 import socket
 import struct
 import sys
@@ -20,6 +21,7 @@ from pathlib import Path
 from typing import Any
 
 from flip.base.subprocesses import run_command
+from flip.base.unit_names import ORDERING_TARGET
 from flip.control import client
 from flip.control.socket_discovery import directories, discover
 from flip.errors import FlipError
@@ -43,17 +45,17 @@ def wait_for_handover(
     :param ask: takes the seconds waited so far, and returns the fields of an `EarlyHandover`.
     """
     began = advanced = now()
+    state = None
     fewest_steps = sys.maxsize
     while True:
         progress = ask(now() - began)
         if progress["state"] == "done":
             return str(progress["text"])
-        if progress["state"] != "moving":
-            fewest_steps = sys.maxsize  # a later move starts afresh
-        elif progress["steps"] < fewest_steps:
+        if progress["state"] != state or progress["steps"] < fewest_steps:
             advanced = now()
+            state = progress["state"]
             fewest_steps = progress["steps"]
-        is_stuck = progress["state"] == "moving" and now() >= advanced + progress["allowance"]
+        is_stuck = state != "draining" and now() >= advanced + progress["allowance"]
         if is_stuck or now() >= began + LIMIT:
             return f"gave up waiting for {progress['text']}"
         sleep(POLL)
@@ -100,14 +102,26 @@ def _running_process(unit: str) -> int | None:
     return int(properties["MainPID"]) if properties.get("ActiveState") == "active" else None
 
 
+def _ordered_units() -> list[str]:
+    """Return the units that a stopping host keeps running until flip has stopped."""
+    lines = _systemctl("show", "--property=After", "--value", ORDERING_TARGET)
+    return shlex.split(" ".join(lines))  # systemctl quotes a name that has a backslash
+
+
 def _ask(unit: str, path: Path, waited: float) -> Any:
     """Send the request. During a long wait, the stop can be cancelled, or a reboot can begin."""
     jobs = _jobs(unit)
     if not _awaits_stop(unit, jobs):
         return {"state": "done", "text": f"the stop was cancelled. {AFTER_CANCEL}"}
     is_host_stopping = SHUTDOWN in jobs
+    ordered = _ordered_units() if is_host_stopping else []
     return client.request(
-        path, "hand-over", timeout=ANSWER_LIMIT, host=is_host_stopping, waited=waited
+        path,
+        "hand-over",
+        timeout=ANSWER_LIMIT,
+        host=is_host_stopping,
+        ordered=ordered,
+        waited=waited,
     )
 
 

@@ -49,6 +49,12 @@ class WaitTests(SynchronousTestCase):
     def test_each_step_has_its_own_allowance(self):
         assert_that(self.wait(("moving", 3), ("moving", 2), ("moving", 1)), close_to(13, 0.3))
 
+    def test_release_without_progress_ends_the_wait(self):
+        assert_that(self.wait(("releasing", 2)), close_to(5, 0.3))
+
+    def test_move_after_a_release_starts_afresh(self):
+        assert_that(self.wait(("releasing", 1), ("moving", 2)), close_to(9, 0.3))
+
     def test_further_move_starts_afresh(self):
         assert_that(
             self.wait(("moving", 1), ("draining", 0), ("moving", 2), ("moving", 1)),
@@ -65,9 +71,12 @@ class JobTests(SynchronousTestCase):
         requests = []
 
         def systemctl(verb, *arguments):
+            if "--property=After" in arguments:
+                return [r'job.timer "srv-a\\x2db.mount"']
             return [f"ActiveState={state}", "MainPID=7"] if verb == "show" else jobs[0]
 
-        def request(path, command, *, timeout, host, waited):
+        def request(path, command, *, timeout, host, ordered, waited):
+            assert_that(ordered, equal_to(["job.timer", r"srv-a\x2db.mount"] if host else []))
             requests.append(host)
             del jobs[0]
             return EarlyHandover("draining" if jobs else "done", "moved")._asdict()

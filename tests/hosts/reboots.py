@@ -67,6 +67,24 @@ ExecStart=python3 /srv/connections.py serve
 WantedBy=multi-user.target
 """,
 }
+# A service that nothing orders before flip. The hooks start and stop it as flip's user.
+HOOKED = {
+    "type": "failover",
+    "data": ["worker"],
+    "alive": ["/bin/sh", "-c", "systemctl start worker.service"],
+    "down": ["/bin/sh", "-c", "systemctl stop worker.service"],
+}
+WORKER = """\
+[Service]
+ExecStart=sh -c 'echo %H started >> /mnt/job; exec sleep infinity'
+"""
+WORKER_RULE = """\
+polkit.addRule(function (action, subject) {
+    if (subject.user == "flip" && action.lookup("unit") == "worker.service") {
+        return polkit.Result.YES;
+    }
+});
+"""
 PROMPT = 15  # seconds for a stop that waits for nothing, on a busy machine
 
 
@@ -121,10 +139,14 @@ class DrainingNginxTests(DrainingScenarios, DrainingGuideCase):
     http2 = "http2"
 
 
-class SingletonJobTests(ClusterCase):
-    """Three hosts with a VIP that drains, and an exclusive system with a timer."""
+def has_vip(host):
+    return output("ip", "-n", host.namespace, "address", "show", "eth0", "to", VIPS[0])
 
-    def setUp(self):
+
+class SecondSystemCase(ClusterCase):
+    """Three hosts with a VIP that drains, and a second system."""
+
+    def start_with(self, system, files, prepare):
         self.boot(3)
         self.everywhere(INSTALL)
         self.initialize()
@@ -132,12 +154,14 @@ class SingletonJobTests(ClusterCase):
             host.write("/srv/connections.py", Path(connections.__file__).read_text())
             for name, text in JOB_UNITS.items():
                 host.write(f"/etc/systemd/system/{name}", text)
+            for path, text in files.items():
+                host.write(path, text)
             settings = json.loads(with_draining(host.run(f"cat {FILE}")))
-            settings["cluster"]["system"]["backup"] = JOB
+            settings["cluster"]["system"]["backup"] = system
             for server in settings["servers"].values():
                 server["systems"].append("backup")
             host.write("/root/edited", json.dumps(settings))
-        self.everywhere(f"cp /root/edited {FILE}; flip allow backup.timer")
+        self.everywhere(f"cp /root/edited {FILE}; {prepare}")
         self.everywhere(f"systemctl enable --now server; {ENABLE}")
         self.wait_until_healthy()
 
@@ -145,12 +169,31 @@ class SingletonJobTests(ClusterCase):
         path = self.network.shared / "job"
         return path.read_text().splitlines() if path.exists() else []
 
-    def test_vip_drains_at_a_reboot_and_then_the_job_stops(self):
+
+class HookServiceTests(SecondSystemCase):
+    def test_service_moves_at_once_while_the_vip_drains(self):
+        files = {
+            "/etc/systemd/system/worker.service": WORKER,
+            "/etc/polkit-1/rules.d/50-worker.rules": WORKER_RULE,
+        }
+        self.start_with(HOOKED, files, "systemctl daemon-reload")
         owner, peer, _ = self.hosts
+        wait_until(lambda: has_vip(owner), "the first host has the VIP")
+        wait_until(lambda: self.job_log()[-1:] == [f"{owner} started"], "it runs the service")
+        earlier = len(self.job_log())
+        clients = Connections(self.network, [], VIPS[:1], 6)
+        owner.attempt("systemctl reboot")
+        wait_until(lambda: has_vip(peer), "the VIP has moved")
+        time.sleep(OBSERVED)
+        moved = self.job_log()[earlier:]
+        assert_that(clients.stop(), equal_to(0))
+        assert_that(moved, equal_to([f"{peer} started"]))
 
-        def has_vip(host):
-            return output("ip", "-n", host.namespace, "address", "show", "eth0", "to", VIPS[0])
 
+class SingletonJobTests(SecondSystemCase):
+    def test_vip_drains_at_a_reboot_and_then_the_job_stops(self):
+        self.start_with(JOB, {}, "flip allow backup.timer")
+        owner, peer, _ = self.hosts
         wait_until(lambda: has_vip(owner), "the first host has the VIP")
         wait_until(lambda: self.job_log()[-1:] == [f"{owner} started"], "it runs the job")
         earlier = len(self.job_log())

@@ -27,6 +27,10 @@ from tests.scenarios.service_case import MOUNT, PROVIDER, Steps
 
 PLAIN = {"connection_draining": False}
 JOB = {"exclusive": True, "units": ["job.service"]}
+ORDERED = [MOUNT, "job.service"]  # the units that systemd stops after flip
+OTHER_VIP = PROVIDER | {"data": ["192.0.2.20"]}
+NOTIFY = {"keepalived_notify": [{"name": "web", "notify": "/bin/true"}]}
+PRIMARY = {"check": [ROLE], "accept_unsafe": ["role-without-standby"]}
 AT_ONCE = 0.5  # seconds
 
 
@@ -42,7 +46,9 @@ class HandoverCase(DrainingCase):
                 pending.pop()()
 
         outcome = wait_for_handover(
-            lambda waited: ask(self.world, id, "hand-over", host=host, waited=waited),
+            lambda waited: ask(
+                self.world, id, "hand-over", host=host, waited=waited, ordered=ORDERED
+            ),
             lambda: self.world.now,
             sleep,
         )
@@ -145,8 +151,8 @@ class DrainingTests(HandoverCase):
         assert_that(self.owners(), equal_to(["n1"]))
 
 
-class OtherSystemTests(HandoverCase):
-    """The nodes also have a system that cannot move early."""
+class OtherSystemCase(HandoverCase):
+    """The nodes have a second system."""
 
     def serving_beside(self, other, config=None):
         description = described(config)
@@ -161,6 +167,90 @@ class OtherSystemTests(HandoverCase):
     def other_owners(self):
         return [id for id, machine in self.world.machines.items() if machine.held("other")]
 
+
+class ExposedSystemTests(OtherSystemCase):
+    """systemd may stop the service of the second system as soon as the reboot begins."""
+
+    def expect_move_while_the_vip_drains(self, other, owners=("n1",)):
+        self.serving_beside(other)
+        early = []
+        outcome, seconds = self.stop_command(then=lambda: early.extend(self.other_owners()))
+        assert_that(early, equal_to([*owners]))
+        assert_that(outcome, starts_with("other nodes serve ip;"))
+        assert_that(seconds, close_to(SECONDS, 2))
+
+    def expect_no_wait(self):
+        outcome, seconds = self.stop_command()
+        assert_that(outcome, contains_string("no peer can take over other"))
+        assert_that(seconds, equal_to(0))
+
+    def test_hooks(self):
+        self.expect_move_while_the_vip_drains(HOOKS)
+
+    def test_exclusive_hooks(self):
+        self.expect_move_while_the_vip_drains(HOOKS | {"exclusive": True})
+
+    def test_replicated_hooks(self):
+        self.expect_move_while_the_vip_drains(HOOKS | {"type": "replicate"}, ["n1", "n2"])
+
+    def test_vip_with_hooks(self):
+        self.expect_move_while_the_vip_drains(OTHER_VIP | HOOKS)
+
+    def test_exclusive_vip(self):
+        self.expect_move_while_the_vip_drains(OTHER_VIP | {"exclusive": True})
+
+    def test_vip_with_notify_scripts(self):
+        self.expect_move_while_the_vip_drains(OTHER_VIP | NOTIFY)
+
+    def test_unit_that_is_not_ordered_before_flip(self):
+        self.expect_move_while_the_vip_drains({"units": [MOUNT, "late.service"]})
+
+    def test_units_with_a_state_hook(self):
+        self.expect_move_while_the_vip_drains({"units": [MOUNT], "on_acquire": "/bin/true"})
+
+    def test_notify_scripts_see_no_backup_unless_connections_drain(self):
+        self.serving_beside(OTHER_VIP | NOTIFY, PLAIN)
+        self.stop_command()
+        self.world.run(1)
+        assert_that([self.owners(), self.other_owners()], equal_to([["n1"], ["n0"]]))
+
+    def test_stop_of_the_node_alone_stops_no_service(self):
+        self.serving_beside(HOOKS)
+        assert_that(self.stop_command(host=False)[1], close_to(SECONDS, 2))
+        assert_that(self.other_owners(), equal_to(["n0"]))
+
+    def test_no_wait_if_only_drained_peers_are_left(self):
+        self.serving_beside(HOOKS)
+        for id in ("n1", "n2"):
+            ask(self.world, id, "drain", system="other")
+        self.world.run(1)
+        self.expect_no_wait()
+
+    def test_no_wait_for_a_primary_with_hooks(self):
+        self.serving_beside(HOOKS | PRIMARY)
+        self.expect_no_wait()
+
+    def test_primary_keeps_its_vip_during_the_wait(self):
+        self.expect_move_while_the_vip_drains(OTHER_VIP | PRIMARY | {"exclusive": True}, ["n0"])
+
+    def test_slow_release_does_not_end_the_wait(self):
+        self.serving_beside({"units": ["late.service"]})
+        self.inject("slow-stop n0/late.service:10s")
+        assert_that(self.stop_command()[1], close_to(SECONDS, 2))
+        assert_that(self.other_owners(), equal_to(["n1"]))
+
+    def test_failing_release_ends_the_wait(self):
+        self.serving_beside(HOOKS)
+        self.world["n0"].failing.add(("down", "job"))
+        self.world.fault("down fails on n0")
+        outcome, seconds = self.stop_command()
+        assert_that(outcome, contains_string("the release of other fails"))
+        assert_that(seconds, less_than(1))
+
+
+class HeldBackSystemTests(OtherSystemCase):
+    """systemd stops the units of the second system only after flip."""
+
     def expect_only_the_vip_to_drain(self, other):
         self.serving_beside(other)
         outcome, seconds = self.stop_command()
@@ -170,20 +260,14 @@ class OtherSystemTests(HandoverCase):
         self.inject("poweroff n0", then=5)
         assert_that([self.owners(), self.other_owners()], equal_to([["n1"], ["n1"]]))
 
-    def test_hooks(self):
-        self.expect_only_the_vip_to_drain(HOOKS)
-
     def test_units(self):
         self.expect_only_the_vip_to_drain({"units": [MOUNT]})
 
     def test_singleton_job(self):
         self.expect_only_the_vip_to_drain(JOB)
 
-    def test_exclusive_vip(self):
-        self.expect_only_the_vip_to_drain(PROVIDER | {"data": ["192.0.2.20"], "exclusive": True})
-
     def test_vip_with_units(self):
-        self.expect_only_the_vip_to_drain(PROVIDER | {"data": ["192.0.2.20"], "units": [MOUNT]})
+        self.expect_only_the_vip_to_drain(OTHER_VIP | {"units": [MOUNT]})
 
     def test_vip_without_draining(self):
         self.serving_beside(JOB, PLAIN)
@@ -244,7 +328,7 @@ class NoHandoverTests(HandoverCase):
         self.expect_no_handover("not ready")
 
     def test_vip_with_notify_scripts(self):
-        self.serving(PLAIN, keepalived_notify=[{"name": "web", "notify": "/bin/true"}])
+        self.serving(PLAIN, **NOTIFY)
         self.expect_no_handover("none is needed")
 
     def test_peers_that_are_unhealthy_or_drained(self):
