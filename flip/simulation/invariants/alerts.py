@@ -181,7 +181,8 @@ class CriticalReported(Invariant):
         if not machine.running:
             return
         for sender in self.truth.running():
-            is_linked = not self.truth.lossy and self.truth.mutual(machine.id, sender.id)
+            pair = machine.id, sender.id
+            is_linked = self.truth.mutual(*pair) and not self.truth.is_unreliable(*pair)
             is_able = self._unable_until.get((sender.id, destination), -math.inf) < self.world.now
             is_configured = destination in destination_names(sender.config)
             if (sender is machine or is_linked) and is_able and is_configured:

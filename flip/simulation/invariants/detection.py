@@ -100,11 +100,10 @@ class FalseDown(Invariant):
         world = self.world
         truth = self.truth
         bound = refutation_bound(truth.configs.slowest, truth.round_trip)
-        lossy = truth.lossy
         self._due = math.inf
         for (observer, member), since in self._down.items():
             due = max(since, truth.changed) + bound
-            if lossy:
+            if truth.is_unreliable(observer, member):
                 self._due = min(self._due, world.now + bound)
             elif self._must_know(observer, member):
                 if world.now > due:
@@ -120,7 +119,8 @@ class FalseDown(Invariant):
         confirmed = machine.beliefs.confirmed_down
         disturbed_until = max(truth.changed, truth.arrived, truth.restarts.until(member))
         bound = missed_bound(truth.configs.slowest, truth.stretch)
-        stable = self.world.now - disturbed_until > bound and not truth.lossy
+        is_reliable = not truth.is_unreliable(machine.id, member)
+        stable = self.world.now - disturbed_until > bound and is_reliable
         if stable and member not in confirmed and self._must_know(machine.id, member):
             raise self.violated(
                 f"{machine.id} declares {member} down although nothing has changed for"
@@ -203,6 +203,8 @@ class MissedDown(Invariant):
     def _check(self, member: str, side: list[str]) -> None:
         """Check that no node of the quorum side still sees a failed member as present."""
         for id in side:
+            if self.truth.is_unreliable(id, member):
+                continue  # the end of the lag is a change, which starts the bound again
             state = self.world.machines[id].beliefs.state(member)
             if state.present and self.truth.can_declare_down(id, member, side):
                 raise self.violated(

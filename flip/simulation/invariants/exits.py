@@ -47,7 +47,13 @@ class PromptExit(Invariant):
 
     def _has_reason(self, voter: Machine) -> bool:
         differ = len({machine.config.digest for machine in self.truth.running()}) > 1
-        if differ or self.truth.lossy or not self.world.network.whole:
+        systems = (
+            name for name, system in voter.config.systems.items() if voter.id in system.voters
+        )
+        is_late = self.truth.is_unreliable(voter.id) or any(
+            map(self.truth.is_system_unreliable, systems)
+        )
+        if differ or is_late or not self.world.network.whole:
             return True
         peers = (peer for peer in self.truth.running() if peer is not voter)
         return awaits_peer(self.world, voter) or any(map(self._stops_possible_stray, peers))

@@ -91,7 +91,7 @@ class FailbackRespected(Invariant):
 
         # The inputs of `_loss_may_have_hidden_owner`.
         self._wait_ended: dict[_NodeSystem, float] = {}  # when the last failback wait ended
-        self._last_loss = _NEVER
+        self._last_loss: dict[str, float] = {}  # by system
 
     def _apply_config(self) -> None:
         configs = (machine.config for machine in self.world.machines.values())
@@ -175,8 +175,11 @@ class FailbackRespected(Invariant):
         Observers are called before the fault takes effect, so this records the end of a loss or
         partition, but not its start. One that still lasts counts only up to the last other fault.
         """
-        if self.truth.lossy or not self.world.network.whole:
-            self._last_loss = self.world.now
+        for name in {
+            name for machine in self.world.machines.values() for name in machine.config.systems
+        }:
+            if self.truth.is_system_unreliable(name) or not self.world.network.whole:
+                self._last_loss[name] = self.world.now
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that a release is not a premature failback."""
@@ -232,9 +235,10 @@ class FailbackRespected(Invariant):
         Loss that lasted beyond `GroundTruth.settling` after the return is no excuse: by then the
         peer knows the owner and is waiting for failback, unless that wait has ended since.
         """
-        if _precedes(self._last_loss, returned):
+        last_loss = self._last_loss.get(system, _NEVER)
+        if _precedes(last_loss, returned):
             return False
-        knew_owner = self._last_loss > returned + self.truth.settling
+        knew_owner = last_loss > returned + self.truth.settling
         still_waits = self._wait_ended.get((next_owner, system), _NEVER) < returned
         return not (knew_owner and still_waits)
 

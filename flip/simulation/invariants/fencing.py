@@ -44,7 +44,7 @@ PLANNED: tuple[str, ...] = (
     "hang-unit",
     "start-unit",
 )
-# The kinds that do their harm when they begin or end, or else through `GroundTruth.lossy`.
+# The kinds that do their harm when they begin or end, or else through `GroundTruth.is_unreliable`.
 _MOMENTARY = ("kill", "reboot", "latency")
 
 
@@ -163,7 +163,8 @@ class Fenced(Invariant):
         """Return whether nothing has kept a machine from renewing a lease with these voters."""
         world = self.world
         truth = self.truth
-        if self._unplanned or truth.lossy or world.now - self._disturbed <= 2 * lease:
+        is_unreliable = truth.is_unreliable(machine.id, *voters)
+        if self._unplanned or is_unreliable or world.now - self._disturbed <= 2 * lease:
             return False
         if not machine.running or any(guard.frozen for guard in machine.guards.values()):
             return False

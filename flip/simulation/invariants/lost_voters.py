@@ -39,7 +39,7 @@ class GivesWay(Invariant):
             for name in machine.config.me.systems:
                 system = machine.config.systems[name]
                 problem = self._problem(machine, system) if system.exclusive else None
-                if problem is None or self.truth.is_disturbed():
+                if problem is None or self.truth.is_disturbed(name):
                     continue
                 key = machine.id, name, self.truth.epoch
                 since = self._since[key] = before.get(key, now)

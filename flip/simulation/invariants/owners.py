@@ -61,8 +61,8 @@ class Overlaps(Invariant):
 
     The check is suspended:
 
-    - while packets are lost at random or late, and until the node with the worst local health has
-      resent a ping lost that way;
+    - while their packets are lost at random or late, and until the node with the worst local health
+      has resent a ping lost that way;
     - while an `alive` hook that `down` must wait for is running;
     - while a guard is starved of CPU, because it holds the guard lock until it is killed
       (`Exclusive` checks that case);
@@ -88,8 +88,8 @@ class Overlaps(Invariant):
         # The start times of the running hooks, by machine.
         self._hooks: defaultdict[str, dict[Point, float]] = defaultdict(dict)
         self._aware: dict[_Pair, _Awareness] = {}  # the `_pairs` whose time is running
-        self._lossy = False  # `GroundTruth.lossy` in `_epoch`
-        self._resent_by = 0.0  # the time by which every lost ping has been resent
+        self._unreliable: set[str] = set()  # the machines without time bounds in `_epoch`
+        self._resent_by: dict[str, float] = {}  # when each machine's lost pings have been resent
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
         """Track the owners of each data point."""
@@ -124,10 +124,10 @@ class Overlaps(Invariant):
     def stepped(self, now: float) -> None:
         """Update and measure the current overlaps."""
         if self._epoch != self.truth.epoch:
-            was_lossy = self._lossy
-            self._lossy = self.truth.lossy
-            if was_lossy and not self._lossy:
-                self._resent_by = now + STRETCH * self.truth.configs.slowest.ping_timeout / TRIES
+            before = self._unreliable
+            self._unreliable = set(filter(self.truth.is_unreliable, self.world.machines))
+            resent_by = now + STRETCH * self.truth.configs.slowest.ping_timeout / TRIES
+            self._resent_by |= dict.fromkeys(before - self._unreliable, resent_by)
         if self._changed or self._epoch != self.truth.epoch:
             self._changed = False
             self._epoch = self.truth.epoch
@@ -164,7 +164,8 @@ class Overlaps(Invariant):
                 raise self.violated(
                     f"{first} and {second} have both served {datum} for {now - since:.3f} s"
                 )
-            if self.truth.lossy or now < self._resent_by or not self._known(pair):
+            is_resending = any(now < self._resent_by.get(id, 0.0) for id in (first, second))
+            if self.truth.is_unreliable(first, second) or is_resending or not self._known(pair):
                 self._aware.pop(pair, None)
                 continue
             if pair not in self._aware:
@@ -515,7 +516,8 @@ class LeaseStability(Invariant):
         machines = self.world.machines.values()
         involved = (host for host in machines if host is machine or host.id in system.voters)
         quick = all(host.slowness <= WORK for host in involved)  # `WORK` is the normal speed
-        if calm > self.truth.former_leases.lease(system) and not self.truth.lossy and quick:
+        is_reliable = not self.truth.is_unreliable(machine.id, *system.voters)
+        if calm > self.truth.former_leases.lease(system) and is_reliable and quick:
             raise self.violated(
                 f"{machine.id} releases {call.datum} because its lease was not renewed in time,"
                 f" although nothing has changed for {calm:.3f} s"

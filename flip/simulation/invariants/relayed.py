@@ -36,10 +36,12 @@ class RelayedGivesWay(Invariant):
         self._next = now + PACE
         before = self._since
         self._since = {}
-        if self.world.network.whole or self.world.network.udp_only or self.truth.is_disturbed():
+        if self.world.network.whole or self.world.network.udp_only:
             return
         for machine in self.truth.running():
             for point in self._blocked_by(machine):
+                if self.truth.is_disturbed(point[0]) or self._has_lagging_relay(machine):
+                    continue
                 key = machine.id, point, self.truth.epoch
                 since = self._since[key] = before.get(key, now)
                 if now - since > self._bound(machine, point[0]):
@@ -53,6 +55,9 @@ class RelayedGivesWay(Invariant):
         detection = rotation(config) + STRETCH * config.ping_timeout
         hooks = queueing(machine.config.systems[name], (machine,))
         return detection + 2 * self.truth.settling + hooks
+
+    def _has_lagging_relay(self, machine: Machine) -> bool:
+        return any(self.truth.mutual(machine.id, id) for id in self.truth.lagging)
 
     def _blocked_by(self, machine: Machine) -> Iterator[Point]:
         if machine.beliefs.has_quorum or machine.leaving:

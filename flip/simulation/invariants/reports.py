@@ -53,7 +53,7 @@ class OutagesReported(Invariant):
         self._outages = defaultdict[Point, list[_Outage]](list)
         self._unhealthy_since: dict[tuple[str, str], float] = {}  # by machine and system
         self._faults_changed = False
-        self._last_lossy = -math.inf
+        self._last_unreliable: dict[str, float] = {}  # by system
 
     def process_changed(self, machine: Machine) -> None:
         """Observe the events of a new run."""
@@ -64,8 +64,8 @@ class OutagesReported(Invariant):
     def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Read the true health again after this step."""
         self._faults_changed = True
-        if self.truth.lossy:
-            self._last_lossy = self.truth.arrived
+        for name in filter(self.truth.is_system_unreliable, self.world.base.systems):
+            self._last_unreliable[name] = self.truth.arrived
 
     def stepped(self, now: float) -> None:
         """Record since when each machine is truly unhealthy."""
@@ -114,13 +114,15 @@ class OutagesReported(Invariant):
             self._vacant[point] = machine.id, start
 
     def _compare(self, machine: Machine, kind: str, about: EventDetails) -> None:
-        if kind != TAKEN or about.unserved is None or self.truth.lossy:
+        if kind != TAKEN or about.unserved is None or about.system is None:
+            return
+        if self.truth.is_system_unreliable(about.system):
             return
         slowest = self.truth.configs.slowest
         tolerance = rotation(slowest) + slowest.ping_timeout
         for datum in about.data:
             outage = self._described(about, datum, tolerance)
-            if outage is None or outage.start <= self._last_lossy:
+            if outage is None or outage.start <= self._last_unreliable.get(about.system, -math.inf):
                 continue
             self.compared += 1
             seconds = outage.end - outage.start

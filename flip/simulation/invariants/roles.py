@@ -203,9 +203,10 @@ class FollowsPrimary(Invariant):
         """Record when the owner is settled, and bar the servers that keep passing beside it."""
         now = self.world.now
         owner = self.world[owner_id]
-        if self.truth.lossy or not (owner.running and owner.beliefs.ready and owner.disk.working):
-            history.learning_since = now
         name = history.settings.name
+        is_able = owner.running and owner.beliefs.ready and owner.disk.working
+        if self.truth.is_system_unreliable(name) or not is_able:
+            history.learning_since = now
         history.successors = {id for id in history.successors if _is_taking(self.world[id], name)}
         if history.successors:  # a term begins with the claim, however long its lease takes
             history.learning_since = now
@@ -318,7 +319,11 @@ class FollowsPrimary(Invariant):
         """Return whether a different node and the owner work and can exchange their roles."""
         peer = self.world[id]
         holder = self.world[owner]
-        if id == owner or self.truth.lossy or not (peer.running and holder.running):
+        if (
+            id == owner
+            or self.truth.is_unreliable(id, owner)
+            or not (peer.running and holder.running)
+        ):
             return False
         able = (host.disk.working and not (host.leaving or host.blind) for host in (peer, holder))
         return all(able) and peer.beliefs.ready and self.truth.mutual(id, owner)

@@ -315,7 +315,7 @@ class PatientStart(Invariant):
 
     def _may_give_up(self, machine: Machine, point: Point) -> bool:
         """Return whether the present state of the node or the cluster justifies ending a start."""
-        if not machine.running or machine.leaving or self.truth.lossy:
+        if not machine.running or machine.leaving or self.truth.is_system_unreliable(point[0]):
             return True
         beliefs = machine.beliefs
         return (

@@ -57,6 +57,7 @@ class GroundTruth(WorldObserver):
     :ivar former_leases: the longest lease in force in each system; it must observe the world too.
     :ivar unleased: the holds without a lease; it must observe the world too.
     :ivar restarts: the grace periods of announced restarts.
+    :ivar lagging: the slow machines whose packets can be late; see `is_unreliable`.
     :ivar changed: the time of the last change to a fault, process, partition or configuration.
     :ivar arrived: the time by which all packets sent before the last fault change have arrived.
     :ivar epoch: the number of changes so far.
@@ -69,6 +70,7 @@ class GroundTruth(WorldObserver):
         self.former_leases = FormerLeases(world, lambda: self.calm)
         self.restarts = GracePeriods(world)
         self.unleased = UnleasedHolds(world, self.configs)
+        self.lagging: set[str] = set()
         self.changed = 0.0
         self.arrived = 0.0
         self.epoch = 0
@@ -90,7 +92,7 @@ class GroundTruth(WorldObserver):
         self._stretched_until = 0.0  # when the last probe lengthened by a health score can end
         self._next_health_check = 0.0
 
-        # The state of `_follow_overload`.
+        # The state of `_follow_slow_machines`.
         self._slow: set[str] = set()  # the machines that are slow, or have yet to catch up
         self._slow_epoch = _NO_EPOCH
         self._overloaded: set[str] = set()
@@ -102,7 +104,7 @@ class GroundTruth(WorldObserver):
     def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Record that a fault is about to start or end."""
         self.arrived = max(self.arrived, self.world.now + self.world.network.latency.longest)
-        if self.lossy:
+        if self.lossy or self.lagging:
             self._connected_since = self.arrived
         self._mark_changed()
 
@@ -130,7 +132,7 @@ class GroundTruth(WorldObserver):
             self._connected_since = now
             self._mark_changed()
         if self._slow or self._slow_epoch != self.epoch:
-            self._follow_overload()
+            self._follow_slow_machines()
         if self._quorum_epoch != self.epoch:
             self._evaluate()
         if now >= self.configs.expires:
@@ -142,17 +144,17 @@ class GroundTruth(WorldObserver):
             ):
                 self._stretched_until = now + STRETCH * self.configs.slowest.ping_timeout + PACE
 
-    def _follow_overload(self) -> None:
-        """Track the slow machines whose work has arrived faster than they can do it.
+    def _follow_slow_machines(self) -> None:
+        """Update `lagging`.
 
-        Their queues exceed `CALLS` without limit. Such a machine counts as overloaded until it is
-        no longer slow, and has caught up.
+        A machine lags if it is slow enough to make an ack late, or is overloaded: its work has
+        arrived faster than it can do it, so that its queue exceeds `CALLS` without limit. It counts
+        as overloaded until it is no longer slow, and has caught up.
         """
         machines = self.world.machines
         if self._slow_epoch != self.epoch:
             self._slow_epoch = self.epoch
             self._slow |= {id for id, machine in machines.items() if machine.slowness > WORK}
-        was_overloaded = bool(self._overloaded)
         for id in list(self._slow):
             reactor = machines[id].reactor
             backlog = 0.0 if reactor is None else reactor.backlog
@@ -161,7 +163,9 @@ class GroundTruth(WorldObserver):
             elif not backlog and machines[id].slowness <= WORK:
                 self._slow.remove(id)
                 self._overloaded.discard(id)
-        if bool(self._overloaded) != was_overloaded:
+        late = {id for id in self._slow if self._is_late(machines[id].slowness)}
+        if (lagging := late | self._overloaded) != self.lagging:
+            self.lagging = lagging
             self._connected_since = max(self._connected_since, self.world.now)
             self._mark_changed()
 
@@ -184,13 +188,45 @@ class GroundTruth(WorldObserver):
 
     @property
     def lossy(self) -> bool:
-        """True if packets can be lost or late without a partition, so that no time bound holds.
+        """True if the network can lose or delay any packet, so that no time bound holds."""
+        return self.world.network.loss > 0 or self._is_late(WORK)
 
-        An ack is late if network latency or a slow machine delays it past the next of a probe's six
-        attempts. An overloaded machine can delay it for any time.
+    def _is_late(self, slowness: float) -> bool:
+        """Return whether a machine's ack can come after the next of a probe's six attempts."""
+        return self.round_trip + CALLS * slowness > self.configs.shortest_timeout / TRIES
+
+    def is_unreliable(self, *ids: str) -> bool:
+        """Return whether no time bound holds for something that needs these machines."""
+        return self.lossy or (bool(self.lagging) and any(map(self._depends_on_lagging, ids)))
+
+    def _depends_on_lagging(self, id: str) -> bool:
+        """Return whether a machine lags, or runs and has a quorum only with those that do."""
+        if id in self.lagging:
+            return True
+        if id not in self.world.machines or not self.world.machines[id].running:
+            return False
+        neighbours = self.neighbours(id)
+        punctual = neighbours & ~sum(self._bits[other] for other in self.lagging)
+        needed = max(self.world.machines[id].config.quorum, self.world.needed(id))
+        return punctual != neighbours and punctual.bit_count() < needed
+
+    def is_system_unreliable(self, name: str) -> bool:
+        """Return whether no time bound holds for a system, because of its servers or voters.
+
+        A machine that has switched configuration may still have the resources under a different
+        name, and one with a different configuration may hold up a change, so both count too.
         """
-        late = self.answer_time > self.configs.shortest_timeout / TRIES
-        return self.world.network.loss > 0 or late or bool(self._overloaded)
+        if self.lossy or not self.lagging:
+            return self.lossy
+        involved = set()
+        for id, machine in self.world.machines.items():
+            config = machine.config
+            has_switched = len(self.configs.periods(machine)) > 1
+            if name in config.me.systems or has_switched or config.digest != self.world.base.digest:
+                involved.add(id)
+            if name in config.systems:
+                involved.update(config.systems[name].voters)
+        return self.is_unreliable(*involved)
 
     @property
     def answer_time(self) -> float:
@@ -260,7 +296,8 @@ class GroundTruth(WorldObserver):
         Any change of the partitions restarts the time, even one between other machines. The result
         is 0 while packets can be lost, and may be negative until the late ones have arrived.
         """
-        if self.lossy or not {one, two} <= self._running_since.keys() or not self.mutual(one, two):
+        are_running = {one, two} <= self._running_since.keys()
+        if not are_running or self.is_unreliable(one, two) or not self.mutual(one, two):
             return 0.0
         return self.world.now - max(
             self._connected_since, self._running_since[one], self._running_since[two]
@@ -270,12 +307,12 @@ class GroundTruth(WorldObserver):
         """Return the machines whose process is running and not frozen."""
         return (machine for machine in self.world.machines.values() if machine.running)
 
-    def is_disturbed(self) -> bool:
-        """Return whether packets are lost, configurations differ, or a machine is slow or blind."""
+    def is_disturbed(self, system: str) -> bool:
+        """Return whether a system is unreliable, configurations differ, or a node is impaired."""
         machines = list(self.running())
         differ = len({machine.config.digest for machine in machines}) > 1
         is_impaired = any(machine.slow or machine.blind for machine in machines)
-        return self.lossy or differ or is_impaired
+        return self.is_system_unreliable(system) or differ or is_impaired
 
     def neighbours(self, id: str) -> int:
         """Return the mask of a machine and the running machines that it reaches directly."""
