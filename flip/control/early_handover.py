@@ -98,8 +98,7 @@ def _move_exposed(node: NodeParts, systems: list[System]) -> EarlyHandover | Non
 
     The shutdown releases without a successor, and gives a failing release up, so both end the wait.
     """
-    # No peer becomes the primary while this host's service is.
-    names = _give_up(node, [system for system in systems if not system.role_check])
+    names = _give_up(node, systems)
     kept = [system.name for system in systems if system.name not in names and not _is_plain(system)]
     if kept:
         text = f"no peer can take over {few(kept, NAMED)}, whose service may have stopped"
