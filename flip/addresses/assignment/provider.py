@@ -17,7 +17,6 @@ of a system and a data point, and a *cohost* is another node on the same host.
 from __future__ import annotations
 
 import json
-import math
 from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from errno import ETIME
@@ -27,7 +26,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from flip.addresses.assignment.maintainer import has_run_out, roll_back
+from flip.addresses.assignment.maintainer import EARLY, has_run_out, roll_back
 from flip.addresses.assignment.provenance import AddressProvenance
 from flip.addresses.vips.jobs import (
     AddressJob,
@@ -225,9 +224,11 @@ class AddressProvider:
     def has_expired(self, system: str, datum: str) -> bool:
         """Return whether the next renewal will find a data point expired, and give it up."""
         held = self._managed.by_point.get((system, datum))
-        if held is None or self._lifetimes.exclusive(system) or held.term.asked > -math.inf:
+        if held is None or self._lifetimes.exclusive(system):
             return False
-        return has_run_out(held.term, self._clock.seconds())
+        now = self._clock.seconds()
+        # After a stall, the lifetime that a renewal in flight has asked for can be over too.
+        return has_run_out(held.term, now) and now >= held.term.asked - EARLY
 
     def cancel(self, point: Point) -> None:
         """Fail an `alive` that has not been sent to the kernel yet."""

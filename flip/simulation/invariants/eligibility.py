@@ -72,7 +72,8 @@ class FailureDetected(Invariant):
     hung for `diagnosis_bound`, or a link of its addresses has been down for as long. It must not do
     so once every run has succeeded and its links have been up for the same time. Check faults are
     ignored for a system that has no check in the node's configuration. Checks with a penalty do not
-    count; instead, the node must advertise the sum of their penalties within the same time.
+    count; instead, the node must advertise the sum of their penalties within the same time. The time
+    does not run while the node is overloaded.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -126,6 +127,10 @@ class FailureDetected(Invariant):
     def _verify(self, machine: Machine, name: str, change: int) -> bool:
         """Compare the advertised health with the true one, unless a later change has occurred."""
         if self._changes[machine.id] == change and machine.running and not machine.leaving:
+            bound = self._bounds[machine.id][name]
+            if self.truth.keeping_up_for(machine.id) < bound:
+                self.world.schedule(bound, partial(self._verify, machine, name, change))
+                return False
             best, worst = true_health(machine, name)
             state = machine.eligibility_state(name)
             if has_given_way(machine, name):  # `GivesWay` checks that; it hides the node's health

@@ -29,7 +29,7 @@ class Isolated(Invariant):
 
     The *stretch* is the factor by which a node's poor local health lengthens its probes. The bounds
     use the largest stretch and the slowest rate of the node's clock since the isolation began. They
-    begin only when restarting peers no longer make up its quorum.
+    begin only when restarting peers no longer make up its quorum, and the node is not overloaded.
 
     Acks may still arrive because an earlier probe can succeed: packets sent before a partition are
     delivered, and an ack does not show what has happened since. This lasts `2 * ping_timeout`, or
@@ -76,7 +76,8 @@ class Isolated(Invariant):
         for id, machine in self.world.machines.items():
             if machine.running and self.truth.isolated(id) and not machine.leaving:
                 alone = self.truth.noticeably_alone(id)
-                self._check(machine, min(alone, self._running_for(machine)))
+                working = min(self._running_for(machine), self.truth.keeping_up_for(id))
+                self._check(machine, min(alone, working))
 
     def _running_for(self, machine: Machine) -> float:
         return self.world.now - self._since.get(machine.id, 0.0)

@@ -96,6 +96,7 @@ class GroundTruth(WorldObserver):
         self._slow: set[str] = set()  # the machines that are slow, or have yet to catch up
         self._slow_epoch = _NO_EPOCH
         self._overloaded: set[str] = set()
+        self._caught_up: dict[str, float] = {}  # when each machine's last overload has ended
 
         # The state of `together`.
         self._running_since: dict[str, float] = {}  # without interruption, by machine
@@ -162,7 +163,9 @@ class GroundTruth(WorldObserver):
                 self._overloaded.add(id)
             elif not backlog and machines[id].slowness <= WORK:
                 self._slow.remove(id)
-                self._overloaded.discard(id)
+                if id in self._overloaded:
+                    self._overloaded.remove(id)
+                    self._caught_up[id] = self.world.now
         late = {id for id in self._slow if self._is_late(machines[id].slowness)}
         if (lagging := late | self._overloaded) != self.lagging:
             self.lagging = lagging
@@ -190,6 +193,12 @@ class GroundTruth(WorldObserver):
     def lossy(self) -> bool:
         """True if the network can lose or delay any packet, so that no time bound holds."""
         return self.world.network.loss > 0 or self._is_late(WORK)
+
+    def keeping_up_for(self, id: str) -> float:
+        """Return the seconds since a machine was last overloaded, and missed its own deadlines."""
+        if id in self._overloaded:
+            return 0.0
+        return self.world.now - self._caught_up.get(id, -math.inf)
 
     def _is_late(self, slowness: float) -> bool:
         """Return whether a machine's ack can come after the next of a probe's six attempts."""
