@@ -72,8 +72,8 @@ class FailureDetected(Invariant):
     hung for `diagnosis_bound`, or a link of its addresses has been down for as long. It must not do
     so once every run has succeeded and its links have been up for the same time. Check faults are
     ignored for a system that has no check in the node's configuration. Checks with a penalty do not
-    count; instead, the node must advertise the sum of their penalties within the same time. The time
-    does not run while the node is overloaded.
+    count; instead, the node must advertise the sum of their penalties within the same time. The
+    time does not run while the node is overloaded.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
