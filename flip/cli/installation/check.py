@@ -82,7 +82,8 @@ def run(args: argparse.Namespace) -> int:
             if config:
                 _print_warnings(_warnings(config, valid=False), Page(sys.stderr))
             print(error, file=sys.stderr)
-            if any(problem.place in ("id", "key_file") for problem in error.problems):
+            places = {problem.place for problem in error.problems}
+            if config is None and places & {"id", "key_file"}:
                 print(ELSEWHERE, file=sys.stderr)
         return BAD_CONFIGURATION
     if args.json:

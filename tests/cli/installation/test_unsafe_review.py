@@ -94,7 +94,9 @@ class CheckTests(UnitsCase):
         self.patch(host, "chmod_for_key", lambda config: "chmod o-r flip.json")
         for had_private_key, exit_status in ((False, 0), (True, 2)):
             self.store(had_private_key=had_private_key)
-            assert_that(self.check(exit_status), contains_string("chmod o-r flip.json"))
+            output = self.check(exit_status)
+            assert_that(output, contains_string("chmod o-r flip.json"))
+            assert_that(output, is_not(contains_string("--file-only")))
 
     def test_state_of_a_refused_start_excuses_nothing(self):
         self.configure("a.service")
