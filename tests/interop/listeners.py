@@ -120,9 +120,10 @@ class Listeners:
         options = ["-D", "data", "-k", str(directory), "-h", HOST, "-p", str(port)]
         return [*AS_POSTGRES, str(programs / "postgres"), *options]
 
-    def _redis(self, directory, port):
+    def _redis(self, directory, port, backlog=511):
         require("redis-server")
-        return ["redis-server", "--bind", HOST, "--port", str(port), "--save", ""]
+        listening = ["--bind", HOST, "--port", str(port), "--tcp-backlog", str(backlog)]
+        return ["redis-server", *listening, "--save", ""]
 
     def _dnsmasq(self, directory, port):
         require("dnsmasq")

@@ -4,13 +4,22 @@ FLIP_TEST_TCP_SECONDS sets for how long each lasting state is watched.
 """
 
 import os
+import random
 import time
+from dataclasses import replace
 
 from hamcrest import assert_that, empty, equal_to
+from twisted.internet import reactor
+from twisted.internet.defer import gatherResults
+from twisted.internet.task import deferLater
+from twisted.trial.unittest import TestCase
 
 from flip.cli.demo.scenario import ALL_ACTIVE, IDS
+from flip.errors import NoReaction
+from flip.reconciler.checks.tcp import TcpProbe
 from tests.end_to_end.release_case import ReleaseTestCase
 from tests.interop.listeners import PROGRAMS, Listeners
+from tests.reconciler.checks.case import check
 from tests.waiting import SELDOM
 
 SECONDS = float(os.environ.get("FLIP_TEST_TCP_SECONDS", "5"))
@@ -71,6 +80,17 @@ class PlainTcpTests(ReleaseTestCase):
         assert_that(self.nodes.alarms("flip1"), empty())
         self.assert_nothing_moved()
 
+    def test_full_queue_of_a_backend_moves_nothing(self):
+        """The proxy then cannot connect, and hangs up on each probe."""
+        self.listeners.start("redis", backlog=16)
+        self.listeners.start("haproxy", mode="tcp", backend="redis")
+        self.begin("haproxy")
+        self.listeners.freeze("redis")
+        self.await_failing("haproxy")
+        self.await_failing()
+        time.sleep(SECONDS)
+        self.assert_nothing_moved()
+
     def test_frozen_backend_of_a_tcp_proxy_moves_and_drops_nothing(self):
         """The probes soon exhaust the proxy's connections and its queue."""
         self.listeners.start("redis")
@@ -83,3 +103,18 @@ class PlainTcpTests(ReleaseTestCase):
         self.await_failing()
         self.nodes.await_row(ALL_ACTIVE)
         self.assert_nothing_moved()
+
+
+class ProbeTests(TestCase):
+    async def test_no_probe_takes_a_proxy_that_is_connecting_for_a_reaction(self):
+        listeners = Listeners(self)
+        listeners.start("redis")
+        listeners.start("haproxy", mode="tcp", backend="redis", maxconn=200)
+        listeners.freeze("redis")
+        settings = replace(check("tcp", listeners.address("haproxy")), timeout=1.0)
+        pauses = random.Random(1)
+        probes = []
+        for _ in range(100):
+            probes.append(TcpProbe(reactor, settings).look().addErrback(lambda error: error.type))
+            await deferLater(reactor, pauses.uniform(0.005, 0.04))
+        assert_that({*await gatherResults(probes)}, equal_to({NoReaction}))

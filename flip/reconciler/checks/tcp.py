@@ -39,6 +39,10 @@ from flip.config.sections.checks import LONGEST_TEXT, host_and_port
 from flip.errors import CheckFailed, CheckTimedOut, NoReaction, StandbyAnswer
 
 ATTEMPT_DELAY = 0.05  # seconds between connection attempts to the addresses of one name
+# A proxy hangs up on a client that half-closes while it is connecting to its backend. That would
+# look like a reaction in some probes, so the half-close waits until the proxy has connected.
+HALF_CLOSE_DELAY = 0.1  # seconds, and at most `HALF_CLOSE_SHARE` of the check's timeout
+HALF_CLOSE_SHARE = 0.1
 LONGEST_ANSWER = 65536  # bytes within which the expected string must appear
 
 T = TypeVar("T")
@@ -65,18 +69,29 @@ class TcpProbe:
         exchanges: list[SendExpectProtocol] = []  # one, once the probe has connected
         if self._check.awaits_reaction:
             half_closing = partial(SendExpectProtocol, b"", b"", accepts_reset=True)
-            connected = self._connect(half_closing).addCallback(_answered, exchanges)
+            connected = self._connect(half_closing).addCallback(self._answered, exchanges)
         elif expect is None:  # connecting is sufficient
             connected = self._connect(Protocol).addCallback(_hang_up)
         else:
             standby = self._check.standby if isinstance(self._check.standby, bytes) else None
             protocol = partial(SendExpectProtocol, self._check.send, expect, standby)
-            connected = self._connect(protocol).addCallback(_answered, exchanges)
+            connected = self._connect(protocol).addCallback(self._answered, exchanges)
         probed = within(self._reactor, self._check.timeout, connected)
         return probed.addErrback(self._failed, exchanges)
 
     def _connect(self, protocol: Callable[[], Protocol]) -> Deferred[Any]:
         return self._endpoint.connect(quiet(Factory.forProtocol(protocol)))
+
+    def _answered(
+        self, protocol: SendExpectProtocol, exchanges: list[SendExpectProtocol]
+    ) -> Deferred[None]:
+        exchanges.append(protocol)
+        if protocol.half_closes:
+            timers = Timers(self._reactor)
+            delay = min(HALF_CLOSE_DELAY, HALF_CLOSE_SHARE * self._check.timeout)
+            timers.start(delay, protocol.transport.loseWriteConnection)
+            protocol.answered.addBoth(_stop_timers, timers)
+        return protocol.answered
 
     def _failed(self, failure: Failure, exchanges: list[SendExpectProtocol]) -> None:
         address = public_address(self._check.target)
@@ -122,12 +137,15 @@ class SendExpectProtocol(Protocol):
         self._standby = standby
         self._received = bytearray()
 
+    @property
+    def half_closes(self) -> bool:
+        """Whether there is nothing to send or expect, so that the caller must half-close."""
+        return not self._send and not self._expect
+
     def connectionMade(self) -> None:
-        """Send the request, or half-close if there is nothing to send or expect."""
+        """Send the request, if there is one."""
         if self._send:
             self.transport.write(self._send)
-        elif not self._expect:
-            self.transport.loseWriteConnection()
 
     def dataReceived(self, data: bytes) -> None:
         """Search the response for the expected string, up to `LONGEST_ANSWER` bytes."""
@@ -151,8 +169,7 @@ class SendExpectProtocol(Protocol):
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         """Fail the check, unless a clean close is the expected response to a half-close."""
         if not self.answered.called:
-            half_closed = not self._expect and not self._send
-            alive = half_closed and (self._accepts_reset or reason.check(ConnectionDone))
+            alive = self.half_closes and (self._accepts_reset or reason.check(ConnectionDone))
             after = f"after {self.response()}" if self._received else "without a response"
             self._end(None if alive else f"connection closed {after}")
 
@@ -277,9 +294,9 @@ def described(failure: Failure) -> str:
     return os.strerror(number) if isinstance(number, int) else str(error).rstrip(".")
 
 
-def _answered(protocol: SendExpectProtocol, exchanges: list[SendExpectProtocol]) -> Deferred[None]:
-    exchanges.append(protocol)
-    return protocol.answered
+def _stop_timers(result: T, timers: Timers) -> T:
+    timers.stop()
+    return result
 
 
 def _hang_up(protocol: Protocol) -> None:

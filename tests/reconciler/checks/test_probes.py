@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 import socket
 import sys
+from dataclasses import replace
 from typing import Any
 from unittest import mock
 
@@ -27,7 +28,7 @@ from flip.errors import CheckFailed, CheckTimedOut, HookFailed, NoReaction
 from flip.process.programs.call import Hook
 from flip.reconciler.checks.http import LIFETIME, LONGEST_BODY, HttpProbe
 from flip.reconciler.checks.probes import Probes
-from flip.reconciler.checks.tcp import LONGEST_ANSWER, TcpProbe, quiet, within
+from flip.reconciler.checks.tcp import HALF_CLOSE_DELAY, LONGEST_ANSWER, TcpProbe, quiet, within
 from tests.configuration import config, system
 from tests.reconciler.checks.case import TIMEOUT, ProbeCase, check
 from tests.reconciler.fakes import HOOKS, Hooks
@@ -69,10 +70,25 @@ class TcpTests(ProbeCase):
     def test_connection_is_half_closed_without_data_and_any_response_passes(self) -> None:
         result = self.run_probe()
         transport = self.connect()
+        assert_that(transport.ended, equal_to(False))  # a proxy is still connecting to its backend
+        self.reactor.advance(HALF_CLOSE_DELAY)
         assert_that([transport.value(), transport.ended], equal_to([b"", True]))
         self.protocol.dataReceived(b"220")
         assert_that(self.successResultOf(result), none())
         assert_that(transport.disconnecting, equal_to(True))
+        assert_that(self.reactor.getDelayedCalls(), equal_to([]))
+
+    def test_short_timeout_leaves_time_for_a_reaction(self) -> None:
+        TcpProbe(self.reactor, replace(check("tcp", "127.0.0.1:80"), timeout=0.05)).look()
+        transport = self.connect()
+        self.reactor.advance(0.01)
+        assert_that(transport.ended, equal_to(True))
+
+    def test_greeting_ends_the_probe_before_the_half_close(self) -> None:
+        result = self.run_probe()
+        self.connect()
+        self.protocol.dataReceived(b"220")
+        assert_that(self.successResultOf(result), none())
         assert_that(self.reactor.getDelayedCalls(), equal_to([]))
 
     def test_close_and_reset_are_reactions(self) -> None:
@@ -169,6 +185,7 @@ class AnswerTests(ProbeCase):
     def test_data_or_a_clean_close_after_half_close_succeeds(self) -> None:
         for respond in (lambda: self.protocol.dataReceived(b"\0"), self.hang_up):
             result = self.run_probe()
+            self.reactor.advance(HALF_CLOSE_DELAY)
             assert_that(self.transport.ended, equal_to(True))
             respond()
             assert_that(self.successResultOf(result), none())
