@@ -244,6 +244,7 @@ class ScriptTests(PackageCase):
         self.host.write("/etc/systemd/system/idle.service", IDLE)
         jobs = {"jobs": {"type": "failover", "data": ["job"], "units": ["idle.service"]}}
         self.configure(jobs, "/etc/other/cluster.json")
+        self.host.run("chmod 600 /etc/other/cluster.json")  # it contains the key
         self.host.write(
             "/etc/systemd/system/flip.service.d/other.conf",
             "[Service]\nUser=root\nWorkingDirectory=/etc/other\nExecStart=\n"
