@@ -19,7 +19,7 @@ from flip.cluster.journal.disk import RUN, Disk
 from flip.cluster.journal.grant_store import GroupCommit, InThread
 
 
-class Reaction(msgspec.Struct, frozen=True, omit_defaults=True):
+class StoredReaction(msgspec.Struct, frozen=True, omit_defaults=True):
     """A plain TCP check whose service has reacted; see `flip.reconciler.checks.check`."""
 
     system: str
@@ -37,7 +37,7 @@ class RunRecord(msgspec.Struct, frozen=True, omit_defaults=True):
 
     crashes: int = 0
     peers: dict[str, int] = {}
-    reactions: tuple[Reaction, ...] = ()
+    reactions: tuple[StoredReaction, ...] = ()
 
 
 class RunFile:
@@ -69,7 +69,7 @@ class RunFile:
         """Begin to write these fields of the record, unless the file has them."""
         self._store(replace(self._run, crashes=crashes, peers=peers))
 
-    def store_reactions(self, reactions: Iterable[Reaction]) -> None:
+    def store_reactions(self, reactions: Iterable[StoredReaction]) -> None:
         """Begin to write the reactions, unless the file has them."""
         self._store(replace(self._run, reactions=tuple(reactions)))
 

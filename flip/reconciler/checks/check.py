@@ -48,7 +48,7 @@ from flip.base.durations import PLANNED_WORK
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.timers import Timers
-from flip.cluster.journal.run_file import Reaction
+from flip.cluster.journal.run_file import StoredReaction
 from flip.cluster.journal.store import EventDetails
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import Check
@@ -133,14 +133,14 @@ class HealthCheck:
         return self.check.demotion(timed_out=self.condition.timed_out)
 
     @property
-    def reaction(self) -> Reaction | None:
+    def reaction(self) -> StoredReaction | None:
         """What a later run must know about a service that has reacted to this check."""
         state = self.condition
         if not state.reacted_at:
             return None
-        return Reaction(self._system, self.check.name, state.reacted_at, state.hung)
+        return StoredReaction(self._system, self.check.name, state.reacted_at, state.hung)
 
-    def recall(self, reaction: Reaction) -> None:
+    def recall(self, reaction: StoredReaction) -> None:
         """Take over an earlier run's `reaction`, before the check starts."""
         state = self.condition._replace(reacted_at=reaction.target, unreacting=reaction.hung)
         self.condition = state.reactions_for(self.check)

@@ -132,7 +132,9 @@ class HealthChecks:
             self._run_file.store_reactions(filter(None, (each.reaction for each in self._all())))
 
     def _recall_reactions(self) -> None:
-        for reaction in self._run_file.previous.reactions if self._run_file else ():
+        if self._run_file is None:
+            return
+        for reaction in self._run_file.previous.reactions:
             for runner in self._checks.get(reaction.system, ()):
                 if runner.check.name == reaction.check:
                     runner.recall(reaction)
