@@ -25,8 +25,8 @@ class ReloadTests(SynchronousTestCase):
 
     skip = unavailable()
 
-    def setUp(self) -> None:
-        self.cluster = AddressLan(**QUICK_GOSSIP)
+    def start(self, **config) -> None:
+        self.cluster = AddressLan(config=config, **QUICK_GOSSIP)
         self.addCleanup(self.cluster.close)
         self.cluster.__enter__()
 
@@ -53,6 +53,15 @@ class ReloadTests(SynchronousTestCase):
         return [id for id, host in hosts.items() if f"{ANOTHER}/32" in host.addresses()]
 
     def test_adding_and_removing_a_vip_does_not_touch_the_others(self) -> None:
+        self.start(kernel_lease=False)  # each renewal is an event
+        assert_that(self.add_and_remove(), empty())
+
+    def test_adding_and_removing_a_vip_keeps_the_leases_of_the_others(self) -> None:
+        self.start()
+        assert_that([event for event in self.add_and_remove() if not event.present], empty())
+
+    def add_and_remove(self) -> list:
+        """Add a VIP and remove it again; return the kernel's events for the other VIPs."""
         cluster = self.cluster
         self.await_answers()
         boots, before = self.boots(), cluster.sync_monitors()
@@ -63,10 +72,10 @@ class ReloadTests(SynchronousTestCase):
             cluster.await_settled()
             cluster.wait(lambda: not self.holders(), 20, f"{ANOTHER} is gone")
         cluster.sync_monitors()
-        assert_that(cluster.events()[before:], empty())
         assert_that(self.boots(), equal_to(boots))
         for id in IDS:
             self.assertNotIn(TRACEBACK, cluster.logged(id))
+        return cluster.events()[before:]
 
     def reload(self, version: int, data: tuple[str, ...]) -> None:
         """Write a file with these addresses, and reload all nodes with SIGHUP."""
