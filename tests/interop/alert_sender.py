@@ -39,7 +39,15 @@ async def main(reactor):
     reactor.installNameResolver(ThreadedResolver(reactor, getaddrinfo))
     settings = config(alert=Alert(**json.loads(sys.argv[1])))
     (destination,) = destinations_of(settings, reactor, HookRunner(reactor, {}), os.environ)
-    report = Report(node="me", time=0, severity="ok", served="yes", subject="Köln", body=".\nend")
+    report = Report(
+        node="me",
+        time=0,
+        incident="flip-1",
+        severity="ok",
+        served="yes",
+        subject="Köln",
+        body=".\nend",
+    )
     signal.signal(signal.SIGUSR1, lambda *_: reactor.callFromThread(lambda: sent.cancel()))
     loaded = set(sys.modules)
     sent = destination.send(report)

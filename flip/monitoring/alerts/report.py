@@ -8,7 +8,7 @@ from typing import Literal, NamedTuple, Protocol
 
 from twisted.internet.defer import Deferred
 
-ReportSeverity = Literal["ok", "warning", "critical"]
+ReportSeverity = Literal["ok", "warning", "critical", "test"]
 Served = Literal["yes", "no", "unknown"]
 
 
@@ -38,6 +38,8 @@ class Report:
 
     :ivar node: the sender.
     :ivar time: Unix time.
+    :ivar incident: a key that the reports of one incident share, from whichever node, and that no
+        other cluster uses. An OK ends that incident. A test has a key of its own.
     :ivar served: whether clients are served.
     :ivar unserved: the data points that are not served, or may not be.
     :ivar ended: the problems that are over.
@@ -46,16 +48,21 @@ class Report:
 
     node: str
     time: float
+    incident: str
     severity: ReportSeverity
     served: Served
     subject: str
     body: str
-    is_test: bool = False
     unserved: tuple[str, ...] = ()
     problems: tuple[ReportedProblem, ...] = ()
     ended: tuple[ReportedProblem, ...] = ()
     owners: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     events: tuple[ReportedEvent, ...] = ()
+
+    @property
+    def is_test(self) -> bool:
+        """Whether ``flip test-notify`` has sent it."""
+        return self.severity == "test"
 
     @property
     def text(self) -> str:

@@ -300,8 +300,9 @@ class AlertService:
     def _situation(self, document: NodeStatus, peers: AlertPeers) -> ClusterSituation:
         node = self._node
         data = {name: system.data for name, system in node.config.systems.items()}
+        incident = "flip-" + _digest(" ".join(sorted(node.config.servers)))
         return ClusterSituation(
-            document, self._wall(), data, node.events.last(PAGE), peers.troubled()
+            document, self._wall(), incident, data, node.events.last(PAGE), peers.troubled()
         )
 
     def _now(self) -> float:

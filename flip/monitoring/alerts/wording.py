@@ -54,6 +54,7 @@ class ClusterSituation:
 
     status: NodeStatus
     time: float
+    incident: str
     data: Mapping[str, Sequence[str]]
     events: Sequence[Event]
     troubled: Mapping[str, Severity]
@@ -108,11 +109,11 @@ def compose(
     return Report(
         node=me,
         time=situation.time,
-        severity="ok" if is_test else SEVERITY_NAMES[severity],
+        incident=f"{situation.incident}-test" if is_test else situation.incident,
+        severity="test" if is_test else SEVERITY_NAMES[severity],
         served=served,
         subject=_one_line(subject, LONGEST_SUBJECT),
         body="".join(f"{_one_line(line, LONGEST_LINE)}\n" for line in lines),
-        is_test=is_test,
         unserved=unserved,
         problems=tuple(_fields(finding, me) for finding in (*problems, *draft.recurring)),
         ended=tuple(_fields(finding, me) for finding in draft.ended),

@@ -34,6 +34,7 @@ def payload(report: Report) -> bytes:
         "mrkdwn": False,  # for Slack
         "node": report.node,
         "time": report.time,
+        "incident": report.incident,
         "severity": report.severity,
         "served": report.served,
         "subject": report.subject,

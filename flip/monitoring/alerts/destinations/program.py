@@ -55,6 +55,7 @@ class ProgramDestination:
         hook = await self._search()
         variables = {
             "FLIP_EVENT": EVENT,
+            "FLIP_INCIDENT": report.incident,
             "FLIP_NODE": report.node,
             "FLIP_SEVERITY": report.severity,
             "FLIP_TEXT": short_line(report.subject, LONGEST_SUBJECT),

@@ -11,7 +11,13 @@ from flip.errors import DeliveryFailed
 from flip.monitoring.alerts.report import Report
 
 REPORT = Report(
-    node="me", time=0.0, severity="warning", served="yes", subject="a is down", body="Start it."
+    incident="flip-1",
+    node="me",
+    time=0.0,
+    severity="warning",
+    served="yes",
+    subject="a is down",
+    body="Start it.",
 )
 
 
