@@ -78,7 +78,7 @@ def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
         log_format=value("log_format"),
         watchdog_device=value("watchdog_device"),
         key_file=key_file.location(key_path, file.parent) if key_path else None,
-        alert=alert.alert(parts.top),
+        alert=alert.alert(parts.top, file.parent),
         accept_unsafe=tuple(sorted(parts.cluster.get("accept_unsafe", ()))),
     )
 

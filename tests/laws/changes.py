@@ -289,6 +289,7 @@ GENERATORS = {
         "smtp": one_of("127.0.0.1", "[::1]:2525", mail="root"),
         "from": one_of("flip@example.org", mail="root"),
         "webhook": one_of("http://127.0.0.1/alerts", "https://flip:password@127.0.0.1/"),
+        "proxy": one_of("http://127.0.0.1:3128", "file:proxy.url", webhook="file:webhook.url"),
         "run": programs("page"),
     },
     "witness": {

@@ -6,10 +6,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from flip.config.locations import JsonPath
+from flip.config.sections.secret_files import PREFIX
 
 # Each is the path of a setting, or that path and a fixed value. "*" stands for any name, and a list
 # for each of its items. A release empties this, and takes a new `READS_ADDITIONS` bit.
 ADDITIONS = (
+    "alert.proxy",
     "cluster.accept_unsafe",
     "cluster.system.*.accept_unsafe",
 )
@@ -19,6 +21,8 @@ def additions_in(file: Mapping[str, Any]) -> Iterator[JsonPath]:
     """Yield each place at which a valid file uses one of `ADDITIONS`, or a new combination."""
     for addition in ADDITIONS:
         yield from _matches(file, addition.split("."), ())
+    if file.get("alert", {}).get("webhook", "").startswith(PREFIX):
+        yield "alert", "webhook"
     systems = file["cluster"]["system"] if "cluster" in file else {}  # a joining node has none
     for name, system in systems.items():
         if "units" in system and system.get("remove_on_start") is False:

@@ -19,7 +19,17 @@ from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY
 from flip.config.settings import SERVER, TOP, WITNESS
 from flip.config.system_settings import SYSTEM
-from flip.config.values import Alert, Check, Config, Http, NotifyScripts, Point, Server, System
+from flip.config.values import (
+    Alert,
+    Check,
+    Config,
+    Http,
+    NotifyScripts,
+    Point,
+    SecretFile,
+    Server,
+    System,
+)
 
 # For the fields of `Config` and `System` that are not named after their setting: that setting.
 NAMES = {"keys": "key", "common_config": "config", "verify_check": "verify"}
@@ -79,7 +89,7 @@ def _json(value: Any) -> Any:
         return int(value) if value.is_integer() else value
     if isinstance(value, bytes):
         return value.decode()
-    if isinstance(value, Path):
+    if isinstance(value, Path | SecretFile):
         return str(value)
     return [*value] if isinstance(value, tuple) else value
 

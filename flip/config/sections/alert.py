@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from pathlib import Path
 from urllib.parse import urlsplit
 
 from flip.config.declarations import HOOK, Setting, program, value_of
@@ -14,6 +15,7 @@ from flip.config.hosts import is_address
 from flip.config.locations import JsonPath, ValidationIssue
 from flip.config.sections.addresses import normal
 from flip.config.sections.checks import PORTS
+from flip.config.sections.secret_files import PREFIX, secret_url, written_problem
 from flip.config.validation.partial import PartialDocument, Section
 from flip.config.values import Alert
 
@@ -32,6 +34,8 @@ _SERVER = re.compile(rf"(?P<host>{_IPV6}|\[{_IPV6}\]|[\w.-]+)(?::(?P<port>[0-9]{
 _ADDRESS_SCHEMA = {"type": "string", "description": "a mail address"}
 _SERVER_FORMS = '"HOST" or "HOST:PORT" (an IPv6 address in brackets)'
 _URL_FORM = "a URL that begins with `http://` or `https://`"
+_PROXY_FORM = '"http://HOST:PORT"'
+_OR_FILE = f'or "{PREFIX}PATH"'
 
 ALERT = (
     Setting(
@@ -68,10 +72,18 @@ ALERT = (
     ),
     Setting(
         "webhook",
-        {"type": "string", "description": _URL_FORM},
+        {"type": "string", "description": f"{_URL_FORM}, {_OR_FILE}"},
         None,
         "Receives each report as a JSON POST. It can have `user:password@` before the host. flip"
         " treats it as a secret.",
+        "none",
+    ),
+    Setting(
+        "proxy",
+        {"type": "string", "description": f"{_PROXY_FORM}, {_OR_FILE}"},
+        None,
+        "The HTTP proxy through which `webhook` is reached. It can have `user:password@` before"
+        " the host.",
         "none",
     ),
     Setting(
@@ -85,19 +97,21 @@ ALERT = (
 )
 
 
-def alert(top: Section) -> Alert | None:
-    """Return the destinations in a validated file, or None if it has none."""
+def alert(top: Section, directory: Path) -> Alert | None:
+    """Return the destinations in a validated file in `directory`, or None if it has none."""
     given = top.get("alert")
     if given is None:
         return None
     recipients = (_normal_address(address) for _, address in _recipients(given))
     host, port = _split_server(value_of(ALERT, given, "smtp"))
+    urls = {name: secret_url(given[name], directory) for name in _URL_RULES if name in given}
     return Alert(
         mail=tuple(dict.fromkeys(recipients)),
         smtp=(normal(host) if is_address(host) else host.lower(), port),
         sender=given.get("from"),
-        webhook=given.get("webhook"),
+        webhook=urls.get("webhook"),
         run=program(given, "run"),
+        proxy=urls.get("proxy"),
     )
 
 
@@ -111,10 +125,18 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     for path, address in _recipients(given):
         if problem := _recipient_problem(address):
             yield ValidationIssue(path, problem)
-    rules = {"smtp": server_problem, "from": address_problem, "webhook": _url_problem}
-    for name, rule in rules.items():
+    for name, rule in {"smtp": server_problem, "from": address_problem}.items():
         if name in given and (problem := rule(given[name])):
             yield ValidationIssue(("alert", name), problem)
+    for name, rule in _URL_RULES.items():
+        if name in given and (problem := written_problem(given[name], rule)):
+            yield ValidationIssue(("alert", name), problem)
+
+
+def inline_secrets(alert: Alert) -> list[JsonPath]:
+    """Return the settings whose values are secrets. A proxy is one only with a login."""
+    inline = {path: url for path, url in alert.urls.items() if isinstance(url, str)}
+    return [path for path, url in inline.items() if path != ("alert", "proxy") or "@" in url]
 
 
 def address_problem(address: str) -> str:
@@ -158,6 +180,8 @@ def _omissions(given: Section) -> Iterator[ValidationIssue]:
         if name in given and "mail" not in given:
             message = 'applies only to mail; add the recipients as "mail", or remove this setting'
             yield ValidationIssue(("alert", name), message)
+    if "proxy" in given and "webhook" not in given:
+        yield ValidationIssue(("alert", "proxy"), 'applies only to "webhook"; remove this setting')
 
 
 def _recipients(given: Section) -> list[tuple[JsonPath, str]]:
@@ -175,7 +199,16 @@ def _recipient_problem(address: str) -> str:
     return address_problem(address)
 
 
-def _url_problem(url: str) -> str:
+def proxy_problem(url: str) -> str:
+    """Return why a text is not the URL of a proxy, or "" if it is one."""
+    if not re.fullmatch("(?i:http)://[^/?]+:[0-9]+/?", url):
+        hint = "; percent-encode the punctuation in a user or password" if "@" in url else ""
+        return f'expected {_PROXY_FORM}, such as "http://proxy.example.org:3128"{hint}'
+    return url_problem(url)
+
+
+def url_problem(url: str) -> str:
+    """Return why a text is not the URL of a webhook, or "" if it is one."""
     if not url.lower().startswith(("http://", "https://")):
         return f"expected {_URL_FORM}"
     if not re.fullmatch("[!-~]+", url):
@@ -189,6 +222,9 @@ def _url_problem(url: str) -> str:
         return ""
     hint = "; percent-encode the punctuation in a user or password" if "@" in url else ""
     return f"expected a valid host (an IPv6 address in brackets) and a port from 1 to {PORTS}{hint}"
+
+
+_URL_RULES = {"webhook": url_problem, "proxy": proxy_problem}
 
 
 def _has_valid_origin(url: str) -> bool:

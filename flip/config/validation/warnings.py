@@ -29,6 +29,7 @@ from flip.config.hosts import INVALID_HOST, is_address, is_host_name
 from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.packet_size import needed_packet_size
 from flip.config.sections.address_settings import sweep
+from flip.config.sections.alert import inline_secrets
 from flip.config.sections.checks import host_of
 from flip.config.sections.exclusive import hook_timeout_advice
 from flip.config.sections.keepalived_notify import programs_of
@@ -177,10 +178,11 @@ def exclusive_count(config: Config, host: Host) -> Iterator[ValidationIssue]:
 
 
 def webhook(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of a webhook's URL in a world-readable file."""
-    if config.alert and config.alert.webhook and host.settings_mode & stat.S_IROTH:
+    """Warn of the secret URLs of `alert` in a world-readable file."""
+    if config.alert and host.settings_mode & stat.S_IROTH:
         message = f"this secret is readable by every user of this host; run chmod o-r {config.path}"
-        yield ValidationIssue(("alert", "webhook"), message)
+        for path in inline_secrets(config.alert):
+            yield ValidationIssue(path, message)
 
 
 def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:

@@ -3,13 +3,19 @@
 from hamcrest import (
     assert_that,
     contains_exactly,
+    contains_string,
     equal_to,
     none,
+    not_,
     string_contains_in_order,
 )
 
 from flip.cluster.consensus.host import LocalHost
+from flip.config.changes.additions import additions_in
+from flip.config.sections.alert import url_problem
+from flip.config.sections.secret_files import read_url
 from flip.config.values import Alert
+from flip.errors import DeliveryFailed
 from tests.config.case import ConfigurationCase
 
 MAIL = "ops@example.org"
@@ -148,6 +154,50 @@ class ErrorTests(AlertCase):
             self.assert_refused({"webhook": url}, "alert.webhook: ", remedy)
 
 
+class SecretFileTests(AlertCase):
+    def read(self, content):
+        self.path.with_name("webhook.url").write_bytes(content)
+        return read_url(self.alert(webhook="file:webhook.url").webhook, url_problem)
+
+    def test_file_is_beside_the_configuration(self):
+        assert_that(self.read(f"{URL}\r\n".encode()), equal_to(URL))
+
+    def test_missing_file_does_not_invalidate_the_configuration(self):
+        webhook = self.alert(webhook="file:missing.url").webhook
+        error = self.assertRaises(DeliveryFailed, read_url, webhook, url_problem)
+        assert_that(error.details, string_contains_in_order("missing.url", "No such file"))
+
+    def test_unusable_content_is_not_quoted(self):
+        for content in (b"", b"Xq7", b"\xffXq7", f"{URL}\n{URL}".encode(), URL.encode() * 1000):
+            error = self.assertRaises(DeliveryFailed, self.read, content)
+            assert_that(error.details, not_(contains_string("Xq7")))
+
+    def test_url_in_place_of_the_path_is_refused(self):
+        for written in (f"file:{URL}", "file:", "file:a\0", "file:~/webhook.url"):
+            self.assert_refused({"webhook": written}, "alert.webhook: ", "path")
+
+    def test_last_release_cannot_read_a_file_or_a_proxy(self):
+        for given, places in (
+            ({"webhook": URL}, []),
+            ({"webhook": "file:a"}, [("alert", "webhook")]),
+            ({"webhook": URL, "proxy": "http://proxy:1"}, [("alert", "proxy")]),
+        ):
+            assert_that([*additions_in({"alert": given})], equal_to(places))
+
+
+class ProxyTests(AlertCase):
+    def test_it_is_a_url_or_a_file(self):
+        for proxy in ("http://proxy:3128", "http://a:b%40@[::1]:80/", "file:proxy.url"):
+            assert_that(str(self.alert(webhook=URL, proxy=proxy).proxy), equal_to(proxy))
+
+    def test_other_forms_are_refused(self):
+        for proxy in ("proxy:3128", "http://proxy", "https://proxy:1", "http://proxy:1/a"):
+            self.assert_refused({"webhook": URL, "proxy": proxy}, "alert.proxy", "http://HOST:PORT")
+
+    def test_it_does_not_apply_to_mail(self):
+        self.assert_refused({"mail": MAIL, "proxy": "http://proxy:1"}, "alert.proxy", "only")
+
+
 class WarningTests(AlertCase):
     def test_webhook_in_a_world_readable_file_beside_a_private_key_file(self):
         key_file = self.path.with_name("cluster.key")
@@ -157,6 +207,8 @@ class WarningTests(AlertCase):
         for mode, given, places in (
             (0o644, {"webhook": URL}, ["alert.webhook"]),
             (0o640, {"webhook": URL}, []),
+            (0o644, {"webhook": "file:a", "proxy": "http://proxy:1"}, []),
+            (0o644, {"webhook": "file:a", "proxy": "http://a:b@proxy:1"}, ["alert.proxy"]),
             (0o644, {"mail": MAIL}, []),
         ):
             self.mode = mode

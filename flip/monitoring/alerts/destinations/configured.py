@@ -16,7 +16,9 @@ from typing import Any
 from twisted.internet.defer import Deferred, fail
 
 from flip.base.unexpected import UnexpectedErrors
-from flip.config.values import Alert, Config, Program
+from flip.config.sections.alert import url_problem
+from flip.config.sections.secret_files import read_url
+from flip.config.values import Alert, Config, Program, SecretUrl
 from flip.errors import DeliveryFailed, FlipError
 from flip.monitoring.alerts.report import Destination, Report
 from flip.process.programs.hooks import find_hook
@@ -36,7 +38,7 @@ def destinations_of(
     ]
     if alert.webhook is not None:
         create = partial(_webhook, reactor, alert.webhook)
-        destinations.append(_created("webhook", alert.webhook, create))
+        destinations.append(_created("webhook", str(alert.webhook), create))
     if alert.run is not None:
         path = environ.get("PATH", os.defpath)
         create = partial(_program, reactor, runner, alert.run, config, path)
@@ -50,10 +52,10 @@ def _mail(reactor: Any, alert: Alert, address: str) -> Destination:
     return MailDestination(reactor, alert, address, socket.gethostname())
 
 
-def _webhook(reactor: Any, url: str) -> Destination:
+def _webhook(reactor: Any, url: SecretUrl) -> Destination:
     from flip.monitoring.alerts.destinations.webhook import WebhookDestination
 
-    return WebhookDestination(reactor, url)
+    return WebhookDestination(reactor, read_url(url, url_problem))
 
 
 def _program(

@@ -1,0 +1,75 @@
+"""The secrets of `alert` that stay in a file on each host, so that a revision has only its path.
+
+Loading a configuration reads none of these files: a node without one still starts and serves.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+from flip.config.values import SecretFile, SecretUrl
+from flip.errors import DeliveryFailed
+
+PREFIX = "file:"  # begins the value of a setting whose URL is in a file
+MAX_SIZE = 8192  # bytes
+
+Rule = Callable[[str], str]  # returns why a value is invalid, without quoting it, or ""
+
+# Messages quote a path, so it has none of the punctuation of a URL.
+_PATH = re.compile(r"[\w./-][\w./@+ -]{0,1000}")
+
+
+def secret_url(written: str, directory: Path) -> SecretUrl:
+    """Return the value of a valid setting, in a configuration file in `directory`."""
+    if written.startswith(PREFIX):
+        return SecretFile(written, directory / written.removeprefix(PREFIX))
+    return written
+
+
+def written_problem(written: str, rule: Rule) -> str:
+    """Return why a setting is neither a URL that follows `rule` nor names a file, or ""."""
+    if written.startswith(PREFIX):
+        return path_problem(written.removeprefix(PREFIX))
+    return rule(written)
+
+
+def path_problem(path: str) -> str:
+    """Return why a text is not the path of a secret's file, or "" if it is one."""
+    if _PATH.fullmatch(path):
+        return ""
+    return "expected the path of a file that has the secret, of letters, digits and ./-_@+"
+
+
+def read_url(url: SecretUrl, rule: Rule) -> str:
+    """Return a URL. This blocks if it is in a file.
+
+    :raises DeliveryFailed: the file is unusable, or its content does not follow `rule`.
+    """
+    if isinstance(url, str):
+        return url
+    text = read_secret(url).strip()
+    if problem := rule(text):
+        raise DeliveryFailed(f"in {url.path}: {problem}")
+    return text
+
+
+def read_secret(file: SecretFile) -> str:
+    """Return the one line of a file. Blocks.
+
+    :raises DeliveryFailed: the file is unusable.
+    """
+    try:
+        # Without the flag, a named pipe would wait for a writer.
+        with open(os.open(file.path, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0) as stream:
+            content = stream.read(MAX_SIZE + 1) or b""
+        text = content.decode().removeprefix("\ufeff").rstrip("\r\n")
+    except OSError as error:
+        raise DeliveryFailed(f"cannot read {file.path}: {error.strerror}") from None
+    except UnicodeDecodeError:
+        raise DeliveryFailed(f"{file.path} is not UTF-8 text") from None
+    if len(content) > MAX_SIZE or len(text.splitlines()) != 1:
+        raise DeliveryFailed(f"{file.path} must have the secret in one line, and nothing else")
+    return text
