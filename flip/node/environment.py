@@ -81,4 +81,4 @@ class NodeEnvironment:
     before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None
     write: Callable[..., Deferred[Any]] = maybeDeferred
     route_lookup: RouteLookup | None = None
-    destinations: DestinationFactory = lambda config: ()
+    destinations: DestinationFactory = lambda config, addresses: ()

@@ -75,6 +75,7 @@ class Equipment:
         if config.witness:
             env.echo()
         if config.alert is not None:
+            import_module("flip.monitoring.alerts.destinations.addresses")
             import_module("flip.monitoring.alerts.service")
         return prober
 

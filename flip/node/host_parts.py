@@ -20,6 +20,7 @@ from flip.units.findings import CrashObserver, CrashSource
 
 if TYPE_CHECKING:
     from flip.guard.remote import RemoteGuard
+    from flip.monitoring.alerts.destinations.addresses import AddressBook
     from flip.monitoring.alerts.report import Destination
 
 GUARD_LOCK = "guard"  # in the state directory
@@ -79,11 +80,13 @@ def make_kernel(reactor: Any) -> Kernel:
     return LinuxKernel(reactor)
 
 
-def make_destinations(reactor: Any, runner: HookRunner, config: Config) -> list[Destination]:
+def make_destinations(
+    reactor: Any, runner: HookRunner, config: Config, addresses: AddressBook
+) -> list[Destination]:
     """Return the destinations of the setting `alert`, imported lazily."""
     from flip.monitoring.alerts.destinations.configured import destinations_of
 
-    return destinations_of(config, reactor, runner, os.environ)
+    return destinations_of(config, reactor, runner, os.environ, addresses)
 
 
 def make_echo(reactor: Any) -> Echo:

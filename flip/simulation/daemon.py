@@ -97,7 +97,7 @@ class SimulatedNode(Node):
             crash_source=partial(SimulatedCrashSource, machine.services, reactor),
             unit_query=lambda names: succeed(machine.services.active(names)),
             primary_passes=machine.primary_passes,
-            destinations=lambda config: [
+            destinations=lambda config, addresses: [
                 SimulatedDestination(name, world.inbox, reactor, lambda: world.now)
                 for name in destination_names(config)
             ],

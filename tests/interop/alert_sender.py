@@ -25,6 +25,7 @@ async def main(reactor):
     from twisted.internet.tcp import Client
 
     from flip.config.values import Alert
+    from flip.monitoring.alerts.destinations.addresses import AddressBook
     from flip.monitoring.alerts.destinations.configured import destinations_of
     from flip.monitoring.alerts.report import Report
     from flip.process.programs.runner import HookRunner
@@ -36,9 +37,12 @@ async def main(reactor):
         sockets = reactor.getReaders() + reactor.getWriters()
         return not any(isinstance(reader, Client) for reader in sockets)
 
+    signal.signal(signal.SIGUSR1, lambda *_: reactor.callFromThread(lambda: sent.cancel()))
     reactor.installNameResolver(ThreadedResolver(reactor, getaddrinfo))
     settings = config(alert=Alert(**json.loads(sys.argv[1])))
-    (destination,) = destinations_of(settings, reactor, HookRunner(reactor, {}), os.environ)
+    (destination,) = destinations_of(
+        settings, reactor, HookRunner(reactor, {}), os.environ, AddressBook(reactor)
+    )
     report = Report(
         node="me",
         time=0,
@@ -48,7 +52,6 @@ async def main(reactor):
         subject="Köln",
         body=".\nend",
     )
-    signal.signal(signal.SIGUSR1, lambda *_: reactor.callFromThread(lambda: sent.cancel()))
     loaded = set(sys.modules)
     sent = destination.send(report)
     reason = await sent.addErrback(lambda failure: failure.value.details)

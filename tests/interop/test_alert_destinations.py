@@ -195,7 +195,7 @@ class OutageTests(SenderCase):
 
     def test_hung_lookup_does_not_delay_the_exit(self):
         for alert in all_kinds(self.port, "hangs.test"):
-            assert_that(self.send(alert), contains_string("cannot connect"))
+            assert_that(self.send(alert), contains_string("in time"))
 
 
 class ProgramTests(SenderCase):

@@ -279,6 +279,17 @@ class Journal:
             self._contents.alerts = encoded
             self._writer.write(partial(Store.remember, name="alerts", value=encoded))
 
+    @property
+    def alert_addresses(self) -> str:
+        """The addresses of the destinations of alerts, as an `AddressBook` encodes them."""
+        return self._contents.alert_addresses
+
+    def remember_alert_addresses(self, encoded: str) -> None:
+        """Replace `alert_addresses`."""
+        if encoded != self._contents.alert_addresses:
+            self._contents.alert_addresses = encoded
+            self._writer.write(partial(Store.remember, name="alert addresses", value=encoded))
+
     def inherit_fences(self, device: str | None, leases: Iterable[float]) -> None:
         """Record the watchdog device and leases with which this node ran before an upgrade.
 

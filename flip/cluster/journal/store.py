@@ -185,6 +185,7 @@ class Contents:
     :ivar slow_releases: by system, the seconds of the longest release that outlasted its margin.
     :ivar alerts: what has been reported to the operator, as `flip.monitoring.alerts.storage`
         encodes it.
+    :ivar alert_addresses: see `flip.monitoring.alerts.destinations.addresses`.
     """
 
     held: dict[tuple[str, str], Held] = field(default_factory=dict)
@@ -200,6 +201,7 @@ class Contents:
     inherited_fences: tuple[tuple[str | None, float], ...] | None = None
     slow_releases: dict[str, float] = field(default_factory=dict)
     alerts: str = ""
+    alert_addresses: str = ""
 
     def copy(self) -> Contents:
         """Return a snapshot that a different thread can read."""
@@ -289,6 +291,7 @@ class Store:
         slow_releases = json.loads(facts.get("slow releases", "[]"))
         contents.slow_releases = {system: float(seconds) for system, seconds in slow_releases}
         contents.alerts = str(facts.get("alerts", ""))
+        contents.alert_addresses = str(facts.get("alert addresses", ""))
         if "inherited fences" in facts:
             fences = json.loads(facts["inherited fences"])
             contents.inherited_fences = tuple((device, float(lease)) for device, lease in fences)
@@ -324,6 +327,7 @@ class Store:
         self.remember_unleased(contents.unleased)
         self.remember_slow_releases(contents.slow_releases)
         self.remember("alerts", contents.alerts)
+        self.remember("alert addresses", contents.alert_addresses)
         if contents.inherited_fences is not None:
             self.remember_inherited_fences(contents.inherited_fences)
         for code, failures in contents.failures.items():

@@ -12,10 +12,11 @@ from flip.monitoring.parts import NodeParts
 from flip.process.memories import Memory
 
 if TYPE_CHECKING:
+    from flip.monitoring.alerts.destinations.addresses import AddressBook
     from flip.monitoring.alerts.report import Destination
     from flip.monitoring.alerts.service import AlertService
 
-DestinationFactory = Callable[[Config], Sequence["Destination"]]
+DestinationFactory = Callable[[Config, "AddressBook"], Sequence["Destination"]]
 
 
 class AlertsMemory(Memory, frozen=True):
@@ -51,6 +52,7 @@ class OnDemandAlerts:
         self._is_restart = is_restart
         self._inherited = AlertsMemory()
         self._service: AlertService | None = None
+        self._addresses: AddressBook | None = None
 
     def start(self) -> None:
         """Start the alerts, if they are configured."""
@@ -72,6 +74,8 @@ class OnDemandAlerts:
 
     def switch(self) -> None:
         """Follow the active configuration."""
+        if self._addresses is not None:
+            self._addresses.clear()
         if self._node.config.alert is not None:
             self._load()
         elif self._service is not None:
@@ -81,6 +85,8 @@ class OnDemandAlerts:
         """Stop the alerts without waiting."""
         if self._service is not None:
             self._service.stop()
+        if self._addresses is not None:
+            self._addresses.stop()
 
     async def send_test(self) -> dict[str, str | None]:
         """See `AlertService.send_test`."""
@@ -102,9 +108,14 @@ class OnDemandAlerts:
         self._inherited = memory
 
     def _load(self) -> AlertService:
+        from flip.monitoring.alerts.destinations.addresses import AddressBook
         from flip.monitoring.alerts.service import AlertService
 
+        node = self._node
         if self._service is None:
-            self._service = AlertService(self._node, self._wall)
-        self._service.switch(self._destinations(self._node.config))
+            self._service = AlertService(node, self._wall)
+        if self._addresses is None:
+            store = node.journal.remember_alert_addresses
+            self._addresses = AddressBook(node.clock, node.journal.alert_addresses, store)
+        self._service.switch(self._destinations(node.config, self._addresses))
         return self._service

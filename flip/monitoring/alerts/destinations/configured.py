@@ -20,24 +20,29 @@ from flip.config.sections.alert import url_problem
 from flip.config.sections.secret_files import read_url
 from flip.config.values import Alert, Config, Program, SecretUrl
 from flip.errors import DeliveryFailed, FlipError
+from flip.monitoring.alerts.destinations.addresses import AddressBook
 from flip.monitoring.alerts.report import Destination, Report
 from flip.process.programs.hooks import find_hook
 from flip.process.programs.runner import HookProcesses
 
 
 def destinations_of(
-    config: Config, reactor: Any, runner: HookProcesses, environ: Mapping[str, str]
+    config: Config,
+    reactor: Any,
+    runner: HookProcesses,
+    environ: Mapping[str, str],
+    addresses: AddressBook,
 ) -> list[Destination]:
     """Return the configured destinations. One that cannot be created fails each delivery."""
     alert = config.alert
     if alert is None:
         return []
     destinations = [
-        _created(f"mail to {address}", address, partial(_mail, reactor, alert, address))
+        _created(f"mail to {address}", address, partial(_mail, reactor, addresses, alert, address))
         for address in dict.fromkeys(alert.mail)
     ]
     if alert.webhook is not None:
-        create = partial(_webhook, reactor, alert.webhook)
+        create = partial(_webhook, reactor, addresses, alert.webhook)
         destinations.append(_created("webhook", str(alert.webhook), create))
     if alert.run is not None:
         path = environ.get("PATH", os.defpath)
@@ -46,16 +51,16 @@ def destinations_of(
     return destinations
 
 
-def _mail(reactor: Any, alert: Alert, address: str) -> Destination:
+def _mail(reactor: Any, addresses: AddressBook, alert: Alert, address: str) -> Destination:
     from flip.monitoring.alerts.destinations.mail import MailDestination
 
-    return MailDestination(reactor, alert, address, socket.gethostname())
+    return MailDestination(reactor, addresses, alert, address, socket.gethostname())
 
 
-def _webhook(reactor: Any, url: SecretUrl) -> Destination:
+def _webhook(reactor: Any, addresses: AddressBook, url: SecretUrl) -> Destination:
     from flip.monitoring.alerts.destinations.webhook import WebhookDestination
 
-    return WebhookDestination(reactor, read_url(url, url_problem))
+    return WebhookDestination(reactor, addresses, read_url(url, url_problem))
 
 
 def _program(

@@ -5,9 +5,15 @@ from __future__ import annotations
 import encodings.idna  # noqa: F401 - the first lookup of a name would read it from the disk
 from typing import Any
 
+from twisted.internet.address import IPv4Address, IPv6Address
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.error import ConnectingCancelledError
-from twisted.internet.interfaces import IProtocol, IProtocolFactory, IStreamClientEndpoint
+from twisted.internet.interfaces import (
+    IProtocol,
+    IProtocolFactory,
+    IReactorPluggableNameResolver,
+    IStreamClientEndpoint,
+)
 from twisted.internet.protocol import connectionDone
 from twisted.protocols.policies import ProtocolWrapper, WrappingFactory
 from twisted.python.failure import Failure
@@ -15,6 +21,7 @@ from zope.interface import implementer
 
 from flip.base.timers import Timers
 from flip.errors import DeliveryFailed
+from flip.monitoring.alerts.destinations.addresses import AddressBook, Addresses
 from flip.monitoring.alerts.destinations.attempt import CANCELLED
 from flip.reconciler.checks.tcp import described, endpoint, quiet
 
@@ -28,13 +35,14 @@ class DeliveryConnection:
 
     An exception aborts the connection at once. Otherwise, that happens after `LINGER`.
 
-    :param reactor: provides IReactorTCP, IReactorTime and name resolution. The daemon's resolver
-        is a `ThreadedResolver`, which does not use the thread pool.
+    :param reactor: provides IReactorTCP and IReactorTime.
     """
 
-    def __init__(self, reactor: Any, host: str, port: int) -> None:
+    def __init__(self, reactor: Any, addresses: AddressBook, host: str, port: int) -> None:
         self._reactor = reactor
-        self._target = endpoint(reactor, host, port)
+        self._addresses = addresses
+        self._host = host
+        self._port = port
         self._address = f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
         self._wrapper: _Limited | None = None
 
@@ -56,7 +64,13 @@ class DeliveryConnection:
         """Connect, or fail with `DeliveryFailed`; the result is the factory's own protocol."""
         factory = quiet(WrappingFactory(protocolFactory))
         factory.protocol = lambda owner, protocol: _Limited(owner, protocol, Timers(self._reactor))
-        return self._target.connect(factory).addCallbacks(self._connected, self._failed)
+        connecting = self._addresses.addresses(self._host).addCallback(self._connect, factory)
+        return connecting.addCallbacks(self._connected, self._failed)
+
+    def _connect(self, addresses: Addresses, factory: IProtocolFactory) -> Deferred[IProtocol]:
+        if len(addresses) == 1:
+            return endpoint(self._reactor, addresses[0], self._port).connect(factory)
+        return endpoint(_Resolved(self._reactor, addresses), "host", self._port).connect(factory)
 
     def _connected(self, wrapper: Any) -> Any:
         self._wrapper = wrapper
@@ -66,6 +80,25 @@ class DeliveryConnection:
         is_cancelled = failure.check(CancelledError, ConnectingCancelledError)
         reason = CANCELLED if is_cancelled else described(failure)
         raise DeliveryFailed(f"cannot connect to {self._address}: {reason}")
+
+
+@implementer(IReactorPluggableNameResolver)
+class _Resolved:
+    """A reactor for which every name has the given addresses, so that Twisted races them."""
+
+    def __init__(self, reactor: Any, addresses: Addresses) -> None:
+        self.nameResolver = self
+        self._reactor = reactor
+        self._addresses = addresses
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._reactor, name)
+
+    def resolveHostName(self, receiver: Any, hostName: str, portNumber: int) -> None:
+        for address in self._addresses:
+            kind = IPv6Address if ":" in address else IPv4Address
+            receiver.addressResolved(kind("TCP", address, portNumber))
+        receiver.resolutionComplete()
 
 
 class _Limited(ProtocolWrapper):

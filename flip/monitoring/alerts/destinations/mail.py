@@ -13,6 +13,7 @@ from twisted.internet.protocol import Factory
 
 from flip.base.escaping import escape_text
 from flip.config.values import Alert
+from flip.monitoring.alerts.destinations.addresses import AddressBook
 from flip.monitoring.alerts.destinations.attempt import attempt, short_line
 from flip.monitoring.alerts.destinations.connection import DeliveryConnection
 from flip.monitoring.alerts.destinations.smtp import SmtpSubmission
@@ -43,11 +44,15 @@ class MailDestination:
     :param hostname: this host's name, for the greeting and the default sender.
     """
 
-    def __init__(self, reactor: Any, alert: Alert, address: str, hostname: str) -> None:
+    def __init__(
+        self, reactor: Any, addresses: AddressBook, alert: Alert, address: str, hostname: str
+    ) -> None:
         self.name = f"mail to {address}"
         self.identity = address
         self._reactor = reactor
+        self._addresses = addresses
         self._server = alert.smtp
+        addresses.watch(alert.smtp[0])
         self._envelope = Envelope.of(alert, address, hostname)
 
     def send(self, report: Report) -> Deferred[None]:
@@ -57,7 +62,7 @@ class MailDestination:
     async def _submit(self, report: Report) -> None:
         message = self._message(report)
         submission = SmtpSubmission(*self._envelope, message)
-        with DeliveryConnection(self._reactor, *self._server) as connection:
+        with DeliveryConnection(self._reactor, self._addresses, *self._server) as connection:
             await connection.connect(Factory.forProtocol(lambda: submission))
             await submission.accepted
 

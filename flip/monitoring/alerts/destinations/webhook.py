@@ -21,6 +21,7 @@ from zope.interface import implementer
 
 import flip
 from flip.errors import DeliveryFailed
+from flip.monitoring.alerts.destinations.addresses import AddressBook
 from flip.monitoring.alerts.destinations.attempt import CANCELLED, attempt
 from flip.monitoring.alerts.destinations.connection import DeliveryConnection
 from flip.monitoring.alerts.destinations.payload import payload
@@ -41,7 +42,7 @@ class WebhookDestination:
     :raises DeliveryFailed: the URL is invalid.
     """
 
-    def __init__(self, reactor: Any, url: str) -> None:
+    def __init__(self, reactor: Any, addresses: AddressBook, url: str) -> None:
         try:
             parts = urlsplit(url)
             self._host = (parts.hostname or "").encode("idna").decode()
@@ -55,6 +56,8 @@ class WebhookDestination:
         self.name = f"webhook at {self._host}"
         self.identity = url
         self._reactor = reactor
+        self._addresses = addresses
+        addresses.watch(self._host)
         self._trust = _Trust(reactor) if parts.scheme == "https" else None
         self._headers = Headers(
             {"Content-Type": ["application/json"], "User-Agent": [f"flip/{flip.__version__}"]}
@@ -68,7 +71,9 @@ class WebhookDestination:
 
     async def _post(self, report: Report) -> None:
         tls = None if self._trust is None else await self._trust.client(self._host)
-        with DeliveryConnection(self._reactor, self._host, self._port) as connection:
+        with DeliveryConnection(
+            self._reactor, self._addresses, self._host, self._port
+        ) as connection:
             agent = Agent.usingEndpointFactory(self._reactor, _Endpoints(connection, tls))
             request = agent.request(b"POST", self._url, self._headers, _Body(payload(report)))
             response = await request.addErrback(_failed, tls)

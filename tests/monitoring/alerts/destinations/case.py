@@ -8,6 +8,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.errors import DeliveryFailed
+from flip.monitoring.alerts.destinations.addresses import AddressBook
 from flip.monitoring.alerts.report import Report
 
 REPORT = Report(
@@ -23,9 +24,9 @@ REPORT = Report(
 
 class ConnectionCase(SynchronousTestCase):
     def start(self, create, **fields):
-        """Send a report to the destination that `create` makes from a reactor."""
+        """Send a report to the destination that `create` makes from a reactor and a book."""
         self.reactor = MemoryReactorClock()
-        self.sent = create(self.reactor).send(replace(REPORT, **fields))
+        self.sent = create(self.reactor, AddressBook(self.reactor)).send(replace(REPORT, **fields))
         self.factory = self.reactor.tcpClients[0][2]
 
     def accept(self):

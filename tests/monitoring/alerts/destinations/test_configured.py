@@ -18,12 +18,12 @@ from tests.monitoring.alerts.destinations.case import REPORT
 
 
 def destinations(**settings):
-    return destinations_of(config(alert=Alert(**settings)), None, None, {})
+    return destinations_of(config(alert=Alert(**settings)), None, None, {}, mock.Mock())
 
 
 class ConfiguredTests(SynchronousTestCase):
     def test_there_are_none_without_the_setting(self):
-        assert_that(destinations_of(config(), None, None, {}), empty())
+        assert_that(destinations_of(config(), None, None, {}, None), empty())
 
     def test_names_have_no_secret(self):
         found = destinations(
@@ -56,7 +56,9 @@ class ProgramTests(SynchronousTestCase):
         self.process = Deferred()
         self.file = Path(self.mktemp()).absolute()
         settings = config(alert=Alert(run=self.file.name))
-        (self.program,) = destinations_of(settings, self, self, {"PATH": str(self.file.parent)})
+        (self.program,) = destinations_of(
+            settings, self, self, {"PATH": str(self.file.parent)}, None
+        )
         self.file.symlink_to("/bin/sh")
 
     def callFromThread(self, function, *arguments):

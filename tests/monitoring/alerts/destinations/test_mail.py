@@ -12,8 +12,8 @@ from tests.monitoring.alerts.destinations.case import ConnectionCase
 REPLIES = ("220-two\r\n220 lines", "250", "250 ok", "251 forwarded", "354 go on", "250 queued")
 
 
-def destination(reactor):
-    return MailDestination(reactor, Alert(smtp=("127.0.0.1", 25)), "ops@example.org", "web_1")
+def destination(*parts):
+    return MailDestination(*parts, Alert(smtp=("127.0.0.1", 25)), "ops@example.org", "web_1")
 
 
 class MailTests(ConnectionCase):
@@ -42,7 +42,7 @@ class MailTests(ConnectionCase):
 
     def test_addresses_get_a_domain(self):
         alert = Alert(smtp=("127.0.0.1", 25), sender="ha")
-        self.start(lambda reactor: MailDestination(reactor, alert, "root", "web1"))
+        self.start(lambda *parts: MailDestination(*parts, alert, "root", "web1"))
         self.accept()
         self.reply(*REPLIES)
         envelope = "MAIL FROM:<ha@web1>\r\nRCPT TO:<root@localhost>"

@@ -14,7 +14,7 @@ from tests.monitoring.alerts.destinations.case import REPORT, ConnectionCase
 
 class WebhookTests(ConnectionCase):
     def post(self, *response, url="http://user:secret@127.0.0.1/secret"):
-        self.start(lambda reactor: WebhookDestination(reactor, url))
+        self.start(lambda *parts: WebhookDestination(*parts, url))
         self.accept()
         self.reply(*response)
 
