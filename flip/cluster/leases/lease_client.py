@@ -19,6 +19,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Mapping, Sequence
 
+from msgspec.structs import replace
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.event_kinds import EventKind
@@ -259,11 +260,12 @@ class LeaseClient:
         claimant = self.permits[name].claimant
         voter_hash = self._voter_hashes[name]
         lease = claimant.terms.asked_for()
-        empty_request = GrantRequest(0, 0, 0, name, voter_hash, lease, ())
+        unfenced = not claimant.terms.fenced
+        empty_request = GrantRequest(0, 0, 0, name, voter_hash, lease, (), unfenced=unfenced)
         for chunk in self._transport.split(points[:SLICE], empty_request):
             nonce = self._rng.getrandbits(_NONCE_BITS)
             claimant.asked(nonce, voter, dict(chunk), now)
-            self._transport.send(voter, GrantRequest(0, 0, nonce, name, voter_hash, lease, chunk))
+            self._transport.send(voter, replace(empty_request, nonce=nonce, points=chunk))
 
     def _ask_for_more(self) -> None:
         """Request the next `SLICE` of the postponed claims, except those that have ended since."""

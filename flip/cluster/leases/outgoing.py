@@ -5,6 +5,9 @@ does. When a change of configuration ends a granted claim of such a system, the 
 *outgoing*: it is renewed until it is released or has expired once (E13 in
 docs/internals/leases.md). Only a graceful restart keeps the outgoing claims, because the stored
 grants do not show whether they have expired.
+
+A voter and a holder apply a change at different times, so the voter's configuration does not show
+whether a claim has a device. The claim counts as outgoing until its holder says that it has none.
 """
 
 from __future__ import annotations
@@ -73,6 +76,19 @@ class OutgoingClaims:
             for point, claim in self._claims.items()
             if not _allows_with_device(systems, point, claim.node)
         }
+
+    def drop_unfenced(self, sender: str, request: GrantRequest) -> None:
+        """Drop the claims that a request names as having no watchdog device.
+
+        A claim never gains or loses its device, so a delayed request is still right about it.
+        """
+        if not request.unfenced:
+            return
+        for datum, number in request.points:
+            point = request.system, datum
+            claim = self._claims.get(point)
+            if claim is not None and (claim.node, claim.number) == (sender, number):
+                del self._claims[point]
 
     def points(self, now: float) -> list[Point]:
         """Return the data points that have an outgoing claim."""

@@ -426,6 +426,7 @@ class Voter:
 
     def request(self, sender: str, request: GrantRequest, now: float) -> Reply | None:
         """Grant, renew or refuse each claim; return None if the request must be ignored."""
+        self._outgoing.drop_unfenced(sender, request)
         outgoing = self.prolonged(sender, request, now)
         admitted = self._admits(sender, request)
         if self.abstains(now) or not (admitted or outgoing):
@@ -482,10 +483,10 @@ class Voter:
         """
         if self.abstains(now):
             return None
+        if self.prolonged(sender, renewal, now):
+            return False  # outgoing claims are renewed only by name, which shows their device
         if self._admits(sender, renewal):
             return self._ledger.renew_by_hash(sender, renewal, now)
-        if self.prolonged(sender, renewal, now):
-            return False  # outgoing claims are renewed only by name
         return None
 
     def release(

@@ -263,6 +263,8 @@ class GrantRequest(msgspec.Struct, array_like=True, tag=8, gc=False):
     """A request to grant or renew leases on data points, answered with the same `nonce`.
 
     `voters` is the hash of the sender's voter list, and `lease` the lease duration in milliseconds.
+
+    :ivar unfenced: whether these claims are known to have no watchdog device (E13).
     """
 
     incarnation: Incarnation
@@ -273,6 +275,7 @@ class GrantRequest(msgspec.Struct, array_like=True, tag=8, gc=False):
     lease: Annotated[int, msgspec.Meta(ge=1, le=LONGEST_LEASE)]
     points: tuple[Numbered, ...]
     updates: tuple[Update, ...] = ()
+    unfenced: bool = False
 
 
 class GrantAnswer(msgspec.Struct, array_like=True, tag=9, gc=False):

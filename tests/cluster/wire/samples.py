@@ -84,6 +84,7 @@ datagrams = st.one_of(
         leases,
         numbered,
         updates,
+        st.booleans(),
     ),
     st.builds(GrantAnswer, incarnations, words, words, ids, numbered, numbered, updates),
     st.builds(GrantRelease, incarnations, words, ids, numbered, updates),

@@ -107,7 +107,7 @@ class CodecTests(SynchronousTestCase):
             (SummaryPart(5, 9, 8, b"sum", 7, b"x", (update,)), [22, 5, 9, 8, b"sum", 7, b"x", raw]),
             (
                 GrantRequest(5, 9, 8, "ip", b"hash", 5000, points, (update,)),
-                [8, 5, 9, 8, "ip", b"hash", 5000, [["x", [7, 2]]], raw],
+                [8, 5, 9, 8, "ip", b"hash", 5000, [["x", [7, 2]]], raw, False],
             ),
             (
                 GrantAnswer(5, 9, 8, "ip", points, (("y", ClaimNumber(7, 3)),), (update,)),
