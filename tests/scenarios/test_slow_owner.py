@@ -37,7 +37,7 @@ class SlowOwnerTests(ServiceCase):
 
     def test_time_bounds_apply_again_after_the_overload(self):
         self.overload(50, **LEASED)
-        assert_that(self.invariants.truth.lagging, empty())
+        assert_that(self.invariants.truth.slow.lagging, empty())
 
     def test_announcement_does_not_restore_an_expired_vip(self):
         """The node has yet to read that the VIP has expired, and a peer may have it by now."""

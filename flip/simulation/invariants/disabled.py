@@ -6,7 +6,8 @@ from flip.base.points import Point
 from flip.process.programs.call import HookCall
 from flip.reconciler.local.hook_state import Activity
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
+from flip.simulation.invariants.slow_machines import CALLS
+from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
 

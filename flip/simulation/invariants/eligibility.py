@@ -31,7 +31,8 @@ from flip.simulation.invariants.fencing import lacks_device
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.lost_voters import has_given_way
 from flip.simulation.invariants.outdated import rank_of, supersedes
-from flip.simulation.invariants.truth import CALLS, GroundTruth
+from flip.simulation.invariants.slow_machines import CALLS
+from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.placement import provided
 from flip.simulation.world import World
@@ -128,7 +129,7 @@ class FailureDetected(Invariant):
         """Compare the advertised health with the true one, unless a later change has occurred."""
         if self._changes[machine.id] == change and machine.running and not machine.leaving:
             bound = self._bounds[machine.id][name]
-            if self.truth.keeping_up_for(machine.id) < bound:
+            if self.truth.slow.keeping_up_for(machine.id) < bound:
                 self.world.schedule(bound, partial(self._verify, machine, name, change))
                 return False
             best, worst = true_health(machine, name)

@@ -15,7 +15,8 @@ from flip.process.programs.call import HookCall
 from flip.reconciler.exits.voter_exit import LIMIT
 from flip.simulation.faults.facts import ALL_FAULTS, FaultFacts
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import CALLS, GroundTruth
+from flip.simulation.invariants.slow_machines import CALLS
+from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import WORK
 from flip.simulation.services import SimulatedUnit, UnitState

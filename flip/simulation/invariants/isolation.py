@@ -76,7 +76,7 @@ class Isolated(Invariant):
         for id, machine in self.world.machines.items():
             if machine.running and self.truth.isolated(id) and not machine.leaving:
                 alone = self.truth.noticeably_alone(id)
-                working = min(self._running_for(machine), self.truth.keeping_up_for(id))
+                working = min(self._running_for(machine), self.truth.slow.keeping_up_for(id))
                 self._check(machine, min(alone, working))
 
     def _running_for(self, machine: Machine) -> float:

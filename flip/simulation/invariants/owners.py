@@ -20,7 +20,8 @@ from flip.process.programs.call import HookCall
 from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.fencing import is_fenced
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import CALLS, STRETCH, GroundTruth
+from flip.simulation.invariants.slow_machines import CALLS
+from flip.simulation.invariants.truth import STRETCH, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.reactor import WORK

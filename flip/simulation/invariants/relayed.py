@@ -57,7 +57,7 @@ class RelayedGivesWay(Invariant):
         return detection + 2 * self.truth.settling + hooks
 
     def _has_lagging_relay(self, machine: Machine) -> bool:
-        return any(self.truth.mutual(machine.id, id) for id in self.truth.lagging)
+        return any(self.truth.mutual(machine.id, id) for id in self.truth.slow.lagging)
 
     def _blocked_by(self, machine: Machine) -> Iterator[Point]:
         if machine.beliefs.has_quorum or machine.leaving:

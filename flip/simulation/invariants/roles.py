@@ -27,7 +27,8 @@ from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import role_may_deny, role_passes
 from flip.simulation.invariants.eligibility import begins, diagnosis_bound
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
+from flip.simulation.invariants.slow_machines import CALLS
+from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
 

@@ -19,7 +19,8 @@ from flip.process.programs.call import HookCall
 from flip.reconciler.local.hook_state import Activity
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.owners import Exclusive
-from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth
+from flip.simulation.invariants.slow_machines import CALLS
+from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.placement import provided, units_of
 from flip.simulation.reactor import WORK

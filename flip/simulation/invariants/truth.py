@@ -20,7 +20,6 @@ from flip.base.points import Point
 from flip.cluster.membership.detector import rotation
 from flip.cluster.membership.health import WORST
 from flip.cluster.membership.member import Change, State
-from flip.cluster.membership.probe import TRIES
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState
 from flip.config.values import System
@@ -29,6 +28,7 @@ from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import Configurations, resources
 from flip.simulation.invariants.former_leases import FormerLeases
+from flip.simulation.invariants.slow_machines import CALLS, SlowMachines
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.reactor import WORK
@@ -37,8 +37,6 @@ from flip.simulation.world import World
 
 PACE = 0.25  # seconds between periodic checks of long-lasting conditions
 STRETCH = 1 + WORST  # maximum factor by which a node's local health score lengthens its probes
-CALLS = 4  # calls on a slow machine that a ping and its ack may have to wait for
-OVERLOAD = 0.5  # share of `ping_timeout`; with a longer backlog, a machine may miss whole probes
 DRIFT = 0.05  # the most by which a clock runs slow, as a fraction
 _SCHEDULING = 1.0  # seconds of `GroundTruth.settling` that allow for scheduling delays
 _QUEUED_STAGES = 3  # the stages that precede a data point's `alive`; see `queueing`
@@ -57,7 +55,7 @@ class GroundTruth(WorldObserver):
     :ivar former_leases: the longest lease in force in each system; it must observe the world too.
     :ivar unleased: the holds without a lease; it must observe the world too.
     :ivar restarts: the grace periods of announced restarts.
-    :ivar lagging: the slow machines whose packets can be late; see `is_unreliable`.
+    :ivar slow: the machines that lag; see `is_unreliable`.
     :ivar changed: the time of the last change to a fault, process, partition or configuration.
     :ivar arrived: the time by which all packets sent before the last fault change have arrived.
     :ivar epoch: the number of changes so far.
@@ -70,7 +68,7 @@ class GroundTruth(WorldObserver):
         self.former_leases = FormerLeases(world, lambda: self.calm)
         self.restarts = GracePeriods(world)
         self.unleased = UnleasedHolds(world, self.configs)
-        self.lagging: set[str] = set()
+        self.slow = SlowMachines(world, self.configs)
         self.changed = 0.0
         self.arrived = 0.0
         self.epoch = 0
@@ -92,12 +90,6 @@ class GroundTruth(WorldObserver):
         self._stretched_until = 0.0  # when the last probe lengthened by a health score can end
         self._next_health_check = 0.0
 
-        # The state of `_follow_slow_machines`.
-        self._slow: set[str] = set()  # the machines that are slow, or have yet to catch up
-        self._slow_epoch = _NO_EPOCH
-        self._overloaded: set[str] = set()
-        self._caught_up: dict[str, float] = {}  # when each machine's last overload has ended
-
         # The state of `together`.
         self._running_since: dict[str, float] = {}  # without interruption, by machine
         self._connected_since = 0.0  # no partition has changed, and no packet was lost or late
@@ -105,7 +97,7 @@ class GroundTruth(WorldObserver):
     def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Record that a fault is about to start or end."""
         self.arrived = max(self.arrived, self.world.now + self.world.network.latency.longest)
-        if self.lossy or self.lagging:
+        if self.lossy or self.slow.lagging:
             self._connected_since = self.arrived
         self._mark_changed()
 
@@ -132,8 +124,9 @@ class GroundTruth(WorldObserver):
             self._network_changes = self.world.network.changes
             self._connected_since = now
             self._mark_changed()
-        if self._slow or self._slow_epoch != self.epoch:
-            self._follow_slow_machines()
+        if self.slow.update(self.epoch):
+            self._connected_since = max(self._connected_since, self.world.now)
+            self._mark_changed()
         if self._quorum_epoch != self.epoch:
             self._evaluate()
         if now >= self.configs.expires:
@@ -144,33 +137,6 @@ class GroundTruth(WorldObserver):
                 machine.node and machine.beliefs.probe_multiplier > 1 for machine in self.running()
             ):
                 self._stretched_until = now + STRETCH * self.configs.slowest.ping_timeout + PACE
-
-    def _follow_slow_machines(self) -> None:
-        """Update `lagging`.
-
-        A machine lags if it is slow enough to make an ack late, or is overloaded: its work has
-        arrived faster than it can do it, so that its queue exceeds `CALLS` without limit. It counts
-        as overloaded until it is no longer slow, and has caught up.
-        """
-        machines = self.world.machines
-        if self._slow_epoch != self.epoch:
-            self._slow_epoch = self.epoch
-            self._slow |= {id for id, machine in machines.items() if machine.slowness > WORK}
-        for id in list(self._slow):
-            reactor = machines[id].reactor
-            backlog = 0.0 if reactor is None else reactor.backlog
-            if backlog > OVERLOAD * self.configs.shortest_timeout:
-                self._overloaded.add(id)
-            elif not backlog and machines[id].slowness <= WORK:
-                self._slow.remove(id)
-                if id in self._overloaded:
-                    self._overloaded.remove(id)
-                    self._caught_up[id] = self.world.now
-        late = {id for id in self._slow if self._is_late(machines[id].slowness)}
-        if (lagging := late | self._overloaded) != self.lagging:
-            self.lagging = lagging
-            self._connected_since = max(self._connected_since, self.world.now)
-            self._mark_changed()
 
     def _expire_timings(self) -> None:
         """Drop the timings of former configurations, whose short timeouts can make acks late."""
@@ -192,30 +158,20 @@ class GroundTruth(WorldObserver):
     @property
     def lossy(self) -> bool:
         """True if the network can lose or delay any packet, so that no time bound holds."""
-        return self.world.network.loss > 0 or self._is_late(WORK)
-
-    def keeping_up_for(self, id: str) -> float:
-        """Return the seconds since a machine was last overloaded, and missed its own deadlines."""
-        if id in self._overloaded:
-            return 0.0
-        return self.world.now - self._caught_up.get(id, -math.inf)
-
-    def _is_late(self, slowness: float) -> bool:
-        """Return whether a machine's ack can come after the next of a probe's six attempts."""
-        return self.round_trip + CALLS * slowness > self.configs.shortest_timeout / TRIES
+        return self.world.network.loss > 0 or self.slow.is_late(WORK)
 
     def is_unreliable(self, *ids: str) -> bool:
         """Return whether no time bound holds for something that needs these machines."""
-        return self.lossy or (bool(self.lagging) and any(map(self._depends_on_lagging, ids)))
+        return self.lossy or (bool(self.slow.lagging) and any(map(self._depends_on_lagging, ids)))
 
     def _depends_on_lagging(self, id: str) -> bool:
         """Return whether a machine lags, or runs and has a quorum only with those that do."""
-        if id in self.lagging:
+        if id in self.slow.lagging:
             return True
         if id not in self.world.machines or not self.world.machines[id].running:
             return False
         neighbours = self.neighbours(id)
-        punctual = neighbours & ~sum(self._bits[other] for other in self.lagging)
+        punctual = neighbours & ~sum(self._bits[other] for other in self.slow.lagging)
         needed = max(self.world.machines[id].config.quorum, self.world.needed(id))
         return punctual != neighbours and punctual.bit_count() < needed
 
@@ -225,7 +181,7 @@ class GroundTruth(WorldObserver):
         A machine that has switched configuration may still have the resources under a different
         name, and one with a different configuration may hold up a change, so both count too.
         """
-        if self.lossy or not self.lagging:
+        if self.lossy or not self.slow.lagging:
             return self.lossy
         involved = set()
         for id, machine in self.world.machines.items():

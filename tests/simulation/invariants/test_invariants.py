@@ -29,7 +29,8 @@ from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
 from flip.simulation.invariants.detection import SLACK
 from flip.simulation.invariants.owners import SCHEDULING, Exclusive
 from flip.simulation.invariants.served import Served
-from flip.simulation.invariants.truth import CALLS, PACE, GroundTruth, queueing
+from flip.simulation.invariants.slow_machines import CALLS
+from flip.simulation.invariants.truth import PACE, GroundTruth, queueing
 from flip.simulation.machine import HOOK_TIME, Machine
 from flip.simulation.playback import record_run
 from flip.simulation.schedules import Schedule, play
