@@ -102,7 +102,14 @@ class HookNotFound(FlipError):
 
 
 class DeliveryFailed(FlipError):
-    """An alert could not be delivered."""
+    """An alert could not be delivered.
+
+    :ivar retry_after: the seconds for which the destination wants no further attempt.
+    """
+
+    def __init__(self, details: str = "", *, retry_after: float = 0.0) -> None:
+        super().__init__(details)
+        self.retry_after = retry_after
 
 
 class HookFailed(FlipError):

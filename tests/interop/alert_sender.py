@@ -9,6 +9,7 @@ import os
 import signal
 import socket
 import sys
+from pathlib import Path
 from threading import Event
 
 from flip.process.reactor import daemon_reactor
@@ -24,6 +25,7 @@ def getaddrinfo(name, port, type):
 async def main(reactor):
     from twisted.internet.tcp import Client
 
+    from flip.config.sections.secret_files import secret_url
     from flip.config.values import Alert
     from flip.monitoring.alerts.destinations.addresses import AddressBook
     from flip.monitoring.alerts.destinations.configured import destinations_of
@@ -39,7 +41,9 @@ async def main(reactor):
 
     signal.signal(signal.SIGUSR1, lambda *_: reactor.callFromThread(lambda: sent.cancel()))
     reactor.installNameResolver(ThreadedResolver(reactor, getaddrinfo))
-    settings = config(alert=Alert(**json.loads(sys.argv[1])))
+    fields = json.loads(sys.argv[1])
+    urls = {name: secret_url(fields[name], Path()) for name in fields.keys() & {"webhook", "proxy"}}
+    settings = config(alert=Alert(**fields | urls))
     (destination,) = destinations_of(
         settings, reactor, HookRunner(reactor, {}), os.environ, AddressBook(reactor)
     )

@@ -133,6 +133,7 @@ class Receiver(BaseHTTPRequestHandler):
         self.server.received.append(
             json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         )
+        self.server.headers = self.headers
         self.send_response(int(self.path[1:]))
         self.end_headers()
 
@@ -143,6 +144,7 @@ class Receiver(BaseHTTPRequestHandler):
 class WebhookTests(SenderCase):
     def post(self, status=200, **certificate):
         server = self.enterContext(HTTPServer(("127.0.0.1", 0), Receiver))
+        self.server = server
         self.received = server.received = []
         if certificate:
             write_pem(self.folder / "server.pem", "server", **certificate)
@@ -152,7 +154,10 @@ class WebhookTests(SenderCase):
         Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         self.addCleanup(server.shutdown)
         scheme = "https" if certificate else "http"
-        return self.send({"webhook": f"{scheme}://localhost:{server.server_port}/{status}"})
+        return self.send(self.settings(f"{scheme}://localhost:{server.server_port}/{status}"))
+
+    def settings(self, url):
+        return {"webhook": url}
 
     def test_http(self):
         assert_that(self.post(204), none())
@@ -171,6 +176,41 @@ class WebhookTests(SenderCase):
     def test_server_with_a_different_name_receives_nothing(self):
         assert_that(self.post(issuer=self.ca, host="other.test"), ends_with("not localhost"))
         assert_that(self.received, empty())
+
+
+class ProxyTests(WebhookTests):
+    """The same through tinyproxy, with a login and with both URLs in files."""
+
+    password = "secret"
+
+    def settings(self, url):
+        require("tinyproxy")
+        with socket.create_server(("127.0.0.1", 0)) as free:
+            port = free.getsockname()[1]
+        file = self.folder / "tinyproxy.conf"
+        file.write_text(f"Listen 127.0.0.1\nPort {port}\nBasicAuth flip secret\nTimeout 60\n")
+        self.spawn("tinyproxy", "-d", "-c", file, stdout=subprocess.DEVNULL)
+
+        def is_listening():
+            with socket.socket() as client:
+                return client.connect_ex(("127.0.0.1", port)) == 0
+
+        wait_until(is_listening, "tinyproxy listens")
+        urls = {"webhook": url, "proxy": f"http://flip:{self.password}@127.0.0.1:{port}"}
+        for name, text in urls.items():
+            (self.folder / name).write_text(f"{text}\n")
+        return {name: f"file:{self.folder / name}" for name in urls}
+
+    def test_server_does_not_see_the_login_of_the_proxy(self):
+        assert_that(self.post(issuer=self.ca, host="localhost"), none())
+        assert_that(self.server.headers["Proxy-Authorization"], none())
+
+    def test_wrong_password_fails_and_is_not_shown(self):
+        self.password = "mistyped"
+        for certificate in ({}, {"issuer": self.ca, "host": "localhost"}):
+            reason = self.post(**certificate)
+            assert_that(reason, matches_regexp(r"proxy returned status 40[17] [A-Za-z ]+$"))
+            assert_that(self.received, empty())
 
 
 class OutageTests(SenderCase):

@@ -25,6 +25,7 @@ FIRST_RETRY = 5.0  # seconds
 RETRY = 25.0  # the most seconds between the first `EAGER_ATTEMPTS`
 EAGER_ATTEMPTS = 20
 LATE_RETRY = 300.0  # seconds; a destination that reports errors may deliver nevertheless
+LONGEST_RETRY_AFTER = LATE_RETRY  # seconds; so that one response cannot silence a node
 
 _log = Logger()
 
@@ -54,6 +55,7 @@ class AlertChannel:
         self._began = -math.inf  # the last attempt
         self._failures = 0
         self._retry_at = clock.seconds() + RETRY
+        self._held_until = -math.inf  # the destination has asked for no attempt before then
         self._is_excused = False  # whether it has only failed while this node had no quorum
 
     @property
@@ -73,7 +75,7 @@ class AlertChannel:
         deadline = self._deadline(turn)
         # A failover passes through a critical state, which a report of something else would list.
         settled = self.ledger.last_critical_discovery() + SETTLING
-        return max(deadline, min(settled, deadline + SETTLING))
+        return max(deadline, min(settled, deadline + SETTLING), self._held_until)
 
     def _deadline(self, turn: float) -> float:
         deadlines = self.ledger.deadlines(turn)
@@ -137,6 +139,8 @@ class AlertChannel:
 
         def describe(failure: Failure) -> str:
             if isinstance(failure.value, DeliveryFailed):
+                if pause := min(failure.value.retry_after, LONGEST_RETRY_AFTER):
+                    self._held_until = self._clock.seconds() + pause
                 return failure.value.details
             if failure.check(CancelledError):
                 return "cancelled"
@@ -155,4 +159,5 @@ class AlertChannel:
     def _clear_error(self) -> None:
         self.error = None
         self._failures = 0
+        self._held_until = -math.inf
         self._is_excused = False

@@ -1,7 +1,8 @@
 """The certificate authorities of an HTTPS check, which a thread reads again for each probe.
 
 Clients do not need this node's copy, so a disk that hangs or fails neither blocks the event loop
-nor fails the check: the probe uses the authorities that were read last.
+nor fails the check: the probe uses the authorities that were read last. The webhook of
+the alerts reads its secret URLs together with them.
 """
 
 from __future__ import annotations
@@ -101,7 +102,7 @@ class Authorities(Generic[T]):
             raise error
         self._is_stale = True
         _log.warn(
-            "{problem}; HTTPS keeps the authorities that it read last. Check the disk",
+            "{problem}; flip keeps what it read last. Check the disk",
             problem=error.details,
         )
         return self._last

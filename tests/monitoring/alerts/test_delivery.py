@@ -1,9 +1,15 @@
 """A report is retried until it arrives, and a peer steps in for a node that cannot deliver."""
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_item, less_than
+import math
+from unittest.mock import Mock
+
+from hamcrest import assert_that, close_to, contains_string, empty, equal_to, has_item, less_than
 from twisted.internet.defer import Deferred
 
 from flip.base.alarms import AlarmCode
+from flip.errors import DeliveryFailed
+from flip.monitoring.alerts.channel import LONGEST_RETRY_AFTER
+from flip.simulation.inbox import SimulatedDestination
 from tests.monitoring.alerts.case import AFTERMATH, MAIL, WEBHOOK, AlertCase, codes
 from tests.scenarios.case import larger
 
@@ -23,6 +29,32 @@ class DeliveryTests(AlertCase):
         (report,) = self.expect_severities("ok")
         assert_that(codes(report.ended), equal_to(["tls-unusable"]))
         assert_that(self.health("n0"), empty())
+
+    def ask_for_a_pause(self, seconds):
+        """Have the destination refuse the first attempt, at which only n0 has a problem."""
+        self.start()
+        receive = self.patch(SimulatedDestination, "_receive", Mock())
+        SimulatedDestination._receive.side_effect = DeliveryFailed("busy", retry_after=seconds)
+        self.node("n0").parts.alarms.set(AlarmCode.TLS_UNUSABLE, "the certificate has expired")
+        while not SimulatedDestination._receive.called:
+            self.world.run(0.5)
+        receive.restore()
+        return self.world.now
+
+    def first_own_report(self):
+        return next(message for message in self.messages() if message.report.node == "n0")
+
+    def test_neither_news_nor_new_settings_bypass_retry_after(self):
+        refused = self.ask_for_a_pause(60)
+        self.node("n0").alerts.switch()
+        self.inject("fail-check n0,n1,n2", then=70)
+        assert_that(self.first_own_report().time - refused, close_to(60, 1))
+        assert_that(self.delay(), less_than(30))  # a peer has stepped in
+
+    def test_retry_after_is_bounded(self):
+        refused = self.ask_for_a_pause(math.inf)
+        self.world.run(LONGEST_RETRY_AFTER + 2)
+        assert_that(self.first_own_report().time - refused, close_to(LONGEST_RETRY_AFTER, 1))
 
     def test_late_report_leads_with_the_outage(self):
         self.start()

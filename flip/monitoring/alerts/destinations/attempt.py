@@ -26,7 +26,9 @@ def attempt(delivery: Awaitable[None]) -> Deferred[None]:
         except CancelledError:
             raise DeliveryFailed(CANCELLED) from None
         except FlipError as error:
-            raise DeliveryFailed(short_line(error.details, LONGEST_REASON)) from None
+            reason = short_line(error.details, LONGEST_REASON)
+            retry_after = error.retry_after if isinstance(error, DeliveryFailed) else 0.0
+            raise DeliveryFailed(reason, retry_after=retry_after) from None
 
     return Deferred.fromCoroutine(run())
 

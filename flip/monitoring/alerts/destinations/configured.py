@@ -16,8 +16,6 @@ from typing import Any
 from twisted.internet.defer import Deferred, fail
 
 from flip.base.unexpected import UnexpectedErrors
-from flip.config.sections.alert import url_problem
-from flip.config.sections.secret_files import read_url
 from flip.config.values import Alert, Config, Program, SecretUrl
 from flip.errors import DeliveryFailed, FlipError
 from flip.monitoring.alerts.destinations.addresses import AddressBook
@@ -42,7 +40,7 @@ def destinations_of(
         for address in dict.fromkeys(alert.mail)
     ]
     if alert.webhook is not None:
-        create = partial(_webhook, reactor, addresses, alert.webhook)
+        create = partial(_webhook, reactor, addresses, alert.webhook, alert.proxy)
         destinations.append(_created("webhook", str(alert.webhook), create))
     if alert.run is not None:
         path = environ.get("PATH", os.defpath)
@@ -57,10 +55,12 @@ def _mail(reactor: Any, addresses: AddressBook, alert: Alert, address: str) -> D
     return MailDestination(reactor, addresses, alert, address, socket.gethostname())
 
 
-def _webhook(reactor: Any, addresses: AddressBook, url: SecretUrl) -> Destination:
+def _webhook(
+    reactor: Any, addresses: AddressBook, url: SecretUrl, proxy: SecretUrl | None
+) -> Destination:
     from flip.monitoring.alerts.destinations.webhook import WebhookDestination
 
-    return WebhookDestination(reactor, addresses, read_url(url, url_problem))
+    return WebhookDestination(reactor, addresses, url, proxy)
 
 
 def _program(

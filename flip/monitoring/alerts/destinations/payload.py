@@ -9,7 +9,7 @@ from html import escape
 from flip.base.escaping import escape_text
 from flip.monitoring.alerts.report import Report
 
-LONGEST_TEXT = 4000  # characters; chat services may split a longer text into several messages
+LONGEST_TEXT = 2000  # characters; Discord refuses a longer text, also in Slack's format
 LARGEST_PAYLOAD = 250_000  # bytes
 SHORTENED = "\n... (shortened; run 'flip health')"
 ZERO_WIDTH_SPACE = "\u200b"
