@@ -38,7 +38,8 @@ class OutagesReported(Invariant):
     failed. It ends when the next owner's `alive` has succeeded.
 
     A figure may fall short by the time that news takes: one rotation of probes and their timeout.
-    No bound holds if packets were lost or late during the outage.
+    No bound holds if packets were lost or late during the outage, or the reporting node was
+    overloaded.
 
     :ivar compared: the number of figures that were compared so far.
     """
@@ -124,6 +125,8 @@ class OutagesReported(Invariant):
             outage = self._described(about, datum, tolerance)
             if outage is None or outage.start <= self._last_unreliable.get(about.system, -math.inf):
                 continue
+            if self.truth.slow.keeping_up_for(machine.id) < self.world.now - outage.start:
+                continue  # the reporting node has read its news late
             self.compared += 1
             seconds = outage.end - outage.start
             if about.unserved + tolerance < seconds * (1 - DRIFT):
