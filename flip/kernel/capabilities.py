@@ -83,6 +83,11 @@ def too_late(address: Address) -> AddressError:
     return AddressError(f"{address}: less than 1 s is left until its deadline.", errno.ETIME)
 
 
+def expired(address: Address) -> AddressError:
+    """Return the error for an address that has expired while its renewal was waiting."""
+    return AddressError(f"{address}: it expired before it could be renewed.", errno.ETIME)
+
+
 def _reason(address: Address, result: RequestResult) -> str:
     name = address.interface
     match result.errno:

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import math
 import os
 import re
 import zlib
@@ -129,6 +130,8 @@ class AddAddress(NamedTuple):
     :ivar macvlan: the address's interface, if it is to be created or repaired first. A different
         macvlan with the same parent and MAC address is taken over. The macvlan is deleted soon
         after the last of flip's addresses is removed from it.
+    :ivar restore_by: the time after which the change fails with ``ETIME`` if the address is absent.
+        A renewal that has waited must not bring back an address that has expired meanwhile.
     """
 
     address: Address
@@ -138,6 +141,7 @@ class AddAddress(NamedTuple):
     marked: bool = True
     anchor: str | None = None
     macvlan: Macvlan | None = None
+    restore_by: float = math.inf
 
 
 class RemoveAddress(NamedTuple):
@@ -158,8 +162,8 @@ class Renewal(Sequence[AddAddress]):
     `Kernel.apply` accepts it like any sequence of changes. When it gets the same object again and
     nothing else has changed, it reuses the packed messages.
 
-    :ivar valid: the lifetime of all addresses. Like `by`, it overrides the value in
-        `additions`, and may change between renewals. `Kernel.apply` may lower it to meet `by`.
+    :ivar valid: the lifetime of all addresses. Like `by` and `restore_by`, it overrides the value
+        in `additions`, and may change between renewals. `Kernel.apply` may lower it to meet `by`.
     :ivar packed: the kernel implementation's cache of packed messages, by lifetime.
     """
 
@@ -167,6 +171,7 @@ class Renewal(Sequence[AddAddress]):
         self.additions = tuple(additions)
         self.valid = self.additions[0].valid
         self.by = self.additions[0].by
+        self.restore_by = self.additions[0].restore_by
         self.packed: dict[int | None, object] = {}
 
     def __len__(self) -> int:
@@ -182,9 +187,7 @@ class Renewal(Sequence[AddAddress]):
         return self._renewed(self.additions[at])
 
     def _renewed(self, addition: AddAddress) -> AddAddress:
-        if addition.valid == self.valid and addition.by == self.by:
-            return addition
-        return addition._replace(valid=self.valid, by=self.by)
+        return addition._replace(valid=self.valid, by=self.by, restore_by=self.restore_by)
 
 
 class Link(NamedTuple):

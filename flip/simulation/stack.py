@@ -181,6 +181,8 @@ class Stack:
         valid = self._lifetime(change)
         if valid is not None and valid < 1:  # lifetimes are whole seconds
             return AddressError(f"({address}: its deadline has passed)", errno.ETIME)
+        if self._clock.seconds() > change.restore_by and address not in self._entries:
+            return AddressError(f"({address}: it has expired)", errno.ETIME)
         if change.macvlan is not None and address.interface not in self._links:
             self._create(change.macvlan)
         self._add(change, valid)

@@ -140,6 +140,19 @@ class RenewalTests(ChangesTestCase):
         assert_that(self.host.requests, has_length(2))
         assert_that(self.lifetimes(), equal_to([7, 7]))
 
+    def test_address_that_expires_while_its_renewal_waits_is_not_restored(self) -> None:
+        self.renewal.restore_by = 3.0
+        lock = self.kernel._exchange._lock
+        lock.acquire()
+        renewed = self.kernel.apply(self.renewal)
+        self.host.remove(PLACE)
+        self.harness.advance(4)
+        lock.release()
+        gone, present = self.successResultOf(renewed)
+        assert_that((gone.errno, present), equal_to((errno.ETIME, None)))
+        assert_that(PLACE in self.host.addresses, equal_to(False))
+        assert_that(self.host.addresses[PLACE6].valid, equal_to(9))
+
     def test_renewal_is_repeated_with_a_shorter_lifetime_after_a_stall(self) -> None:
         self.renewal = Renewal(AddAddress(address, 9, by=9.5) for address in (ADDRESS, ADDRESS6))
         self.renew()

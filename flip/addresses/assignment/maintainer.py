@@ -3,7 +3,7 @@
 `flip.addresses.assignment.renewals` decides when to renew, and `flip.addresses.assignment.repair`
 when to restore. Both are the same request to the kernel: adding an address that is present only
 sets its lifetime. The error ETIME means that a request was too late for the deadline of an
-exclusive data point.
+exclusive data point, or that any other has expired while the request was waiting.
 
 A data point's `term` holds when its lifetime `ends`, and in `asked` the end that a renewal in
 flight has requested; `asked` is -inf otherwise.
@@ -113,7 +113,9 @@ class AddressMaintainer:
             valid = None if lifetime is None else lifetime.valid
             if valid is not None:
                 held.term.asked = now + valid
-            additions += held.assignment.additions(valid, *self._lifetimes.bounds(held.point))
+            by, anchor = self._lifetimes.bounds(held.point)
+            restore_by = self._restore_by(held.point, held.term)
+            additions += held.assignment.additions(valid, by, anchor, restore_by)
         if not additions:
             return succeed(None)
         applied = self._kernel.apply(additions)
@@ -146,6 +148,7 @@ class AddressMaintainer:
         )
         renewal.valid = valid
         renewal.by = by
+        renewal.restore_by = self._restore_by(first, term)
         term.asked = -math.inf if valid is None else now + valid
 
         def renewed(errors: Sequence[AddressError | None]) -> None:
@@ -163,6 +166,13 @@ class AddressMaintainer:
         """Return the lifetime to request, or None for an infinite one; see `Lifetimes.valid`."""
         valid = self._lifetimes.valid(point, now)
         return None if valid is None else RequestedLifetime(now, valid, self._lifetimes.by(point))
+
+    def _restore_by(self, point: Point, term: LifetimeTerm) -> float:
+        """Return from when a missing address may have expired, and may have a new owner (R2)."""
+        system, _ = point
+        if term.ends is None or self._lifetimes.exclusive(system):
+            return math.inf
+        return term.ends - EARLY
 
     def _record_lifetime(self, term: LifetimeTerm, lifetime: RequestedLifetime | None) -> None:
         """Note that the kernel has accepted a renewal."""
@@ -249,7 +259,8 @@ class AddressMaintainer:
     def _roll_back(self, held: ManagedPoint) -> None:
         """Remove addresses whose renewal was sent too late and may exceed the deadline.
 
-        They are added again when the lease voters next extend the grants.
+        They are added again when the lease voters next extend the grants. Without those, the data
+        point counts as expired.
         """
         self._failing.pop(held.point, None)
         held.term.ends = self._clock.seconds()

@@ -312,20 +312,28 @@ class Assignment(NamedTuple):
         return [address._replace(interface=self.interface) for address in self.addresses]
 
     def additions(
-        self, valid: int | None, by: float | None, anchor: str | None
+        self, valid: int | None, by: float | None, anchor: str | None, restore_by: float = math.inf
     ) -> list[AddAddress]:
         """Return the changes that add or renew all addresses, to expire no later than `by`.
 
         :param valid: the valid lifetime in seconds; None: infinite.
         :param by: the deadline, in an exclusive system; otherwise None.
         :param anchor: the address whose lifetime they share; see `flip.addresses.vips.lifetimes`.
+        :param restore_by: see `AddAddress`.
         """
         label = self.label
         macvlan = self.macvlan
         marked = True  # named here, because keyword arguments would slow down each address
         return [
             AddAddress(
-                address, valid, label if address.version == 4 else None, by, marked, anchor, macvlan
+                address,
+                valid,
+                label if address.version == 4 else None,
+                by,
+                marked,
+                anchor,
+                macvlan,
+                restore_by,
             )
             for address in self.addresses
         ]

@@ -27,6 +27,7 @@ from flip.kernel.addressing.recording import ChangeResults, ResultRecorder
 from flip.kernel.addressing.renewing import FEWEST, Bulk, alike, bulk
 from flip.kernel.addressing.table import Table
 from flip.kernel.addressing.watch import KernelWatch
+from flip.kernel.capabilities import expired
 from flip.kernel.interface import AddAddress, RemoveAddress
 from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.netlink.rtnetlink import Request, RequestResult
@@ -117,7 +118,14 @@ class BatchSender:
         self._watch.drain()  # interface indexes may have changed
         now = self._now()
         plan_change = planner(self._table)
-        return lambda change: plan_change(_capped(change, now))
+
+        def plan(change: _Change) -> Plan:
+            is_late = isinstance(change, AddAddress) and now > change.restore_by
+            if is_late and change.address not in self._table.addresses:
+                raise expired(change.address)
+            return plan_change(_capped(change, now))
+
+        return plan
 
 
 class _BulkBatch:

@@ -260,7 +260,7 @@ def _shorten_to_fit(renewal: Renewal, now: float) -> None:
 
 
 def _latest(renewal: Renewal) -> float:
-    """Return the latest time at which a renewal can be sent without exceeding its deadline."""
+    """Return the latest time at which a renewal can be sent without a look at each address."""
     if renewal.valid is None or renewal.by is None:
-        return math.inf
-    return renewal.by - renewal.valid
+        return renewal.restore_by
+    return min(renewal.restore_by, renewal.by - renewal.valid)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import random
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from errno import EPERM
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
@@ -41,8 +41,9 @@ class KernelLeaseTests(ProviderCase):
         self.run_call("alive", "10.0.0.2")
         self.kernel.batches.clear()
         self.pass_time(3)
-        renewal = [AddAddress(on(ip), 3, LABEL) for ip in ("10.0.0.1", "10.0.0.2")]
-        assert_that(self.kernel.batches, equal_to([renewal] * 3))
+        renewal = [(on(ip), 3, LABEL) for ip in ("10.0.0.1", "10.0.0.2")]
+        batches = [[change[:3] for change in batch] for batch in self.kernel.batches]
+        assert_that(batches, equal_to([renewal] * 3))
 
     def test_renewal_is_reused_until_the_addresses_change(self) -> None:
         given: list[Sequence[AddAddress | RemoveAddress]] = []
@@ -96,6 +97,29 @@ class KernelLeaseTests(ProviderCase):
         self.kernel.announced.clear()
         self.clock.advance(8)
         assert_that(self.kernel.announced, empty())
+
+    def check_expiry_during(self, renew: Callable[[], object]) -> None:
+        """Let an address expire between the request for its renewal and the kernel's work."""
+        self.run_call("alive", "10.0.0.1")
+        queue = Deferred()
+        apply = self.kernel.apply
+        waiting = self.patch(
+            self.kernel, "apply", lambda changes: queue.addCallback(lambda _: apply(changes))
+        )
+        renew()
+        waiting.restore()
+        self.clock.rightNow += 8
+        self.kernel.remove(on("10.0.0.1"))
+        queue.callback(None)
+        assert_that(self.kernel.ips(), empty())
+        self.pass_time(2)
+        assert_that((self.lost, self.kernel.ips()), equal_to(([A], [])))
+
+    def test_waiting_renewal_of_a_group_does_not_restore_an_expired_address(self) -> None:
+        self.check_expiry_during(lambda: self.pass_time(1))
+
+    def test_waiting_renewal_of_one_data_point_does_not_restore_its_expired_address(self) -> None:
+        self.check_expiry_during(lambda: self.maintainer.renew([A]))
 
     def test_stall_shorter_than_the_lease_renews_at_once(self) -> None:
         self.run_call("alive", "10.0.0.1")
