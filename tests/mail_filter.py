@@ -1,29 +1,15 @@
-"""Tells which events the shipped mail script sends, by running the script's own filter."""
+"""Tells which events a `notify` program mails, if it filters as the script of 0.4.0 does."""
 
-import re
-import subprocess
 from collections.abc import Mapping
-from functools import cache
-from pathlib import Path
 from typing import Any
 
-SCRIPT = Path(__file__).resolve().parents[1] / "etc" / "notify" / "mail"
+KINDS = (
+    *("alarm", "alarm-ended", "repeating", "persists", "repeating-ended"),
+    *("taken", "unserved", "disabled", "down", "alive", "out-of-touch", "in-touch"),
+    *("failed", "drift", "unfit", "demoted", "fit", "check-passed"),
+)
 
 
 def is_mailed(event: Mapping[str, Any]) -> bool:
-    """Return whether the script sends an event, given as `flip events --json` prints it."""
-    return _passes(event["kind"], bool(event.get("routine")), bool(event.get("repeated")))
-
-
-@cache
-def _passes(kind: str, routine: bool, repeated: bool) -> bool:
-    environment = {
-        "FLIP_EVENT": kind,
-        "FLIP_ROUTINE": "1" if routine else "",
-        "FLIP_REPEATED": "1" if repeated else "",
-    }
-    head, _ = SCRIPT.read_text().split("\nsubject=")
-    missing = set(re.findall(r"\$\{?(FLIP_\w+)", head)) - set(environment)
-    assert not missing, f"the filter also reads {missing}"
-    command = ["/bin/sh", "-c", f"{head}\necho passed"]
-    return subprocess.check_output(command, env=environment) == b"passed\n"
+    """Return whether the program sends an event, given as `flip events --json` prints it."""
+    return event["kind"] in KINDS and not event.get("routine") and not event.get("repeated")

@@ -58,8 +58,7 @@ class ScriptCase(ClusterCase):
         settings = self.start_cluster()
         system = settings["cluster"]["system"]["ip"]
         *commands, fragment, restart = blocks("guides/scripts.md", heading)
-        added = json.loads(f"{{{fragment}}}")
-        (settings if "notify" in added else system).update(added)
+        system.update(json.loads(f"{{{fragment}}}"))
         for host in self.hosts:
             host.run("".join(commands))
             host.write(FILE, json.dumps(settings))
@@ -72,43 +71,6 @@ class ScriptCase(ClusterCase):
             lambda: f"{words!r} on {host}, but: {host.attempt(command).stdout}",
             interval=POLL,
         )
-
-
-class MailTests(ScriptCase):
-    """Mail for root is delivered to a mailbox on the host."""
-
-    def expect_mail(self, host, subject="test notification"):
-        """Wait for a mail, and empty the mailbox."""
-        self.wait_for_output(host, "grep -rh '^Subject: flip: ' /var/mail", subject)
-        self.wait_for_output(host, "mailq | grep -c @", "0")
-        host.run("rm /var/mail/*")
-
-    def deliver_through(self, package, unit):
-        self.boot(1, trees=[build_mail_tree(package)])
-        (host,) = self.hosts
-        self.follow("Mail")
-        self.expect_mail(host)
-
-        host.run(f"systemctl restart {unit}; flip test-notify")
-        self.expect_mail(host)
-
-        host.shut_down("reboot")
-        host.power_on()
-        host.wait_until_booted()
-        self.wait_until_healthy()
-        host.run("ip link set eth0 down")
-        self.expect_mail(host, "ALARM")
-
-        host.run(f"systemctl stop {unit}")
-        self.assertEqual(host.attempt("flip test-notify").returncode, 1)
-        host.run("ip link set eth0 up")
-        self.wait_for_output(host, "flip status", "[notify-failed]")
-
-    def test_mail_arrives_through_exim(self):
-        self.deliver_through("exim4-daemon-light", "exim4")
-
-    def test_mail_arrives_through_postfix(self):
-        self.deliver_through("postfix", "postfix@-")
 
 
 class AlertTests(ScriptCase):

@@ -51,7 +51,7 @@ class LogCase(ReconfigurationCase):
         ]
 
     def mails(self, id):
-        """Return the events of a node that the mail script sends, in JSON."""
+        """Return the events of a node that `is_mailed` selects, in JSON."""
         return list(filter(is_mailed, map(plain, self.node(id).journal.events(999))))
 
     def critical(self, id):
