@@ -49,8 +49,13 @@ def lease_seconds(top: Section, systems: Iterable[Section]) -> int:
 
 def _allowance(vips: Sequence[str]) -> int:
     """Return the seconds that a lease needs in addition, to renew this many VIPs."""
+    return math.floor(RENEWAL_TIMES * renewal_seconds(*count_by_version(vips)))
+
+
+def count_by_version(vips: Sequence[str]) -> tuple[int, int]:
+    """Return the numbers of IPv4 and of IPv6 VIPs."""
     ipv6 = len([vip for vip in vips if ":" in vip])
-    return math.floor(RENEWAL_TIMES * renewal_seconds(len(vips) - ipv6, ipv6))
+    return len(vips) - ipv6, ipv6
 
 
 def renewal_seconds(ipv4: int, ipv6: int) -> float:

@@ -24,7 +24,7 @@ from flip.base.advice import sysctl_command
 from flip.base.plurals import quantity
 from flip.config.changes.disclosure import public_address, public_program
 from flip.config.declarations import ONE_OWNER, executable
-from flip.config.default_lease import renewal_seconds
+from flip.config.default_lease import count_by_version, renewal_seconds
 from flip.config.hosts import INVALID_HOST, is_address, is_host_name
 from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.packet_size import needed_packet_size
@@ -440,8 +440,9 @@ def leases(config: Config, host: Host) -> Iterator[ValidationIssue]:
             )
         vips = [datum for datum in system.data if datum not in system.special]
         vips += (member for point in system.special.values() for member in point.members)
-        ipv6 = len([vip for vip in vips if ":" in vip])  # these cannot share a lease
-        ipv4 = 0 if shared and not obstacle else len(vips) - ipv6
+        ipv4, ipv6 = count_by_version(vips)
+        if shared and not obstacle:
+            ipv4 = 0  # only these can share a lease
         lease = system.lease if system.exclusive else system.addressing.kernel_lease
         leased = _LeasedSystem(name, len(vips), ipv4, ipv6, shared)
         by_lease.setdefault((system.exclusive, lease), []).append(leased)
