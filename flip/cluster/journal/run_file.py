@@ -33,6 +33,7 @@ class RunRecord(msgspec.Struct, frozen=True, omit_defaults=True):
 
     :ivar crashes: the recent crashes before this run.
     :ivar peers: the boot IDs of some peers' runs; none if the end of this run is no crash.
+    :ivar reactions: the plain TCP checks whose services have reacted.
     """
 
     crashes: int = 0
