@@ -37,6 +37,6 @@ def urgent_change(absent: Sequence[str]) -> str:
     names = ", ".join(absent)
     return (
         f"If the change cannot wait for {names}, make sure that flip does not run there, run"
-        f" '{command('flip', 'confirm-down', *absent)}', and repeat the change. A node that returns"
-        " takes it over."
+        f" '{command('flip', 'confirm-down', *absent)}' (with --force if there is no terminal), and"
+        " repeat the change. A node that returns takes it over."
     )
