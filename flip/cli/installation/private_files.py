@@ -19,6 +19,7 @@ from typing import NamedTuple
 from flip.base.atomic_files import staged, sync
 from flip.base.container import lacks_volume
 from flip.base.service_files import ACCOUNT
+from flip.config.paths import SYSTEM_FILE
 
 # The modes that go with the owner root and the service's group.
 FILE_MODE = 0o640
@@ -192,14 +193,18 @@ def _create_with(access: _Access, path: str, flags: int) -> int:
 
 
 def make_output_private() -> None:
-    """Before a command prints a new key, take the file that the shell has opened from others."""
+    """Before a command prints a new key, take the file that the shell has opened from others.
+
+    The service gets access only in its own directory; any other file may be a backup or a log.
+    """
     with suppress(AttributeError, OSError):  # standard output is closed, or is not this user's file
         descriptor = sys.stdout.fileno()
         status = os.fstat(descriptor)
         if stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IRWXO:
             os.fchmod(descriptor, 0o600)
             group = service_group()
-            if group is not None:
+            path = Path(os.readlink(f"/proc/self/fd/{descriptor}"))
+            if group is not None and path.is_relative_to(SYSTEM_FILE.parent.resolve()):
                 os.fchown(descriptor, -1, group)
                 os.fchmod(descriptor, FILE_MODE)
 

@@ -48,8 +48,10 @@ class KeygenTests(CommandCase):
         for before, after in ((0o644, 0o600), (0o666, 0o600), (0o640, 0o640)):
             assert_that(stat.S_IMODE(self.redirected(before).st_mode), equal_to(after))
 
-    def test_service_can_read_the_output_file(self) -> None:
+    def test_service_can_read_the_output_file_only_in_its_own_directory(self) -> None:
         group = 54321 if os.geteuid() == 0 else os.getegid()
         self.patch(private_files, "service_group", lambda: group)
+        assert_that(stat.S_IMODE(self.redirected(0o644).st_mode), equal_to(0o600))
+        self.patch(private_files, "SYSTEM_FILE", self.path.with_name("flip.json"))
         status = self.redirected(0o644)
         assert_that((stat.S_IMODE(status.st_mode), status.st_gid), equal_to((0o640, group)))
