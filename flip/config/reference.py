@@ -60,7 +60,7 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
     ("Top-level settings", "", TOP),
     (
         "alert",
-        "Set one or more of `mail`, `webhook` and `run`. They apply to the whole cluster;"
+        "Set one or more of `mail`, `send`, `webhook` and `run`. They apply to the whole cluster;"
         " [Alerts](../operations/alerts.md) describes what is reported.",
         ALERT,
     ),
@@ -147,7 +147,8 @@ without `voters` |
 the review of a change that introduces it:
 
 - a quorum that is not a majority, or is lost when one node fails;
-- a `webhook` in a world-readable file, and a program in `alert` that this host cannot run;
+- a secret of `alert` in a world-readable file, and a file or a program of it that this host lacks;
+- a recipient such as `root` with a remote mail server;
 - a witness that has no tie to break;
 - an even number of voters;
 - more exclusive systems than are [tested](exclusive.md#number-of-systems);

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 
 from flip.config.changes.disclosure import quoted
 from flip.config.locations import JsonPath, ValidationIssue, closest, place, suggestion
-from flip.config.sections.alert import ALERT
+from flip.config.sections.alert import ADVICE, ALERT
 from flip.config.sections.checks import CHECK
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
@@ -64,6 +64,9 @@ def _faults(error: ValidationError) -> Iterator[ValidationIssue]:
                 yield from _faults(inner)
     elif error.validator == "uniqueItems":
         yield from _repeated(path, value)
+    elif error.validator == "maxItems":
+        message = f"expected {schema['description']}, but this list has {len(value)}"
+        yield ValidationIssue(path, message)
     else:
         found = quoted(path, value)
         yield ValidationIssue(path, f"expected {schema['description']}, not {found}")
@@ -71,8 +74,11 @@ def _faults(error: ValidationError) -> Iterator[ValidationIssue]:
 
 def _unknown(path: JsonPath, section: Any, properties: Any) -> Iterator[ValidationIssue]:
     for name in section:
-        if name not in properties:
-            yield ValidationIssue((*path, name), f"unknown setting{_hint(name, properties)}")
+        if name in properties:
+            continue
+        has_advice = path == ("alert",) and name in ADVICE
+        hint = f"; {ADVICE[name]}" if has_advice else _hint(name, properties)
+        yield ValidationIssue((*path, name), f"unknown setting{hint}")
 
 
 def _missing(

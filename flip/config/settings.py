@@ -180,7 +180,7 @@ TOP = (
         "alert",
         structure('an object with destinations, such as {"mail": "ops@example.org"}', ALERT),
         None,
-        "Where the cluster [reports its problems](#alert): by mail, to a webhook or to a program.",
+        "Where the cluster [reports its problems](#alert): mail, chats, pagers or a program.",
         "none",
     ),
     Setting(

@@ -41,7 +41,7 @@ class Inbox:
 class SimulatedDestination:
     """A `flip.monitoring.alerts.report.Destination` that ends in an `Inbox`.
 
-    :ivar name: a mail address, "webhook" or "run".
+    :ivar name: a mail address, "send", "webhook" or "run".
     :ivar now: returns the time of the simulation.
     """
 
@@ -70,5 +70,5 @@ def destination_names(config: Config) -> list[str]:
     alert = config.alert
     if alert is None:
         return []
-    others = {"webhook": alert.webhook, "run": alert.run}
-    return [*alert.mail, *(name for name, setting in others.items() if setting is not None)]
+    others = {"send": alert.send, "webhook": alert.webhook, "run": alert.run}
+    return [*alert.mail, *(name for name, setting in others.items() if setting)]

@@ -46,7 +46,7 @@ class Rehearsal(NamedTuple):
     @property
     def obstacles(self) -> list[Problem]:
         """The `problems` except those of alerts, without which the service still serves."""
-        return [problem for problem in self.problems if problem.place != "alert.run"]
+        return [problem for problem in self.problems if not problem.place.startswith("alert.")]
 
 
 def rehearse(unit: str | None, path: Path, id: str | None = None) -> Rehearsal:

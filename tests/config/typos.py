@@ -41,7 +41,14 @@ def settings():
     file = {
         "key": f"{SECRET} is the passphrase",
         "notify": command,
-        "alert": {"mail": "root", "smtp": "127.0.0.1:81", "webhook": webhook, "run": command},
+        "alert": {
+            "mail": "root",
+            "smtp": "127.0.0.1:81",
+            "send": [f"ntfy://{SECRET}"],
+            "webhook": webhook,
+            "proxy": f"http://flip:{SECRET}@127.0.0.1:82",
+            "run": command,
+        },
         "servers": {"a": server | {"system_config": {"s": {"password": SECRET}}}},
         "cluster": {"config": {"password": SECRET}, "system": {"s": system}},
     }

@@ -18,6 +18,7 @@ class AlertSettingTests(DaemonTestCase):
         alert = {
             "run": cluster.hook("page", f'cat >> "{inbox}"\n'),
             "webhook": f"http://127.0.0.1:{closed.getsockname()[1]}/s3cret",
+            "send": f"ntfy://127.0.0.1:{closed.getsockname()[1]}/s3cret",
         }
         path = cluster.write("alerts.json", alert=alert)
         cluster.start(*cluster.servers, path=path)

@@ -35,7 +35,8 @@ from flip.cli.help_text import add_command
 from flip.cli.installation.private_files import warn_if_output_is_public
 from flip.cli.page import when
 from flip.cli.progress import print_interruption, print_wait
-from flip.config.locations import printable
+from flip.config.locations import place, printable
+from flip.config.sections import alert
 from flip.control import client
 from flip.errors import ControlUnavailable, RequestRefused
 
@@ -281,6 +282,14 @@ def report_outcome(args: argparse.Namespace, answer: dict[str, Any]) -> int:
     return statuses.get(answer["outcome"], 0)
 
 
+def _warn_of_secret_urls(file: dict[str, Any]) -> None:
+    destinations = alert.alert(file, Path())
+    if destinations and (paths := alert.inline_secrets(destinations)):
+        for path in paths:
+            print(f"# {place(path)} is a secret; remove it before you share this", file=sys.stderr)
+        warn_if_output_is_public("a secret URL of the alerts")
+
+
 def show(args: argparse.Namespace) -> int:
     """Run ``flip config``."""
     if args.save:
@@ -313,9 +322,8 @@ def show(args: argparse.Namespace) -> int:
         print(printable(line))  # JSON's own escapes, so that the output can be applied again
     if "key" in file:
         warn_if_output_is_public()
-    elif "webhook" in file.get("alert", {}):
-        print("# alert.webhook is a secret; remove it before you share this", file=sys.stderr)
-        warn_if_output_is_public("the URL of the webhook")
+    else:
+        _warn_of_secret_urls(file)
     return 0
 
 

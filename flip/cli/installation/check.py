@@ -61,6 +61,7 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    from flip.cli.installation.alert_secrets import validate_urls
     from flip.cli.installation.unsafe_review import reviewed
     from flip.process.programs.hooks import find_hooks
 
@@ -73,6 +74,7 @@ def run(args: argparse.Namespace) -> int:
         tls_warnings(config)  # raises for an invalid TLS file; `_host_warnings` has the warnings
         _validate_tables(config)
         _validate_units(config)
+        validate_urls(config)
         _validate_start(args.config, config)
         config = reviewed(config)
     except ConfigError as error:
@@ -97,6 +99,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _check_file(args: argparse.Namespace) -> int:
     """Run ``flip check --file-only``."""
+    from flip.cli.installation.alert_secrets import validate_urls
     from flip.cli.installation.keygen import new_key
     from flip.config.any_host import load_servers
     from flip.config.unsafe import without_repeats
@@ -104,6 +107,7 @@ def _check_file(args: argparse.Namespace) -> int:
 
     try:
         configs = load_servers(args.config, new_key(), args.id)
+        validate_urls(configs[0])
         setups = without_repeats(setup for config in configs for setup in config.unsafe)
         if problems := tuple(dict.fromkeys(issue_of(setup).problem for setup in setups)):
             raise ConfigError(args.config, problems)

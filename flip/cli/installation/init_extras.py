@@ -11,16 +11,24 @@ import os
 import pwd
 import re
 import shlex
+import sys
 from collections.abc import Sequence
+from getpass import getpass
 from ipaddress import ip_address
+from pathlib import Path
 from typing import Any
 
 from flip.cli.arguments import duration
+from flip.cli.installation.alert_secrets import PASSWORD_FILE
 from flip.config.sections.checks import host_and_port
+from flip.config.sections.secret_files import PREFIX
 from flip.config.settings import PORT
 from flip.errors import UnusableOption
 
-OPTIONS = ("type", "check", "alert", "smtp", "mail_from", "connection_draining", "dashboard")
+OPTIONS = (
+    "type", "check", "alert", "smtp", "smtp_tls", "smtp_user", "smtp_password_file", "mail_from",
+    "alert_proxy", "connection_draining", "dashboard",
+)  # fmt: skip
 DRAINING_TIME = "60s"  # for ``--connection-draining`` without a value
 FIRST_UNPRIVILEGED_PORT = 1024
 LONGEST_DRAINING = 3600  # seconds
@@ -57,10 +65,18 @@ def add(parser: argparse.ArgumentParser) -> None:
         "--alert",
         action="append",
         metavar="DESTINATION",
-        help="report problems to a mail address, a webhook's URL, or the program at a path; can be"
-        " repeated",
+        help="report problems to a mail address, the URL of a chat, a pager or a webhook (or"
+        " file:PATH, which has the URL), or the program at a path; can be repeated",
     )
+    option("--alert-proxy", metavar="URL", help="HTTP proxy for the URLs of --alert")
     option("--smtp", metavar="HOST[:PORT]", help="mail server of --alert (default: localhost:25)")
+    option(
+        "--smtp-tls",
+        choices=["starttls", "tls"],
+        help="require TLS and a trusted certificate (default: with --smtp-user)",
+    )
+    option("--smtp-user", metavar="USER", help="log in to the mail server; asks for the password")
+    option("--smtp-password-file", metavar="FILE", help="read that password from a file instead")
     option("--mail-from", metavar="ADDRESS", help="sender of the mail (default: flip@HOSTNAME)")
     option(
         "--connection-draining",
@@ -93,18 +109,63 @@ def extended(settings: dict[str, Any], args: argparse.Namespace) -> dict[str, An
 def _top_settings(args: argparse.Namespace) -> dict[str, Any]:
     settings: dict[str, Any] = {}
     alert = _alert(args.alert or ())
-    mail_options = (("--smtp", "smtp", args.smtp), ("--mail-from", "from", args.mail_from))
+    mail_options = (
+        ("--smtp", "smtp", args.smtp),
+        ("--smtp-tls", "smtp_tls", args.smtp_tls),
+        ("--smtp-user", "smtp_user", args.smtp_user),
+        ("--mail-from", "from", args.mail_from),
+    )
     for flag, name, value in mail_options:
         if value is None:
             continue
         if "mail" not in alert:
             raise UnusableOption(f"{flag} needs a recipient; add --alert ops@example.org")
         alert[name] = value
+    if args.smtp_user is not None:
+        alert["smtp_password_file"] = PASSWORD_FILE
+    elif args.smtp_password_file is not None:
+        raise UnusableOption("--smtp-password-file needs a user; add --smtp-user USER")
+    if args.alert_proxy is not None:
+        alert["proxy"] = _unwrapped(args.alert_proxy, "--alert-proxy")
     if alert:
         settings["alert"] = alert
     if args.dashboard is not None:
         settings["http"] = _http(args.dashboard, PORT if args.port is None else args.port)
     return settings
+
+
+def password(args: argparse.Namespace) -> str:
+    """Return the password of ``--smtp-user``; no argument has it, because all users see those.
+
+    :raises UnusableOption: there is none.
+    """
+    if args.smtp_password_file is not None:
+        return _only_line(args.smtp_password_file, "--smtp-password-file")
+    is_interactive = sys.stdin is not None and sys.stdin.isatty()
+    if is_interactive and (typed := getpass(f"Password of {args.smtp_user}: ")):
+        return typed
+    raise UnusableOption("--smtp-user needs a password; add --smtp-password-file FILE")
+
+
+def _unwrapped(option: str, flag: str) -> str:
+    """Return an option's value, or the URL in the file that it names."""
+    if not option.startswith(PREFIX):
+        return option
+    url = _only_line(option.removeprefix(PREFIX), flag).strip()
+    if not _URL.match(url) or url.startswith(PREFIX):
+        raise UnusableOption(f"{flag}: the file must have a URL")
+    return url
+
+
+def _only_line(path: str, flag: str) -> str:
+    """Return the secret in a file or a pipe. No error quotes the path, which may be the secret."""
+    try:
+        (line,) = Path(path).read_text(encoding="utf-8").rstrip("\r\n").splitlines()
+    except OSError as error:
+        raise UnusableOption(f"{flag}: cannot read the file ({error.strerror})") from None
+    except ValueError:
+        raise UnusableOption(f"{flag}: the file must have one line of text") from None
+    return line
 
 
 def _system(system: dict[str, Any], args: argparse.Namespace) -> dict[str, Any]:
@@ -174,12 +235,14 @@ def _alert(options: Sequence[str]) -> dict[str, Any]:
     recipients: list[str] = []
     others: dict[str, Any] = {}
     for option in options:
-        setting, value = _destination(option.strip())
+        setting, value = _destination(_unwrapped(option.strip(), "--alert"))
         if setting == "mail":
             recipients += value
+        elif setting == "send":
+            others.setdefault(setting, []).append(value)
         elif setting in others:
-            kind = "URL" if setting == "webhook" else "program"
-            raise UnusableOption(f"--alert takes only one {kind}, beside several mail addresses")
+            kind = "webhook" if setting == "webhook" else "program"
+            raise UnusableOption(f"--alert takes only one {kind}, beside mail, chats and pagers")
         else:
             others[setting] = value
     if not recipients:
@@ -190,7 +253,10 @@ def _alert(options: Sequence[str]) -> dict[str, Any]:
 def _destination(text: str) -> tuple[str, Any]:
     """Return the setting of `alert` that a destination belongs in, and its value."""
     if _URL.match(text):
-        return "webhook", text
+        from flip.monitoring.alerts.destinations.courier.services import is_native
+
+        is_http = text.lower().startswith(("http://", "https://"))
+        return "webhook" if is_http and not is_native(text) else "send", text
     if _MAIL.fullmatch(text) or _is_user(text):
         return "mail", [address.strip() for address in text.split(",")]
     has_arguments = len(text.split()) > 1

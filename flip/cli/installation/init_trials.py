@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import smtplib
 import socket
 import threading
 from collections.abc import Iterator, Sequence
@@ -20,9 +19,10 @@ from flip.config.sections.addresses import normal
 from flip.config.sections.checks import host_of
 from flip.config.validation.data_warnings import tested_server
 from flip.config.values import Alert
-from flip.errors import SystemdUnavailable, UnusableOption
+from flip.errors import DeliveryFailed, SystemdUnavailable, UnusableOption
 from flip.monitoring.alerts.destinations.attempt import LONGEST_REASON, short_line
-from flip.monitoring.alerts.destinations.mail import Envelope
+from flip.monitoring.alerts.destinations.courier.smtp import submit
+from flip.monitoring.alerts.destinations.mail import mail_job
 from flip.units.rehearsal import rehearse, service_of
 
 MAIL_TIMEOUT = 10.0  # seconds for the whole trial of a mail server
@@ -153,14 +153,17 @@ def _about_alerts(alert: Alert) -> Iterator[str]:
         if problem := mail_problem(alert):
             yield (
                 f"warning: this host cannot send alerts through the mail server {server}:"
-                f" {problem}. It must relay for every node without a login, and accept the"
-                " sender. --smtp names a different server, and --mail-from a different sender"
+                f" {problem}. It must relay for every node, and accept the sender. --smtp names a"
+                " different server, --smtp-user a login, and --mail-from a different sender"
             )
         else:
             yield f"  the mail server {server} accepts mail for {', '.join(alert.mail)}"
-    if alert.webhook is not None or alert.run is not None:
-        destinations = {"a webhook": alert.webhook, "a program": alert.run}
-        untried = " and ".join(name for name, given in destinations.items() if given)
+    destinations = {
+        "a chat or pager": alert.send,
+        "a webhook": alert.webhook,
+        "a program": alert.run,
+    }
+    if untried := " and ".join(name for name, given in destinations.items() if given):
         yield f"  alerts go to {untried}; once the node runs, try that with 'flip test-notify'"
 
 
@@ -177,22 +180,9 @@ def mail_problem(alert: Alert) -> str:
 
 def _refusal(alert: Alert) -> str:
     """Begin a message to each recipient as the node would, and return what goes wrong, or ""."""
-    envelopes = [Envelope.of(alert, address, socket.gethostname()) for address in alert.mail]
     try:
-        with smtplib.SMTP(*alert.smtp, envelopes[0].hostname, MAIL_TIMEOUT) as server:
-            _expect(server.helo(), f"the host name {envelopes[0].hostname}")
-            for envelope in envelopes:
-                _expect(server.mail(envelope.sender), f"the sender {envelope.sender}")
-                _expect(server.rcpt(envelope.recipient), f"the recipient {envelope.recipient}")
-                server.rset()
-    except smtplib.SMTPResponseException as error:
-        return f"it answered {error.smtp_code} {os.fsdecode(error.smtp_error)}"
-    except OSError as error:  # including the other errors of smtplib
-        return error.strerror or str(error)
+        for address in alert.mail:
+            submit(mail_job(alert, address, socket.gethostname()))
+    except DeliveryFailed as error:
+        return error.details
     return ""
-
-
-def _expect(reply: tuple[int, bytes], subject: str) -> None:
-    code, text = reply
-    if code not in (250, 251):
-        raise smtplib.SMTPException(f"it refused {subject}: {code} {text.decode(errors='replace')}")

@@ -14,7 +14,7 @@ from flip.cli.arguments import add_node, control_socket, invalid, or_exit
 from flip.cli.changes.apply import REQUEST_TIMEOUT, propose
 from flip.cli.changes.edit_commands import add_server, with_server
 from flip.cli.help_text import add_command
-from flip.cli.installation import invitation
+from flip.cli.installation import alert_secrets, invitation
 from flip.cli.installation.local_settings import OPTIONAL, InheritedSettings
 from flip.cli.installation.private_files import warn_if_output_is_public
 from flip.config.loading import from_document, read_document
@@ -94,7 +94,8 @@ def run(args: argparse.Namespace) -> int:
         if answer["key_file"]:
             settings["key_file"] = True  # `flip join` moves the key into a file of its own
         notes = inherited.notes
-    _print(args.server, invitation.write(settings | _guard_choice()), notes)
+    secrets, omissions = alert_secrets.invited(file, Path(node["config"]["path"]).parent)
+    _print(args.server, invitation.write(settings | secrets | _guard_choice()), notes + omissions)
     return 0
 
 

@@ -14,13 +14,13 @@ from typing import Any
 from flip.base.container import Remedy, in_container
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
-from flip.cli.installation import guard_choice, invitation, open_port, private_files
+from flip.cli.installation import alert_secrets, guard_choice, invitation, open_port, private_files
 from flip.cli.installation.init import start_advice
 from flip.config import paths
 from flip.config.loading import load
 from flip.config.sections import key_file
 from flip.config.values import Problem
-from flip.errors import ConfigError, FlipError
+from flip.errors import ConfigError, FlipError, UnusableOption
 
 FAILED = 1
 NAMING_FILES = ("notify", "http", "hook_dir")  # the settings that need files on this host
@@ -66,9 +66,10 @@ def run(args: argparse.Namespace) -> int:
         if "id" not in settings:
             raise ValueError("this invitation is for a new cluster; use 'flip init --from -'")
         guard_mounts = settings.pop(invitation.GUARD_MOUNTS, None)
-        files = _files(path, settings)
-    except ValueError as error:
-        return invalid("join", error)
+        secrets = alert_secrets.files_of(settings.pop(alert_secrets.MEMBER, {}), path.parent)
+        files = _files(path, settings) | secrets
+    except (ValueError, UnusableOption) as error:
+        return invalid("join", error.details if isinstance(error, UnusableOption) else error)
     try:
         is_new = not os.path.lexists(path)
         private_files.create(files)

@@ -12,6 +12,10 @@ from flip.config.sections.secret_files import PREFIX
 # for each of its items. A release empties this, and takes a new `READS_ADDITIONS` bit.
 ADDITIONS = (
     "alert.proxy",
+    "alert.send",
+    "alert.smtp_password_file",
+    "alert.smtp_tls",
+    "alert.smtp_user",
     "cluster.accept_unsafe",
     "cluster.system.*.accept_unsafe",
 )

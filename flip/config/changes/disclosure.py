@@ -167,7 +167,7 @@ _PUBLIC: dict[str, Callable[[str], str]] = {
     ),
     **dict.fromkeys(("key_file", "certificate", "private_key"), public_key_path),
     **dict.fromkeys(("mail", "from"), _public_mail_address),
-    "user": _public_user,
+    **dict.fromkeys(("user", "smtp_user"), _public_user),
 }  # fmt: skip
 
 

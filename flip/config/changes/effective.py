@@ -91,7 +91,7 @@ def _json(value: Any) -> Any:
         return value.decode()
     if isinstance(value, Path | SecretFile):
         return str(value)
-    return [*value] if isinstance(value, tuple) else value
+    return [*map(_json, value)] if isinstance(value, tuple) else value
 
 
 def _http(http: Http) -> dict[str, Any]:

@@ -1,26 +1,54 @@
 """Declarations, validation and parsing of `alert`: the destinations of reports about problems.
 
-No error quotes a value, because the URL of the webhook is a secret, and may be in the wrong place.
+No error quotes a value, because each URL is a secret, and may be in the wrong place.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from itertools import permutations
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from flip.config.declarations import HOOK, Setting, program, value_of
+from flip.config.declarations import HOOK, Setting, program
 from flip.config.hosts import is_address
 from flip.config.locations import JsonPath, ValidationIssue
 from flip.config.sections.addresses import normal
 from flip.config.sections.checks import PORTS
-from flip.config.sections.secret_files import PREFIX, secret_url, written_problem
+from flip.config.sections.secret_files import (
+    PREFIX,
+    path_problem,
+    secret_url,
+    urls_of,
+    written_problem,
+)
 from flip.config.validation.partial import PartialDocument, Section
-from flip.config.values import Alert
+from flip.config.values import Alert, SecretFile
 
 MOST_RECIPIENTS = 10
+MOST_SERVICES = 4
 SMTP_PORT = 25
+SUBMISSION_PORT = 587
+TLS_PORT = 465
+SERVICE_NAMES = "Slack, Teams, Discord, Google Chat, Telegram, ntfy or PagerDuty"
+# Apprise's schemes for them. It also recognises some of their own URLs, which begin with https.
+SERVICE_SCHEMES = (
+    "slack", "workflow", "workflows", "discord", "gchat", "tgram", "telegram", "ntfy", "ntfys",
+    "pagerduty",
+)  # fmt: skip
+# What an operator may try in `alert`, and what to do instead.
+ADVICE = {
+    **dict.fromkeys(("user", "username", "login"), 'the mail server\'s login is "smtp_user"'),
+    **dict.fromkeys(
+        ("password", "smtp_password", "password_file"),
+        'put the password into a file on each host, and name that in "smtp_password_file"',
+    ),
+    **dict.fromkeys(("starttls", "tls", "ssl"), 'write "smtp_tls": "starttls", or "tls"'),
+    **dict.fromkeys(
+        ("slack", "teams", "discord", "telegram", "ntfy", "pagerduty"), 'put its URL into "send"'
+    ),
+}
 
 # A subset of RFC 5321 that needs no quoting in a command or a header, and that no mail server takes
 # for an option, a file, a program or a route.
@@ -32,9 +60,14 @@ _IPV6 = r"[0-9A-Fa-f]*:[0-9A-Fa-f]*:[0-9A-Fa-f:.]*"
 _SERVER = re.compile(rf"(?P<host>{_IPV6}|\[{_IPV6}\]|[\w.-]+)(?::(?P<port>[0-9]{{1,9}}))?")
 
 _ADDRESS_SCHEMA = {"type": "string", "description": "a mail address"}
+_SERVICE_SCHEMA = {"type": "string", "description": f'a URL, or "{PREFIX}PATH"'}
 _SERVER_FORMS = '"HOST" or "HOST:PORT" (an IPv6 address in brackets)'
 _URL_FORM = "a URL that begins with `http://` or `https://`"
 _PROXY_FORM = '"http://HOST:PORT"'
+_NOT_PRINTABLE = (
+    "the URL has whitespace or a character that is not printable ASCII; remove or percent-encode"
+    ' it, and use the "xn--" form of a host name'
+)
 _OR_FILE = f'or "{PREFIX}PATH"'
 
 ALERT = (
@@ -61,14 +94,58 @@ ALERT = (
         "smtp",
         {"type": "string", "description": _SERVER_FORMS},
         f"localhost:{SMTP_PORT}",
-        "The mail server. It must accept mail from every node without a login.",
+        f'The mail server. Without a port, flip uses {TLS_PORT} if `smtp_tls` is `"tls"`, otherwise'
+        f" {SUBMISSION_PORT} with `smtp_user`, and {SMTP_PORT} without.",
+    ),
+    Setting(
+        "smtp_tls",
+        {"enum": ["starttls", "tls"], "description": '"starttls" or "tls"'},
+        None,
+        "Requires STARTTLS, or TLS from the first byte. The server's certificate must be trusted,"
+        " and have the name in `smtp`.",
+        f'plain text; with `smtp_user`, `"starttls"`, or `"tls"` on port {TLS_PORT}',
+    ),
+    Setting(
+        "smtp_user",
+        {"type": "string", "description": "a user name"},
+        None,
+        "The login at the mail server. It needs `smtp_password_file`.",
+        "none",
+    ),
+    Setting(
+        "smtp_password_file",
+        {"type": "string", "description": "a path"},
+        None,
+        "The file on each host that has the password, relative to the configuration file.",
+        "none",
     ),
     Setting(
         "from",
         _ADDRESS_SCHEMA,
         None,
         "The sender of the mail.",
-        "derived from each host's name",
+        "`smtp_user` if that is a mail address, or else derived from each host's name",
+    ),
+    Setting(
+        "send",
+        {
+            "anyOf": [
+                _SERVICE_SCHEMA,
+                {
+                    "type": "array",
+                    "items": _SERVICE_SCHEMA,
+                    "minItems": 1,
+                    "maxItems": MOST_SERVICES,
+                    "uniqueItems": True,
+                    "description": f"a list of 1 to {MOST_SERVICES} URLs",
+                },
+            ],
+            "description": f'a URL or "{PREFIX}PATH", or a list of up to {MOST_SERVICES}',
+        },
+        None,
+        f"[Chats and pagers](../operations/alerts.md#chats-and-pagers): {SERVICE_NAMES}. flip"
+        " treats each URL as a secret.",
+        "none",
     ),
     Setting(
         "webhook",
@@ -82,8 +159,8 @@ ALERT = (
         "proxy",
         {"type": "string", "description": f"{_PROXY_FORM}, {_OR_FILE}"},
         None,
-        "The HTTP proxy through which `webhook` is reached. It can have `user:password@` before"
-        " the host.",
+        "The HTTP proxy through which `send` and `webhook` are reached. It can have"
+        " `user:password@` before the host.",
         "none",
     ),
     Setting(
@@ -102,9 +179,12 @@ def alert(top: Section, directory: Path) -> Alert | None:
     given = top.get("alert")
     if given is None:
         return None
-    recipients = (_normal_address(address) for _, address in _recipients(given))
-    host, port = _split_server(value_of(ALERT, given, "smtp"))
-    urls = {name: secret_url(given[name], directory) for name in _URL_RULES if name in given}
+    recipients = (_normal_address(address) for _, address in _listed(given, "mail"))
+    host, port = _split_server(given.get("smtp", "localhost"), _default_port(given))
+    login_tls = "tls" if port == TLS_PORT else "starttls"
+    password = given.get("smtp_password_file")
+    named = given.keys() & {"webhook", "proxy"}
+    urls = {name: secret_url(given[name], directory) for name in named}
     return Alert(
         mail=tuple(dict.fromkeys(recipients)),
         smtp=(normal(host) if is_address(host) else host.lower(), port),
@@ -112,7 +192,17 @@ def alert(top: Section, directory: Path) -> Alert | None:
         webhook=urls.get("webhook"),
         run=program(given, "run"),
         proxy=urls.get("proxy"),
+        smtp_tls=given.get("smtp_tls", login_tls if "smtp_user" in given else None),
+        smtp_user=given.get("smtp_user"),
+        smtp_password_file=password and SecretFile(password, directory / password),
+        send=tuple(secret_url(url, directory) for _, url in _listed(given, "send")),
     )
+
+
+def _default_port(given: Section) -> int:
+    if given.get("smtp_tls") == "tls":
+        return TLS_PORT
+    return SUBMISSION_PORT if "smtp_user" in given else SMTP_PORT
 
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
@@ -122,21 +212,35 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
         return
     if not any(path[:1] == ("alert",) for path in parts.lost):
         yield from _omissions(given)
-    for path, address in _recipients(given):
-        if problem := _recipient_problem(address):
+    for path, problem in _problems(given):
+        if problem:
             yield ValidationIssue(path, problem)
-    for name, rule in {"smtp": server_problem, "from": address_problem}.items():
-        if name in given and (problem := rule(given[name])):
-            yield ValidationIssue(("alert", name), problem)
-    for name, rule in _URL_RULES.items():
-        if name in given and (problem := written_problem(given[name], rule)):
-            yield ValidationIssue(("alert", name), problem)
+
+
+def _problems(given: Section) -> Iterator[tuple[JsonPath, str]]:
+    """Yield the path of each string, with why it is invalid, or with ""."""
+    for path, address in _listed(given, "mail"):
+        yield path, _recipient_problem(address)
+    for name, rule in _MAIL_RULES.items():
+        for path, text in _listed(given, name):
+            yield path, rule(text)
+    for name, rule in URL_RULES.items():
+        for path, url in _listed(given, name):
+            yield path, written_problem(url, rule)
 
 
 def inline_secrets(alert: Alert) -> list[JsonPath]:
     """Return the settings whose values are secrets. A proxy is one only with a login."""
-    inline = {path: url for path, url in alert.urls.items() if isinstance(url, str)}
+    inline = {path: url for path, url in urls_of(alert).items() if isinstance(url, str)}
     return [path for path, url in inline.items() if path != ("alert", "proxy") or "@" in url]
+
+
+def relay_mailboxes(alert: Alert) -> list[str]:
+    """Return the recipients that look local, but are mailboxes on a remote mail server."""
+    server = alert.smtp[0]
+    if re.fullmatch(r"localhost(\.localdomain)?\.?|127(\.\d+){3}|::1", server):
+        return []
+    return [name for name in alert.mail if name.partition("@")[2] in ("", "localhost")]
 
 
 def address_problem(address: str) -> str:
@@ -145,7 +249,7 @@ def address_problem(address: str) -> str:
         return ""
     expected = 'expected one mail address, such as "ops@example.org"'
     if "://" in address:
-        return f'{expected}; a URL belongs in "webhook"'
+        return f'{expected}; a URL belongs in "send" or "webhook"'
     if address.lower().startswith("mailto:"):
         return f'{expected}; remove "mailto:"'
     if "<" in address:
@@ -160,36 +264,56 @@ def address_problem(address: str) -> str:
 def server_problem(server: str) -> str:
     """Return why a text is not a usable value of `smtp`, or "" if it is one."""
     if "@" in server:
-        return (
-            f"expected {_SERVER_FORMS}, without a user; flip does not log in, so name a relay that"
-            ' needs no login, or send the mail with a program in "run"'
-        )
+        return f'expected {_SERVER_FORMS}; a login is "smtp_user" and "smtp_password_file"'
     if "://" in server:
-        return f'expected {_SERVER_FORMS}, not a URL; write it like "mail.example.org:25"'
-    host, port = _split_server(server)
+        return (
+            f'expected {_SERVER_FORMS}, not a URL; write it like "mail.example.org:25", and choose'
+            ' TLS with "smtp_tls"'
+        )
+    host, port = _split_server(server, SMTP_PORT)
     if not _is_host(host):
         return f'expected {_SERVER_FORMS}, such as "mail.example.org:25"'
     return "" if 1 <= port <= PORTS else f"expected a port from 1 to {PORTS}"
 
 
+def service_problem(url: str) -> str:
+    """Return why a text cannot be a URL of `send`, or "". Only Apprise can validate the rest."""
+    scheme, separator, _ = url.lower().partition("://")
+    if not separator or scheme not in (*SERVICE_SCHEMES, "https"):
+        return (
+            f'expected a URL of {SERVICE_NAMES}; a different service needs "webhook" or "run". See'
+            " 'flip explain operations/alerts'"
+        )
+    return "" if re.fullmatch("[!-~]+", url) else _NOT_PRINTABLE
+
+
+def _user_problem(user: str) -> str:
+    is_valid = user.isprintable() and re.fullmatch(r"[^\s:]{1,255}", user)
+    return "" if is_valid else "expected a user name, without a password or whitespace"
+
+
 def _omissions(given: Section) -> Iterator[ValidationIssue]:
     if not given:
-        message = 'has no destination; add "mail", "webhook" or "run", or remove "alert"'
+        message = 'has no destination; add "mail", "send", "webhook" or "run", or remove "alert"'
         yield ValidationIssue(("alert",), message)
-    for name in ("smtp", "from"):
+    for name in (*_MAIL_RULES, "smtp_tls"):
         if name in given and "mail" not in given:
             message = 'applies only to mail; add the recipients as "mail", or remove this setting'
             yield ValidationIssue(("alert", name), message)
-    if "proxy" in given and "webhook" not in given:
-        yield ValidationIssue(("alert", "proxy"), 'applies only to "webhook"; remove this setting')
+    for name, other in permutations(("smtp_user", "smtp_password_file")):
+        if name in given and other not in given:
+            yield ValidationIssue(("alert", name), f'a login also needs "{other}"')
+    if "proxy" in given and given.keys().isdisjoint(("send", "webhook")):
+        message = 'applies only to "send" and "webhook"; remove this setting'
+        yield ValidationIssue(("alert", "proxy"), message)
 
 
-def _recipients(given: Section) -> list[tuple[JsonPath, str]]:
-    """Return each address in `mail` with its path."""
-    written = given.get("mail", [])
+def _listed(given: Section, name: str) -> list[tuple[JsonPath, str]]:
+    """Return each item of a setting that is a string or a list, with its path."""
+    written = given.get(name, [])
     if isinstance(written, str):
-        return [(("alert", "mail"), written)]
-    return [(("alert", "mail", at), address) for at, address in enumerate(written)]
+        return [(("alert", name), written)]
+    return [(("alert", name, at), item) for at, item in enumerate(written)]
 
 
 def _recipient_problem(address: str) -> str:
@@ -212,10 +336,7 @@ def url_problem(url: str) -> str:
     if not url.lower().startswith(("http://", "https://")):
         return f"expected {_URL_FORM}"
     if not re.fullmatch("[!-~]+", url):
-        return (
-            "the URL has whitespace or a character that is not printable ASCII; remove or"
-            ' percent-encode it, and use the "xn--" form of a host name'
-        )
+        return _NOT_PRINTABLE
     if "#" in url:
         return 'what follows "#" in a URL is never sent; remove it, or write "#" as "%23"'
     if _has_valid_origin(url):
@@ -224,7 +345,13 @@ def url_problem(url: str) -> str:
     return f"expected a valid host (an IPv6 address in brackets) and a port from 1 to {PORTS}{hint}"
 
 
-_URL_RULES = {"webhook": url_problem, "proxy": proxy_problem}
+_MAIL_RULES = {
+    "smtp": server_problem,
+    "smtp_user": _user_problem,
+    "smtp_password_file": path_problem,
+    "from": address_problem,
+}
+URL_RULES = {"send": service_problem, "webhook": url_problem, "proxy": proxy_problem}
 
 
 def _has_valid_origin(url: str) -> bool:
@@ -239,12 +366,12 @@ def _is_host(host: str) -> bool:
     return is_address(host) or _HOST_NAME.fullmatch(host) is not None
 
 
-def _split_server(server: str) -> tuple[str, int]:
+def _split_server(server: str, default_port: int) -> tuple[str, int]:
     """Return the host and the port in a value of `smtp`; the host is empty if it is malformed."""
     match = _SERVER.fullmatch(server)
     if match is None:
-        return "", SMTP_PORT
-    return match["host"].strip("[]"), int(match["port"] or SMTP_PORT)
+        return "", default_port
+    return match["host"].strip("[]"), int(match["port"] or default_port)
 
 
 def _normal_address(address: str) -> str:

@@ -7,10 +7,13 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Callable
+import stat
+from collections.abc import Callable, Iterator
+from contextlib import suppress
 from pathlib import Path
 
-from flip.config.values import SecretFile, SecretUrl
+from flip.config.locations import JsonPath, ValidationIssue
+from flip.config.values import Alert, SecretFile, SecretUrl
 from flip.errors import DeliveryFailed
 
 PREFIX = "file:"  # begins the value of a setting whose URL is in a file
@@ -41,6 +44,35 @@ def path_problem(path: str) -> str:
     if _PATH.fullmatch(path):
         return ""
     return "expected the path of a file that has the secret, of letters, digits and ./-_@+"
+
+
+def urls_of(alert: Alert) -> dict[JsonPath, SecretUrl]:
+    """Return each setting that is a URL, by its path."""
+    named = {"webhook": alert.webhook, "proxy": alert.proxy}
+    return {
+        **{("alert", name): url for name, url in named.items() if url is not None},
+        **{("alert", "send", at): url for at, url in enumerate(alert.send)},
+    }
+
+
+def secret_files(alert: Alert) -> dict[JsonPath, SecretFile]:
+    """Return each file with a secret, by the path of its setting."""
+    values = {**urls_of(alert), ("alert", "smtp_password_file"): alert.smtp_password_file}
+    return {path: value for path, value in values.items() if isinstance(value, SecretFile)}
+
+
+def secret_file_warnings(alert: Alert, id: str) -> Iterator[ValidationIssue]:
+    """Yield a warning for each file that this process cannot use, or that everyone can read."""
+    for path, file in secret_files(alert).items():
+        try:
+            read_secret(file)
+        except DeliveryFailed as error:
+            yield ValidationIssue(path, f"{id} cannot deliver these alerts: {error.details}")
+            continue
+        with suppress(OSError):
+            if file.path.stat().st_mode & stat.S_IROTH:
+                message = "this secret is readable by every user of this host; run chmod o-r"
+                yield ValidationIssue(path, f"{message} {file.path}")
 
 
 def read_url(url: SecretUrl, rule: Rule) -> str:

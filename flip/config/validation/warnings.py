@@ -29,7 +29,7 @@ from flip.config.hosts import INVALID_HOST, is_address, is_host_name
 from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.packet_size import needed_packet_size
 from flip.config.sections.address_settings import sweep
-from flip.config.sections.alert import inline_secrets
+from flip.config.sections.alert import inline_secrets, relay_mailboxes
 from flip.config.sections.checks import host_of
 from flip.config.sections.exclusive import hook_timeout_advice
 from flip.config.sections.keepalived_notify import programs_of
@@ -183,6 +183,17 @@ def webhook(config: Config, host: Host) -> Iterator[ValidationIssue]:
         message = f"this secret is readable by every user of this host; run chmod o-r {config.path}"
         for path in inline_secrets(config.alert):
             yield ValidationIssue(path, message)
+
+
+def local_recipients(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of a recipient such as root, if a remote mail server would take it for its own."""
+    if config.alert and (names := relay_mailboxes(config.alert)):
+        message = (
+            f"mail to {', '.join(names)} ends in a mailbox on the mail server"
+            f" {config.alert.smtp[0]}, not on this host; write the address with its domain, such as"
+            " ops@example.org"
+        )
+        yield ValidationIssue(("alert", "mail"), message)
 
 
 def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -546,6 +557,7 @@ RULES: tuple[WarningRule, ...] = (
     voters,
     exclusive_count,
     webhook,
+    local_recipients,
     interfaces,
     routes,
     lasting_routes,

@@ -19,6 +19,7 @@ from flip.config.changes.disclosure import public_program
 from flip.config.declarations import executable
 from flip.config.locations import JsonPath, ValidationIssue, printable
 from flip.config.sections.keepalived_notify import hook_key, programs_of
+from flip.config.sections.secret_files import secret_file_warnings
 from flip.config.values import UNITS_HOOK, Program
 from flip.errors import ConfigError, HookNotFound
 from flip.process.programs.call import PROBE, VERIFY_SERVICE, Hook
@@ -176,8 +177,11 @@ def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[Validati
 
 
 def alert_warnings(config: Config, path: str) -> Iterator[ValidationIssue]:
-    """Yield a warning if this process cannot run the program in `alert`; it is never an error."""
-    if config.alert is None or config.alert.run is None:
+    """Yield a warning for each file of `alert` that this process cannot use; none is an error."""
+    if config.alert is None:
+        return
+    yield from secret_file_warnings(config.alert, config.id)
+    if config.alert.run is None:
         return
     try:
         find_hook(config.alert.run, base=config.path.parent, hook_dir=config.hook_dir, path=path)

@@ -4,7 +4,7 @@ import os
 import shlex
 import socket
 from pathlib import Path
-from threading import Event, Thread
+from threading import Event
 
 from hamcrest import (
     assert_that,
@@ -15,14 +15,16 @@ from hamcrest import (
     has_key,
     is_not,
 )
-from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli.installation import init_trials
-from flip.config import Problem
+from flip.cli.installation import init_trials, invitation
+from flip.cli.installation.init_extras import _destination
+from flip.config import Problem, load
 from flip.config.loading import read_document
+from flip.config.sections.secret_files import secret_files
 from flip.config.values import Alert
 from flip.units.rehearsal import FailedCheck, Rehearsal
 from tests.cli.init_case import THREE, InitCommandCase
+from tests.monitoring.alerts.destinations.servers import SECRET, URLS, Relay, ServersCase
 
 URL = "http://127.0.0.1:8404/health"
 EVERYTHING = (
@@ -104,7 +106,8 @@ class SettingsTests(ExtrasCase):
         alert = self.written(f"{options} --alert 'logger -t a@b'")["alert"]
         mail = ["a@example.org", "b@example.org", "root"]
         assert_that(
-            alert, equal_to({"mail": mail, "webhook": hook, "run": ["logger", "-t", "a@b"]})
+            alert,
+            equal_to({"mail": mail, "webhook": "file:webhook.url", "run": ["logger", "-t", "a@b"]}),
         )
         assert_that(self.err.getvalue(), is_not(contains_string("secret")))
 
@@ -144,10 +147,15 @@ class SettingsTests(ExtrasCase):
             ("--alert chat.example.org/secret", "begins with https://"),
             ("--alert 'Ops <ops@example.org>'", "without a name"),
             ("--alert mailto:ops@example.org", 'remove "mailto:"'),
-            ("--alert ftp://example.org/secret", "begins with"),
-            ("--alert http://a/secret --alert http://b/secret", "only one URL"),
+            ("--alert ftp://example.org/secret", "expected a URL of Slack"),
+            ("--alert http://a/secret --alert http://b/secret", "only one webhook"),
+            ("--alert slack://secret", "not a complete URL"),
+            ("--alert file:secret", "cannot read"),
+            ("--alert root --smtp-user ha", "needs a password"),
+            ("--alert root --smtp-password-file secret", "needs a user"),
+            ("--alert root --alert-proxy http://a:secret@proxy:1", "applies only"),
             ("--smtp relay", "needs a recipient"),
-            ("--alert root --smtp user:secret@relay", "does not log in"),
+            ("--alert root --smtp user:secret@relay", "smtp_user"),
             ("--connection-draining 60000", "such as 90s"),
             ("--connection-draining 500", "such as 90s"),
             ("--connection-draining 0s", "1s to 1h"),
@@ -217,6 +225,51 @@ class OutputTests(ExtrasCase):
             assert_that(self.err.getvalue(), is_not(contains_string("the check passes")))
 
 
+class SecretTests(ExtrasCase):
+    def options(self, password=SECRET):
+        file = Path(self.mktemp())
+        file.write_text(f"{password}\n")
+        url = Path(self.mktemp())
+        url.write_text(URLS["events.pagerduty.com"])
+        return (
+            f"--alert ops@example.org --smtp relay --smtp-user ha --smtp-password-file {file}"
+            f" --alert {URLS['discord.com']} --alert file:{url} --alert https://chat/{SECRET}"
+            f" --alert-proxy http://ha:{SECRET}@proxy:3128"
+        )
+
+    def test_secrets_reach_private_files_on_every_host(self):
+        alert = self.written(self.options())["alert"]
+        send = ["file:send1.url", "file:send2.url"]
+        assert_that(alert, has_entries(send=send, smtp_password_file="smtp.password"))
+        assert_that(self.file.read_text() + self.err.getvalue(), is_not(contains_string(SECRET)))
+        files, line = self.files(), self.out.getvalue()
+        self.move_to("192.0.2.2")
+        assert_that(self.init(line.removeprefix("flip init ")), equal_to(0))
+        assert_that(self.files(), equal_to(files))
+        secrets = secret_files(load(self.file, id="web2").alert).values()
+        assert_that(len(secrets), equal_to(5))
+        for secret in secrets:
+            assert_that(secret.path.read_text(), contains_string(SECRET))
+            assert_that(secret.path.stat().st_mode & 0o007, equal_to(0))
+
+    def test_each_service_is_recognised(self):
+        for url in URLS.values():
+            assert_that(_destination(url), equal_to(("send", url)))
+
+    def test_repeated_command_corrects_the_password(self):
+        self.written(self.options("typo"))
+        assert_that(self.init(f"{THREE} {self.options()}"), equal_to(0))
+        assert_that(self.file.with_name("smtp.password").read_text(), equal_to(f"{SECRET}\n"))
+
+    def test_invitation_cannot_write_other_files(self):
+        self.written("")
+        content = invitation.read([self.out.getvalue().encode()])
+        self.move_to("192.0.2.2")
+        for name in ("../a.url", "/tmp/a.url", "flip.key", "page"):
+            line = invitation.write(content | {"secrets": {name: "a"}})
+            self.assert_refused(f"--from {line}", "not a secret")
+
+
 class RealCheckTests(InitCommandCase):
     def test_check_is_really_tried(self):
         self.address = "127.0.0.1"
@@ -229,26 +282,21 @@ class RealCheckTests(InitCommandCase):
             assert_that(self.err.getvalue(), contains_string(words))
 
 
-class MailTrialTests(SynchronousTestCase):
-    def serve(self, *replies):
-        """Return the alert for a server that greets, and answers each line with the next reply."""
-        server = self.enterContext(socket.create_server(("127.0.0.1", 0)))
-
-        def answer():
-            connection, _ = server.accept()
-            with connection, connection.makefile("rb") as lines:
-                for reply in (b"220 hello", *replies):
-                    connection.sendall(reply + b"\r\n")
-                    lines.readline()
-
-        Thread(target=answer, daemon=True).start()
-        return Alert(mail=("a@example.org", "b@example.net"), smtp=server.getsockname())
-
-    def test_refusal_of_any_recipient_is_quoted_as_text(self):
-        alert = self.serve(*[b"250 ok"] * 5, b"554 Relay \x1b[2J denied", b"221 bye")
-        problem = init_trials.mail_problem(alert)
+class MailTrialTests(ServersCase):
+    def test_refusal_of_a_recipient_is_quoted_as_text(self):
+        relay = Relay(self, RCPT="554 Relay \x1b[2J denied")
+        problem = init_trials.mail_problem(
+            Alert(mail=("b@example.net",), smtp=relay.server_address)
+        )
         assert_that(problem, contains_string("the recipient b@example.net: 554 Relay"))
         assert_that(problem, is_not(contains_string("\x1b")))
+
+    def test_each_recipient_is_tried_without_a_message(self):
+        relay = Relay(self)
+        alert = Alert(mail=("a@example.org", "b@example.net"), smtp=relay.server_address)
+        assert_that(init_trials.mail_problem(alert), empty())
+        assert_that(str(relay.commands), contains_string("b@example.net"))
+        assert_that(relay.messages, empty())
 
     def test_lookup_that_hangs_is_given_up(self):
         released = Event()

@@ -48,6 +48,20 @@ class LocalSettingsCase(InviteCase):
         assert_that(self.err.getvalue(), contains_string(text))
 
 
+class AlertSecretTests(LocalSettingsCase):
+    def test_secrets_beside_the_file_reach_the_new_host(self):
+        self.file["alert"] = {"send": ["file:pager.url", "file:missing.url", "file:/srv/chat.url"]}
+        self.path.with_name("pager.url").write_text("ntfy://Xq7\n")
+        self.inherit()
+        self.assert_says("lacks the secret in missing.url")
+        self.assert_says("lacks the secret in /srv/chat.url")
+        self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(self.out.getvalue().encode())))
+        joined = Path(self.mktemp(), "flip.json").absolute()
+        assert_that(self.flip("join", "-c", str(joined)), equal_to(0))
+        assert_that(joined.with_name("pager.url").read_text(), equal_to("ntfy://Xq7\n"))
+        assert_that(joined.read_text(), is_not(contains_string("Xq7")))
+
+
 class InviteTests(LocalSettingsCase):
     def test_every_node_local_setting_is_considered(self):
         special = {"id", "witness", "key_file", "$schema"}

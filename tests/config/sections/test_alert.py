@@ -10,12 +10,13 @@ from hamcrest import (
     string_contains_in_order,
 )
 
+from flip.cli.installation.alert_secrets import validate_urls
 from flip.cluster.consensus.host import LocalHost
 from flip.config.changes.additions import additions_in
 from flip.config.sections.alert import url_problem
 from flip.config.sections.secret_files import read_url
 from flip.config.values import Alert
-from flip.errors import DeliveryFailed
+from flip.errors import ConfigError, DeliveryFailed
 from tests.config.case import ConfigurationCase
 
 MAIL = "ops@example.org"
@@ -92,6 +93,7 @@ class ErrorTests(AlertCase):
         for count in (0, 11):
             recipients = [f"user{number}" for number in range(count)]
             self.assert_refused({"mail": recipients}, "alert.mail", "1 to 10")
+        self.assert_refused({"mail": recipients}, "this list has 11")
 
     def test_mistaken_addresses_get_their_remedy(self):
         for address, remedy in {
@@ -118,7 +120,7 @@ class ErrorTests(AlertCase):
     def test_mistaken_mail_servers_get_their_remedy(self):
         for server, remedy in {
             "smtp://mail:25": "not a URL",
-            "user:password@mail": "does not log in",
+            "user:password@mail": '"smtp_user"',
             "mail:0": "port from 1",
             "mail:65536": "port from 1",
             **dict.fromkeys(
@@ -152,6 +154,56 @@ class ErrorTests(AlertCase):
             "https://chat/?channel=#ops": "%23",
         }.items():
             self.assert_refused({"webhook": url}, "alert.webhook: ", remedy)
+
+
+LOGIN = {"mail": MAIL, "smtp_user": "ha@example.org", "smtp_password_file": "smtp.password"}
+
+
+class LoginTests(AlertCase):
+    def test_login_always_has_tls(self):
+        for given, port, tls in (
+            ({"smtp": "mail"}, 587, "starttls"),
+            ({"smtp": "mail:25"}, 25, "starttls"),
+            ({"smtp": "mail:465"}, 465, "tls"),
+            ({"smtp": "mail", "smtp_tls": "tls"}, 465, "tls"),
+        ):
+            alert = self.alert(**LOGIN, **given)
+            assert_that((alert.smtp, alert.smtp_tls), equal_to((("mail", port), tls)))
+
+    def test_user_and_password_need_each_other(self):
+        self.assert_refused({"mail": MAIL, "smtp_user": "ha"}, '"smtp_password_file"')
+        self.assert_refused({"mail": MAIL, "smtp_password_file": "a"}, '"smtp_user"')
+        self.assert_refused(LOGIN | {"smtp_user": "ha:password"}, "without a password")
+
+    def test_guessed_names_lead_to_the_settings(self):
+        for name, setting in (
+            ("user", "smtp_user"),
+            ("password", "smtp_password_file"),
+            ("starttls", "smtp_tls"),
+            ("slack", "send"),
+        ):
+            self.assert_refused({"mail": MAIL, name: "a"}, f"alert.{name}: ", f'"{setting}"')
+
+
+class ServiceTests(AlertCase):
+    def test_it_is_one_url_or_several(self):
+        assert_that(self.alert(send="ntfy://a").send, equal_to(("ntfy://a",)))
+        urls = ["https://[a/b", "file:pager.url"]
+        assert_that([*map(str, self.alert(send=urls).send)], equal_to(urls))
+
+    def test_other_services_are_refused(self):
+        for url in ("mailto://a@b", "syslog://", "http://chat/hook", "slack"):
+            self.assert_refused({"send": [url]}, "alert.send[0]: ", "Slack")
+
+    def test_check_validates_urls_with_apprise_and_in_files(self):
+        file = self.path.with_name("a.url")
+        self.alert(send=["ntfy://topic", "file:a.url"])
+        validate_urls(self.load())
+        file.write_text("slack://Xq7")
+        for given in ({"send": "slack://Xq7"}, {"send": "file:a.url"}, {"webhook": "file:a.url"}):
+            self.alert(**given)
+            error = self.assertRaises(ConfigError, validate_urls, self.load())
+            assert_that(str(error), not_(contains_string("Xq7")))
 
 
 class SecretFileTests(AlertCase):
@@ -214,6 +266,32 @@ class WarningTests(AlertCase):
             self.mode = mode
             self.description["alert"] = given
             assert_that([warning.place for warning in self.load().warnings], equal_to(places))
+
+    def test_local_recipient_with_a_remote_server(self):
+        for mail, server, places in (
+            ("root", "relay", ["alert.mail"]),
+            ("root@localhost", "10.9.9.9:26", ["alert.mail"]),
+            (MAIL, "relay", []),
+            ("root", "localhost", []),
+            ("root", "[::1]:26", []),
+        ):
+            self.alert(mail=mail, smtp=server)
+            assert_that([warning.place for warning in self.load().warnings], equal_to(places))
+
+    def test_node_only_warns_of_a_missing_or_public_secret(self):
+        self.alert(**LOGIN)
+        host = LocalHost(str(self.path))
+
+        def warnings():
+            return [str(warning) for warning in host.configure(host.read(), "flip").warnings]
+
+        assert_that(warnings(), contains_exactly(contains_string("No such file")))
+        file = self.path.with_name("smtp.password")
+        file.write_text("Xq7")
+        file.chmod(0o644)
+        assert_that(warnings(), contains_exactly(contains_string("chmod o-r")))
+        file.chmod(0o640)
+        assert_that(warnings(), equal_to([]))
 
     def test_receiver_behind_a_vip(self):
         for given, places in (

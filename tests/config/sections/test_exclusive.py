@@ -158,8 +158,8 @@ class RuleTests(ExclusiveCase):
             self.problems(),
             equal_to(
                 [
-                    "cluster.system.ip.voters: expected a list of 1 to 15 unique server IDs, not"
-                    " a list"
+                    "cluster.system.ip.voters: expected a list of 1 to 15 unique server IDs, but"
+                    " this list has 16"
                 ]
             ),
         )

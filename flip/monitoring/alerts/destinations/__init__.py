@@ -1,1 +1,1 @@
-"""The ways in which a report leaves the host: by mail, to a webhook, or through a program."""
+"""The ways in which a report leaves the host: by mail, chat, pager, webhook or program."""

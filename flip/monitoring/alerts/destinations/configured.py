@@ -1,6 +1,7 @@
 """Creates the destinations of the `alert` setting.
 
-Each kind is imported here if it is configured, so that a delivery loads nothing from the disk.
+Each kind is imported here if it is configured, so that the node loads nothing from the disk for a
+delivery.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from typing import Any
 from twisted.internet.defer import Deferred, fail
 
 from flip.base.unexpected import UnexpectedErrors
+from flip.config.sections.secret_files import PREFIX
 from flip.config.values import Alert, Config, Program, SecretUrl
 from flip.errors import DeliveryFailed, FlipError
 from flip.monitoring.alerts.destinations.addresses import AddressBook
@@ -35,10 +37,14 @@ def destinations_of(
     alert = config.alert
     if alert is None:
         return []
-    destinations = [
-        _created(f"mail to {address}", address, partial(_mail, reactor, addresses, alert, address))
-        for address in dict.fromkeys(alert.mail)
-    ]
+    destinations = []
+    for address in dict.fromkeys(alert.mail):
+        create = partial(_mail, reactor, environ, addresses, alert, address)
+        destinations.append(_created(f"mail to {address}", address, create))
+    for number, url in enumerate(alert.send, 1):
+        name = _chat_name(number, url)
+        create = partial(_chat, reactor, environ, addresses, config, name, url)
+        destinations.append(_created(name, f"send {url}", create))
     if alert.webhook is not None:
         create = partial(_webhook, reactor, addresses, alert.webhook, alert.proxy)
         destinations.append(_created("webhook", str(alert.webhook), create))
@@ -49,10 +55,37 @@ def destinations_of(
     return destinations
 
 
-def _mail(reactor: Any, addresses: AddressBook, alert: Alert, address: str) -> Destination:
-    from flip.monitoring.alerts.destinations.mail import MailDestination
+def _mail(
+    reactor: Any, environ: Mapping[str, str], addresses: AddressBook, alert: Alert, address: str
+) -> Destination:
+    from flip.monitoring.alerts.destinations.dispatch import Dispatcher
+    from flip.monitoring.alerts.destinations.mail import MailDestination, mail_job
 
-    return MailDestination(reactor, addresses, alert, address, socket.gethostname())
+    job = mail_job(alert, address, socket.gethostname())
+    return MailDestination(address, job, Dispatcher(reactor, environ), addresses)
+
+
+def _chat_name(number: int, url: SecretUrl) -> str:
+    """Return a name that no other destination has. Even the host of such a URL can be a secret."""
+    if isinstance(url, str):
+        return f"service {number} ({url.partition(':')[0]})"
+    return f"service in {url.written.removeprefix(PREFIX)}"
+
+
+def _chat(
+    reactor: Any,
+    environ: Mapping[str, str],
+    addresses: AddressBook,
+    config: Config,
+    name: str,
+    url: SecretUrl,
+) -> Destination:
+    from flip.monitoring.alerts.destinations.chat import ChatDestination
+    from flip.monitoring.alerts.destinations.courier.job import ServiceJob
+    from flip.monitoring.alerts.destinations.dispatch import Dispatcher
+
+    job = ServiceJob.of(config, url)
+    return ChatDestination(name, job, Dispatcher(reactor, environ), addresses)
 
 
 def _webhook(

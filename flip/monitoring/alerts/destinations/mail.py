@@ -6,83 +6,83 @@ import quopri
 import re
 from email.header import Header
 from email.utils import formatdate, make_msgid
-from typing import Any, NamedTuple
 
+from msgspec.structs import replace
 from twisted.internet.defer import Deferred
-from twisted.internet.protocol import Factory
 
 from flip.base.escaping import escape_text
+from flip.config.sections.alert import address_problem
 from flip.config.values import Alert
 from flip.monitoring.alerts.destinations.addresses import AddressBook
 from flip.monitoring.alerts.destinations.attempt import attempt, short_line
-from flip.monitoring.alerts.destinations.connection import DeliveryConnection
-from flip.monitoring.alerts.destinations.smtp import SmtpSubmission
+from flip.monitoring.alerts.destinations.courier.job import MailJob
+from flip.monitoring.alerts.destinations.dispatch import Dispatcher
 from flip.monitoring.alerts.report import Report
 
 LONGEST_SUBJECT = 900  # characters; a line of a message may have 998
 
 
-class Envelope(NamedTuple):
-    """The names that an SMTP session gives before its message."""
-
-    hostname: str
-    sender: str
-    recipient: str
-
-    @classmethod
-    def of(cls, alert: Alert, address: str, hostname: str) -> Envelope:
-        """Return the envelope with which a host sends to one address."""
-        # The kernel allows any host name, but Exim refuses even an underscore.
-        hostname = re.sub(r"[^A-Za-z0-9.]", "-", hostname).strip(".-") or "localhost"
-        sender = _qualified(alert.sender or "flip", hostname)
-        return cls(hostname, sender, _qualified(address, "localhost"))
+def mail_job(alert: Alert, address: str, hostname: str) -> MailJob:
+    """Return the job with which a host sends to one address, still without a message."""
+    # The kernel allows any host name, but Exim refuses even an underscore.
+    hostname = re.sub(r"[^A-Za-z0-9.]", "-", hostname).strip(".-") or "localhost"
+    user = alert.smtp_user or ""
+    # A provider accepts only the account's own address.
+    default_sender = user if "@" in user and not address_problem(user) else "flip"
+    password_file = alert.smtp_password_file
+    return MailJob(
+        host=alert.smtp[0],
+        port=alert.smtp[1],
+        tls=alert.smtp_tls,
+        user=alert.smtp_user,
+        password_file=None if password_file is None else str(password_file.path.absolute()),
+        hostname=hostname,
+        sender=_qualified(alert.sender or default_sender, hostname),
+        recipient=_qualified(address, "localhost"),
+    )
 
 
 class MailDestination:
-    """A `Destination` that submits each report in an SMTP session of its own.
-
-    :param hostname: this host's name, for the greeting and the default sender.
-    """
+    """A `Destination` that submits each report in an SMTP session of its own."""
 
     def __init__(
-        self, reactor: Any, addresses: AddressBook, alert: Alert, address: str, hostname: str
+        self, address: str, job: MailJob, dispatcher: Dispatcher, book: AddressBook
     ) -> None:
         self.name = f"mail to {address}"
         self.identity = address
-        self._reactor = reactor
-        self._addresses = addresses
-        self._server = alert.smtp
-        addresses.watch(alert.smtp[0])
-        self._envelope = Envelope.of(alert, address, hostname)
+        self._job = job
+        self._dispatcher = dispatcher
+        self._book = book
+        book.watch(job.host)
 
     def send(self, report: Report) -> Deferred[None]:
         """Submit a report; see `Destination.send`."""
         return attempt(self._submit(report))
 
     async def _submit(self, report: Report) -> None:
-        message = self._message(report)
-        submission = SmtpSubmission(*self._envelope, message)
-        with DeliveryConnection(self._reactor, self._addresses, *self._server) as connection:
-            await connection.connect(Factory.forProtocol(lambda: submission))
-            await submission.accepted
+        addresses = await self._book.addresses(self._job.host)
+        job = replace(self._job, addresses=addresses, message=_message(self._job, report))
+        outcome = await self._dispatcher.run(job)
+        outcome.require_success()
 
-    def _message(self, report: Report) -> bytes:
-        # Not an `EmailMessage`, which decodes the encoded words in a header that it is given.
-        headers = {
-            "From": self._envelope.sender,
-            "To": self._envelope.recipient,
-            "Subject": _subject(report),
-            "Date": formatdate(report.time, usegmt=True).replace("GMT", "+0000"),
-            "Message-ID": make_msgid(domain=self._envelope.hostname),
-            "Auto-Submitted": "auto-generated",
-            "MIME-Version": "1.0",
-            "Content-Type": "text/plain; charset=utf-8",
-            "Content-Transfer-Encoding": "quoted-printable",
-        }
-        head = "".join(f"{name}: {value}\n" for name, value in headers.items())
-        text = escape_text(report.text).rstrip("\n") + "\n"
-        message = head.encode("ascii") + b"\n" + quopri.encodestring(text.encode())
-        return message.replace(b"\n", b"\r\n")
+
+def _message(job: MailJob, report: Report) -> str:
+    # Not an `EmailMessage`, which decodes the encoded words in a header that it is given.
+    headers = {
+        "From": job.sender,
+        "To": job.recipient,
+        "Subject": _subject(report),
+        "Date": formatdate(report.time, usegmt=True).replace("GMT", "+0000"),
+        "Message-ID": make_msgid(domain=job.hostname),
+        "Auto-Submitted": "auto-generated",
+        "MIME-Version": "1.0",
+        "Content-Type": "text/plain; charset=utf-8",
+        "Content-Transfer-Encoding": "quoted-printable",
+    }
+    head = "".join(f"{name}: {value}\n" for name, value in headers.items())
+    text = escape_text(report.text).rstrip("\n") + "\n"
+    body = quopri.encodestring(text.encode()).decode("ascii")
+    return f"{head}\n{body}".replace("\n", "\r\n")
 
 
 def _qualified(address: str, domain: str) -> str:

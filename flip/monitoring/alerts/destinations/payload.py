@@ -62,6 +62,11 @@ def chat_text(text: str) -> str:
     return inert[: LONGEST_TEXT - len(SHORTENED)] + SHORTENED
 
 
+def inert_text(text: str) -> str:
+    """Return a text without mentions or links, for a library that escapes markup by itself."""
+    return _ACTIVE.sub(rf"\g<0>{ZERO_WIDTH_SPACE}", escape_text(text))
+
+
 def _encoded(fields: object) -> bytes:
     # Strict parsers refuse an unpaired surrogate, even as an escape.
     return json.dumps(fields, ensure_ascii=False).encode(errors="replace")

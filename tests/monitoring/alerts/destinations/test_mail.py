@@ -1,30 +1,66 @@
-"""The mail destination's messages and sessions."""
+"""The mail destination's messages and sessions. The courier's part runs in this process."""
 
+import socket
+from dataclasses import replace
 from email import message_from_bytes, policy
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, less_than
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_entries,
+    has_item,
+    has_length,
+    less_than,
+    none,
+    not_,
+)
+from twisted.internet.defer import succeed
 
-from flip.config.values import Alert
-from flip.monitoring.alerts.destinations.connection import LINGER
-from flip.monitoring.alerts.destinations.mail import MailDestination
-from tests.monitoring.alerts.destinations.case import ConnectionCase
+from flip.config.values import Alert, SecretFile
+from flip.errors import DeliveryFailed
+from flip.monitoring.alerts.destinations.courier import smtp
+from flip.monitoring.alerts.destinations.courier.job import JobOutcome
+from flip.monitoring.alerts.destinations.mail import MailDestination, mail_job
+from tests.monitoring.alerts.destinations.case import REPORT
+from tests.monitoring.alerts.destinations.servers import SECRET, Relay, ServersCase
+from tests.waiting import wait_until
 
-REPLIES = ("220-two\r\n220 lines", "250", "250 ok", "251 forwarded", "354 go on", "250 queued")
+STEPS = ("greeting", "MAIL", "RCPT", "DATA", "end")
 
 
-def destination(*parts):
-    return MailDestination(*parts, Alert(smtp=("127.0.0.1", 25)), "ops@example.org", "web_1")
+class MailCase(ServersCase):
+    """The test is the dispatcher and the address book, in which the relay's name is known."""
+
+    known = ("127.0.0.1",)
+
+    def watch(self, host):
+        pass
+
+    def addresses(self, host):
+        return succeed(self.known)
+
+    async def run_job(self, job):
+        try:
+            smtp.submit(job)
+        except DeliveryFailed as error:
+            return JobOutcome(error.details)
+        return JobOutcome()
+
+    def send(self, relay, report=REPORT, to="ops@example.org", hostname="web_1", **settings):
+        """Return why the delivery has failed, or None."""
+        job = mail_job(Alert(smtp=("relay.test", relay.port), **settings), to, hostname)
+        dispatcher = type("Dispatcher", (), {"run": self.run_job})
+        sent = MailDestination(to, job, dispatcher, self).send(report)
+        return self.successResultOf(sent.addErrback(lambda failure: failure.value.details))
 
 
-class MailTests(ConnectionCase):
-    def converse(self, *replies, **fields):
-        self.start(destination, **fields)
-        self.accept()
-        self.reply(*replies)
-
+class MessageTests(MailCase):
     def message(self, **fields):
-        self.converse(*REPLIES, **fields)
-        data = self.transport.value().partition(b"DATA\r\n")[2].partition(b"\r\n.\r\n")[0]
+        relay = Relay(self)
+        assert_that(self.send(relay, replace(REPORT, **fields)), none())
+        (data,) = relay.messages
         assert_that(data.isascii())
         assert_that(max(map(len, data.splitlines())), less_than(999))
         return message_from_bytes(data.replace(b"\n.", b"\n"), policy=policy.default)
@@ -41,12 +77,12 @@ class MailTests(ConnectionCase):
         assert_that(dict(self.message()), has_entries(expected))
 
     def test_addresses_get_a_domain(self):
-        alert = Alert(smtp=("127.0.0.1", 25), sender="ha")
-        self.start(lambda *parts: MailDestination(*parts, alert, "root", "web1"))
-        self.accept()
-        self.reply(*REPLIES)
-        envelope = "MAIL FROM:<ha@web1>\r\nRCPT TO:<root@localhost>"
-        assert_that(self.transport.value().decode(), contains_string(envelope))
+        job = mail_job(Alert(sender="ha"), "root", "web1")
+        assert_that((job.sender, job.recipient), equal_to(("ha@web1", "root@localhost")))
+
+    def test_default_sender_is_the_account(self):
+        for user, sender in (("ha@example.org", "ha@example.org"), ("apikey", "flip@web1")):
+            assert_that(mail_job(Alert(smtp_user=user), "root", "web1").sender, equal_to(sender))
 
     def test_subject_stays_text(self):
         for subject, shown in (
@@ -63,56 +99,111 @@ class MailTests(ConnectionCase):
         content = self.message(body="\n".join(lines)).get_content()
         assert_that(content.splitlines(), equal_to(["a is down", "", *lines]))
 
+
+class SessionTests(MailCase):
+    def test_greeting_has_a_qualified_name_or_an_address(self):
+        for hostname, greeting in (
+            ("web1.example.org", "web1.example.org"),
+            ("web1", "[127.0.0.1]"),
+            ("10.0.0.1", "[127.0.0.1]"),
+        ):
+            relay = Relay(self)
+            self.send(relay, hostname=hostname)
+            assert_that(relay.commands[0], equal_to(f"EHLO {greeting}"))
+
+    def test_server_may_know_only_helo(self):
+        assert_that(self.send(Relay(self, EHLO="502 what")), none())
+
+    def test_plain_relay_may_offer_starttls_with_any_certificate(self):
+        self.issuer = None
+        assert_that(self.send(Relay(self, "starttls")), none())
+
     def test_refusal_of_any_step_fails(self):
-        for step in range(len(REPLIES)):
-            self.converse(*REPLIES[:step], "451-not\x1b", "451 now")
-            assert_that(self.reason(), contains_string(r"451-not\x1b 451 now"))
-            assert_that(self.transport.disconnected)
+        for step in STEPS:
+            reason = self.send(Relay(self, **{step: "451-not\x1b\r\n451 now"}))
+            assert_that(reason, contains_string(r"451 not\x1b now"))
 
     def test_disconnection_at_any_step_fails(self):
-        for step in range(len(REPLIES)):
-            self.converse(*REPLIES[:step])
-            self.close()
-            assert_that(self.reason(), contains_string("closed"))
-
-    def test_cancellation_at_any_step_closes_the_connection(self):
-        for step in range(len(REPLIES)):
-            self.converse(*REPLIES[:step])
-            self.sent.cancel()
-            assert_that(self.transport.disconnected)
-            self.close()
-            assert_that(self.reason(), contains_string("in time"))
-
-    def test_cancellation_stops_connecting(self):
-        self.start(destination)
-        self.sent.cancel()
-        assert_that(self.reason(), contains_string("in time"))
-        assert_that(self.reactor.connectors[0].stoppedConnecting)
-
-    def test_refused_connection_names_the_server(self):
-        self.start(destination)
-        self.refuse()
-        assert_that(self.reason(), contains_string("127.0.0.1:25"))
-
-    def test_server_may_hang_at_quit(self):
-        self.converse(*REPLIES)
-        self.successResultOf(self.sent)
-        self.reactor.advance(LINGER)
-        assert_that(self.transport.disconnected)
-
-    def test_server_may_refuse_quit(self):
-        self.converse(*REPLIES, "500 no")
-        self.close()
-        self.successResultOf(self.sent)
-        assert_that(self.reactor.getDelayedCalls(), empty())
-
-    def test_endless_reply_is_cut_off(self):
-        self.converse(*["220-" + "x" * 1000] * 100)
-        assert_that(self.transport.disconnected)
-        self.close()
-        assert_that(self.reason(), contains_string("more than"))
+        for step in STEPS:
+            assert_that(self.send(Relay(self, **{step: None})), contains_string("closed"))
 
     def test_other_protocol_fails(self):
-        for greeting in ("SSH-2.0", "2" * 20000):
-            self.converse(greeting)
-            assert_that(self.reason(), contains_string("SMTP"))
+        assert_that(self.send(Relay(self, greeting="SSH-2.0")), contains_string("speak SMTP"))
+
+    def test_answer_to_quit_does_not_matter(self):
+        for answer in ("500 no", "221-never ends", None):
+            relay = Relay(self, QUIT=answer)
+            assert_that(self.send(relay), none())
+            wait_until(lambda relay=relay: "QUIT" in relay.commands, "the client has quit")
+
+
+class AddressTests(MailCase):
+    known = ("127.0.0.2", "127.0.0.1")
+
+    def test_next_address_follows_a_temporary_failure(self):
+        second = Relay(self)
+        first = Relay(self, address=("127.0.0.2", second.port))
+        for step in STEPS:
+            for answer in ("421 busy", None):
+                first.answers = {step: answer}
+                assert_that(self.send(second), none())
+        assert_that(second.messages, has_length(2 * len(STEPS)))
+
+    def test_next_address_follows_a_closed_or_silent_port(self):
+        self.patch(smtp, "SHORT_ANSWER", 0.05)
+        second = Relay(self)
+        with socket.socket() as first:
+            first.bind(("127.0.0.2", second.port))
+            assert_that(self.send(second), none())
+            first.listen()
+            assert_that(self.send(second), none())
+
+    def test_accepted_or_rejected_message_goes_no_further(self):
+        second = Relay(self)
+        first = Relay(self, address=("127.0.0.2", second.port))
+        assert_that(self.send(second), none())
+        first.answers = {"RCPT": "550 unknown"}
+        assert_that(self.send(second), contains_string("550"))
+        assert_that(second.commands, empty())
+
+
+class LoginTests(MailCase):
+    def log_in(self, relay, tls, password=SECRET):
+        file = self.folder / "password"
+        file.write_text(f"{password}\n")
+        secret = SecretFile("password", file)
+        return self.send(relay, smtp_tls=tls, smtp_user="ha", smtp_password_file=secret)
+
+    def assert_nothing_sent(self, relay, tls, cause):
+        assert_that(self.log_in(relay, tls), contains_string(cause))
+        assert_that(relay.logins + relay.messages, empty())
+
+    def test_login_follows_tls(self):
+        for tls in ("starttls", "tls"):
+            for password in (SECRET, " Köln "):
+                relay = Relay(self, tls)
+                assert_that(self.log_in(relay, tls, password), none())
+                assert_that(relay.logins, has_item(["ha", password]))
+
+    def test_untrusted_server_gets_no_password(self):
+        self.issuer = None
+        for tls in ("starttls", "tls"):
+            self.assert_nothing_sent(Relay(self, tls), tls, "not trusted")
+
+    def test_server_with_a_different_name_gets_no_password(self):
+        for tls in ("starttls", "tls"):
+            relay = Relay(self, tls)
+            relay.name = "other.test"
+            self.assert_nothing_sent(relay, tls, "mismatch")
+
+    def test_server_without_tls_gets_no_password(self):
+        self.assert_nothing_sent(Relay(self), "starttls", "does not offer STARTTLS")
+        self.assert_nothing_sent(Relay(self, "starttls", STARTTLS="454 no"), "starttls", "454")
+        self.assert_nothing_sent(Relay(self), None, "only with TLS")
+
+    def test_refusal_does_not_echo_the_password(self):
+        for password in (SECRET, f"{SECRET}ö"):
+            relay = Relay(self, "tls", AUTH=f"535 5.7.8 {password} is wrong")
+            reason = self.log_in(relay, "tls", password)
+            assert_that(reason, contains_string("the login of ha: 535 5.7.8"))
+            assert_that(reason, not_(contains_string(SECRET)))
