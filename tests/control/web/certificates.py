@@ -14,19 +14,29 @@ from cryptography.hazmat.primitives.serialization import (
 )
 
 
-def write_pem(file, name, *, key=None, issuer=None, days=(-1, 30), encrypted=None, host=None):
-    """Write a key and its certificate for 127.0.0.1; return both, for use as an `issuer`.
+def write_pem(
+    file,
+    name,
+    *,
+    key=None,
+    issuer=None,
+    days=(-1, 30),
+    encrypted=None,
+    host=None,
+    address="127.0.0.1",
+):
+    """Write a key and its certificate for `address`; return both, for use as an `issuer`.
 
     :param issuer: None for a self-signed CA.
     :param days: the start and the end of the validity, relative to now.
     :param encrypted: the `PrivateFormat` of a key with a passphrase.
-    :param host: the host name to certify instead of 127.0.0.1.
+    :param host: the host name to certify instead.
     """
     key = key or ec.generate_private_key(ec.SECP256R1())
     subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
     signer, signer_name = (issuer[0], issuer[1].subject) if issuer else (key, subject)
     start, end = (datetime.now(UTC) + timedelta(days=offset) for offset in days)
-    certified = x509.DNSName(host) if host else x509.IPAddress(ip_address("127.0.0.1"))
+    certified = x509.DNSName(host) if host else x509.IPAddress(ip_address(address))
     names = x509.SubjectAlternativeName([certified])
     certificate = (
         x509.CertificateBuilder()
