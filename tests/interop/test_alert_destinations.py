@@ -4,13 +4,10 @@ import json
 import os
 import signal
 import socket
-import ssl
 import subprocess
 import sys
 from email import message_from_bytes, policy
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
-from threading import Thread
 
 from hamcrest import (
     assert_that,
@@ -30,6 +27,7 @@ from flip.config.values import Alert
 from tests.control.web.certificates import write_pem
 from tests.required import require
 from tests.waiting import LIMIT, wait_until
+from tests.webhooks import serve_webhook
 
 ROOT = Path(__file__).resolve().parents[2]
 
@@ -126,33 +124,13 @@ class MailTests(SenderCase):
         assert_that(self.send(self.serve("--size", "10")), contains_string("552"))
 
 
-class Receiver(BaseHTTPRequestHandler):
-    """Answers with the status in the path."""
-
-    def do_POST(self):
-        self.server.received.append(
-            json.loads(self.rfile.read(int(self.headers["Content-Length"])))
-        )
-        self.server.headers = self.headers
-        self.send_response(int(self.path[1:]))
-        self.end_headers()
-
-    def log_message(self, *_):
-        pass
-
-
 class WebhookTests(SenderCase):
     def post(self, status=200, **certificate):
-        server = self.enterContext(HTTPServer(("127.0.0.1", 0), Receiver))
-        self.server = server
-        self.received = server.received = []
+        file = self.folder / "server.pem"
         if certificate:
-            write_pem(self.folder / "server.pem", "server", **certificate)
-            context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-            context.load_cert_chain(self.folder / "server.pem")
-            server.socket = context.wrap_socket(server.socket, server_side=True)
-        Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
-        self.addCleanup(server.shutdown)
+            write_pem(file, "server", **certificate)
+        self.server = server = serve_webhook(self, file if certificate else None)
+        self.received = server.received
         scheme = "https" if certificate else "http"
         return self.send(self.settings(f"{scheme}://localhost:{server.server_port}/{status}"))
 

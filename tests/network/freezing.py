@@ -1,16 +1,50 @@
-"""A file system that a test can freeze, as a backup does."""
+"""A file system that a test can freeze, as a backup does, and one that never answers."""
 
+import os
 import shutil
 import subprocess
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from tempfile import mkdtemp
 
 from twisted.trial.unittest import SkipTest
 
 
-def _run(*command):
-    subprocess.run(command, check=True, capture_output=True, timeout=60)
+def _run(*command, **options):
+    subprocess.run(command, check=True, capture_output=True, timeout=60, **options)
+
+
+@contextmanager
+def unreadable(pid, directories):
+    """Make every access below some directories hang, for a process with its own mount namespace.
+
+    Each is covered with a FUSE file system whose server never answers.
+    """
+    namespace = os.readlink(f"/proc/{pid}/ns/mnt")
+    assert namespace != os.readlink("/proc/self/ns/mnt"), "this would hang the host"
+    enter = ("nsenter", f"--target={pid}", "--mount")
+    plain = ("--internal-only", "--no-canonicalize", "--no-mtab")
+    with ExitStack() as undo:
+        for directory in directories:
+            try:
+                device = os.open("/dev/fuse", os.O_RDWR)
+            except OSError as error:
+                raise SkipTest(f"needs FUSE ({error})") from None
+            undo.callback(os.close, device)  # which fails the accesses that hang
+            options = f"fd={device},rootmode=40000,user_id=0,group_id=0"
+            _run(
+                *enter,
+                "mount",
+                *plain,
+                "-tfuse",
+                "-o",
+                options,
+                "hung",
+                directory,
+                pass_fds=[device],
+            )
+            undo.callback(_run, *enter, "umount", *plain, "--lazy", directory)
+        yield
 
 
 class LoopDisk:
