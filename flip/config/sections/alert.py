@@ -334,7 +334,8 @@ def proxy_problem(url: str) -> str:
 def url_problem(url: str) -> str:
     """Return why a text is not the URL of a webhook, or "" if it is one."""
     if not url.lower().startswith(("http://", "https://")):
-        return f"expected {_URL_FORM}"
+        is_service = url.lower().partition("://")[0] in SERVICE_SCHEMES
+        return f"expected {_URL_FORM}" + ('; this one belongs in "send"' if is_service else "")
     if not re.fullmatch("[!-~]+", url):
         return _NOT_PRINTABLE
     if "#" in url:

@@ -20,6 +20,7 @@ from flip.config.declarations import executable
 from flip.config.locations import JsonPath, ValidationIssue, printable
 from flip.config.sections.keepalived_notify import hook_key, programs_of
 from flip.config.sections.secret_files import secret_file_warnings
+from flip.config.sections.webhook_formats import format_warnings
 from flip.config.values import UNITS_HOOK, Program
 from flip.errors import ConfigError, HookNotFound
 from flip.process.programs.call import PROBE, VERIFY_SERVICE, Hook
@@ -177,10 +178,11 @@ def _notified(config: Config, path: str) -> tuple[dict[str, Hook], list[Validati
 
 
 def alert_warnings(config: Config, path: str) -> Iterator[ValidationIssue]:
-    """Yield a warning for each file of `alert` that this process cannot use; none is an error."""
+    """Yield a warning for each file or URL of `alert` that is unusable here; none is an error."""
     if config.alert is None:
         return
     yield from secret_file_warnings(config.alert, config.id)
+    yield from format_warnings(config.alert)
     if config.alert.run is None:
         return
     try:

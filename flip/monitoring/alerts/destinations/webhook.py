@@ -24,6 +24,7 @@ from zope.interface import implementer
 import flip
 from flip.config.sections.alert import proxy_problem, url_problem
 from flip.config.sections.secret_files import read_url
+from flip.config.sections.webhook_formats import format_problem
 from flip.config.values import SecretFile, SecretUrl
 from flip.errors import DeliveryFailed
 from flip.monitoring.alerts.destinations.addresses import AddressBook
@@ -153,6 +154,8 @@ class WebhookDestination:
             if not 200 <= response.code < 300:
                 server = "server or the proxy" if route.proxy and tls is None else "server"
                 reason = f"the {server} returned {status_text(response.code)}"
+                if problem := format_problem(route.url.text.decode()):
+                    reason += f". {problem}"
                 raise DeliveryFailed(reason, retry_after=_retry_after(response, report.time))
 
 

@@ -58,6 +58,11 @@ class WebhookTests(ConnectionCase):
             error = self.failureResultOf(self.sent, DeliveryFailed).value
             assert_that(error.retry_after, equal_to(seconds), value)
 
+    def test_refusal_by_a_service_with_its_own_format_names_the_remedy(self):
+        self.post("HTTP/1.1 400 Bad", "", url="http://ntfy.sh/secret", proxy="http://127.0.0.1:1")
+        self.close()
+        assert_that(self.reason(), contains_string('use "send"'))
+
     def test_success_does_not_wait_for_the_body(self):
         self.post("HTTP/1.1 202 Accepted", "Cookie: " + "x" * 20000, "")
         self.successResultOf(self.sent)
