@@ -28,6 +28,7 @@ from flip.cluster.wire.eligibility import (
 )
 from flip.cluster.wire.messages import Record
 from flip.cluster.wire.roles import RoleReport, Term, role_report
+from flip.monitoring.assessment.problems import failing_data
 from flip.monitoring.reports.status import status
 from flip.node.node import Node
 from flip.reconciler.local.holding import Holding
@@ -338,6 +339,12 @@ class Beliefs:
             for problem in problems
             if problem["severity"] == "critical"
         ]
+
+    def outages(self, systems: Iterable[str]) -> list[str]:
+        """Return the data points of some systems that ``flip health`` counts as not served."""
+        states = status(self._parts)["data"]
+        found = [states[name] for name in systems if name in states]
+        return [datum for state in found for datum in (*state["unserved"], *failing_data(state))]
 
     def pending_actions(self) -> Iterator[str]:
         """Describe everything that the node will still do without an operator."""

@@ -30,11 +30,13 @@ class Inbox:
 
     :ivar refusing: the node IDs and destinations whose deliveries fail.
     :ivar hanging: those whose deliveries never end.
+    :ivar slow: the seconds that the deliveries of some nodes take.
     """
 
     messages: list[DeliveredReport] = field(default_factory=list)
     refusing: set[str] = field(default_factory=set)
     hanging: set[str] = field(default_factory=set)
+    slow: dict[str, float] = field(default_factory=dict)
 
 
 @dataclass(frozen=True)
@@ -57,7 +59,8 @@ class SimulatedDestination:
     def send(self, report: Report) -> Deferred[None]:
         if self.inbox.hanging & {self.name, report.node}:
             return Deferred()
-        return deferLater(self.reactor, LATENCY, self._receive, report)
+        latency = self.inbox.slow.get(report.node, LATENCY)
+        return deferLater(self.reactor, latency, self._receive, report)
 
     def _receive(self, report: Report) -> None:
         if self.inbox.refusing & {self.name, report.node}:

@@ -9,7 +9,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is
 from flip.config.unsafe import UnsafeKind
 from flip.errors import ConfigError
 from flip.monitoring import unsafe_watch
-from flip.monitoring.alerts import ledger
+from flip.monitoring.alerts import problem_history
 from flip.simulation.host import SimulatedHost
 from tests.monitoring.alerts.case import AlertCase, codes
 from tests.scenarios.case import SETTLING
@@ -250,7 +250,7 @@ class LastReleaseTests(UnsafeCase):
 
 class AlertTests(AlertCase):
     def test_cluster_alerts_once(self):
-        self.patch(ledger, "REMINDER", 120.0)
+        self.patch(problem_history, "REMINDER", 120.0)
         self.start(UNSAFE)
         self.world.run(200)
         for id in ("n1", "n2"):

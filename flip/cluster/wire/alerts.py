@@ -40,6 +40,10 @@ class Notice(msgspec.Struct, array_like=True, frozen=True):
     :ivar undelivered: present problems that it cannot report: their code, and if they are critical.
     :ivar marks: the results of `pack_marks`, each after the destinations that it applies to.
     :ivar healed: the codes of critical problems that ended before the member could report them.
+    :ivar deliveries: a byte for each destination that changes with each report of this run; 0 until
+        the first one.
+    :ivar incident: the key of the incident, while one is open.
+    :ivar is_forgetful: whether it cannot store what it has reported.
     """
 
     setting: bytes
@@ -48,10 +52,17 @@ class Notice(msgspec.Struct, array_like=True, frozen=True):
     undelivered: tuple[tuple[str, bool], ...] = ()
     marks: tuple[tuple[Places, bytes], ...] = ()
     healed: tuple[str, ...] = ()
+    deliveries: bytes = b""
+    incident: bytes = b""
+    is_forgetful: bool = False
 
     def delivers(self, place: int) -> bool:
         """Return whether the member can deliver to a destination, as far as it knows."""
         return not self.failing >> place & 1
+
+    def last_delivery(self, place: int) -> int:
+        """Return the byte of `deliveries` for a destination."""
+        return int.from_bytes(self.deliveries[place : place + 1])
 
     def marks_of(self, place: int) -> Iterator[tuple[int, Mark]]:
         """Yield the tag and the mark of each problem that a destination has been told of."""
@@ -81,6 +92,8 @@ def encode_notice(notice: Notice) -> bytes:
     encoded = msgspec.msgpack.encode(notice)
     if len(encoded) > ALERTS_SIZE and notice.marks:
         return encode_notice(msgspec.structs.replace(notice, marks=notice.marks[:-1]))
+    if len(encoded) > ALERTS_SIZE and notice.healed:
+        return encode_notice(msgspec.structs.replace(notice, healed=notice.healed[:-1]))
     return encoded
 
 

@@ -16,6 +16,8 @@ from flip.base.durations import backoff
 from flip.base.log import Logger
 from flip.errors import DeliveryFailed
 from flip.monitoring.alerts.ledger import AlertLedger, ReportDraft
+from flip.monitoring.alerts.peers import PeerReports
+from flip.monitoring.alerts.problem_history import REJOINING
 from flip.monitoring.alerts.report import Destination, Report
 
 TIMEOUT = 25.0  # seconds for one attempt; the next one must still find a problem that lasts 30 s
@@ -23,6 +25,7 @@ STALLED = 5.0  # seconds after which peers no longer count on an attempt
 SETTLING = 0.5  # seconds for which a due report waits for a critical state that has just begun
 FIRST_RETRY = 5.0  # seconds
 RETRY = 25.0  # the most seconds between the first `EAGER_ATTEMPTS`
+SPREAD = 15.0  # seconds over which nodes without quorum spread their retries
 EAGER_ATTEMPTS = 20
 LATE_RETRY = 300.0  # seconds; a destination that reports errors may deliver nevertheless
 LONGEST_RETRY_AFTER = LATE_RETRY  # seconds; so that one response cannot silence a node
@@ -36,6 +39,9 @@ class AlertChannel:
     :param changed: called when an attempt has ended.
     :ivar error: why the last attempt failed. Attempts go on until one succeeds, even if a peer has
         delivered the news, because nothing else shows that this node's alerts work again.
+    :ivar deliveries: the reports that this run has delivered.
+    :ivar phase: this node's place among the servers, from 0 to 1. If all are cut off, those that
+        retry between the network's return and that of quorum each send a report.
     """
 
     def __init__(
@@ -49,6 +55,9 @@ class AlertChannel:
         self.destination = destination
         self.ledger = ledger
         self.error = error
+        self.deliveries = 0
+        self.phase = 0.0
+        self.peer_reports = PeerReports()
         self._clock = clock
         self._changed = changed
         self._attempt: Deferred[None] | None = None
@@ -56,6 +65,7 @@ class AlertChannel:
         self._failures = 0
         self._retry_at = clock.seconds() + RETRY
         self._held_until = -math.inf  # the destination has asked for no attempt before then
+        self._rejoined_at = -math.inf  # after attempts that failed without quorum
         self._is_excused = False  # whether it has only failed while this node had no quorum
 
     @property
@@ -80,7 +90,7 @@ class AlertChannel:
     def _deadline(self, turn: float) -> float:
         deadlines = self.ledger.deadlines(turn)
         if self.error is None:
-            return min(deadlines)
+            return max(min(deadlines), self._rejoined_at + REJOINING + turn)
         return min([self._retry_at, *(time for time in deadlines if time > self._began)])
 
     def send(
@@ -96,6 +106,7 @@ class AlertChannel:
                 name = self.destination.name
                 _log.info("alert sent ({name}): {subject}", name=name, subject=report.subject)
                 self.ledger.delivered(draft)
+                self.deliveries += 1
                 self._clear_error()
             else:
                 self._failed(error)
@@ -125,6 +136,7 @@ class AlertChannel:
         if self._is_excused:
             self.cancel()
             self._clear_error()
+            self._rejoined_at = self._clock.seconds()
 
     def cancel(self) -> None:
         """Abandon the running attempt, if any. Its report stays due."""
@@ -152,9 +164,11 @@ class AlertChannel:
     def _failed(self, error: str) -> None:
         is_eager = self._failures < EAGER_ATTEMPTS
         pause = backoff(self._failures, FIRST_RETRY, RETRY) if is_eager else LATE_RETRY
+        self._retry_at = self._began + pause
+        if self._is_excused and not self._failures:
+            self._retry_at = max(self._retry_at, self._clock.seconds()) + self.phase * SPREAD
         self.error = error
         self._failures += 1
-        self._retry_at = self._began + pause
 
     def _clear_error(self) -> None:
         self.error = None

@@ -27,6 +27,9 @@ class Key(NamedTuple):
         return Severity.CRITICAL if self.is_critical else Severity.WARNING
 
 
+NO_QUORUM = Key(AlarmCode.NO_QUORUM, is_critical=True)
+
+
 class Finding(NamedTuple):
     """A problem of the present, or a failure that an event has shown.
 
@@ -35,9 +38,11 @@ class Finding(NamedTuple):
     :ivar is_symptom: whether it counts as reported with any other problem, despite its patience.
     :ivar next_owners: of an outage, the nodes that are about to end it by a failover.
     :ivar node: the node that has to be reachable to tell whether it has ended, if any.
-    :ivar summed_up_by: once it is over, a peer's report of this problem is enough.
+    :ivar summed_up_by: once it is over, or if it has no patience, a peer's report of this problem
+        is enough.
     :ivar is_hearsay: whether this node knows it only from the notice of `node`, which cannot
         deliver. It counts only for the destinations that fail there.
+    :ivar data: the data points that it keeps, or may keep, from being served.
     """
 
     key: Key
@@ -50,6 +55,7 @@ class Finding(NamedTuple):
     node: str | None = None
     summed_up_by: Key | None = None
     is_hearsay: bool = False
+    data: tuple[str, ...] = ()
 
     @property
     def is_failure(self) -> bool:
@@ -67,6 +73,16 @@ def absence(node: str) -> Key:
 def outage(system: str) -> Key:
     """Return the key of a system whose clients are not served."""
     return Key(AlarmCode.UNSERVED, system, is_critical=True)
+
+
+def repeated_outage(system: str) -> Key:
+    """Return the key of a system that keeps failing its clients, if only for moments."""
+    return Key(AlarmCode.SERVICE_DOWN, system, is_critical=True)
+
+
+def unwritable_state(node: str) -> Key:
+    """Return the key of a node whose state directory is full or broken."""
+    return Key(AlarmCode.STATE_UNWRITABLE, node)
 
 
 def service_failure(node: str, system: str) -> Key:

@@ -50,7 +50,7 @@ def abandoned(node: NodeParts, peers: AlertPeers, held: Container[str]) -> Itera
         if data := _without_successor(node, peers, system, was_held=name in held):
             message = f"{name}: this node was stopped, and no node takes over {few(data, NAMED)}"
             remedy = "Start flip on its servers again, unless the whole cluster is to stop"
-            yield Finding(outage(name), AlarmCode.UNSERVED, message, remedy)
+            yield Finding(outage(name), AlarmCode.UNSERVED, message, remedy, data=tuple(data))
 
 
 def _without_successor(

@@ -1,12 +1,5 @@
 """What one destination has been told, and when it is owed the next report.
 
-A problem is *open* from the first report of it until the report of its end. It ends once it has
-been absent for its *hold*, which grows if it keeps coming back. A return within the hold is a
-*relapse*. A problem is *owed* once it has become news, and stays so even if it heals.
-
-Peers advertise a `Mark` for what they have reported. That opens a problem here too, so this node
-reports its end if the peer does not. Nodes wait for their *turn*, so that only the first one sends.
-
 This module has no timers and does no I/O. All times are seconds on one monotonic clock.
 """
 
@@ -16,185 +9,14 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from flip.base.alarms import AlarmCode, Severity, traits_of
+from flip.base.alarms import AlarmCode, Severity
 from flip.cluster.wire.alerts import Mark
-from flip.monitoring.alerts.findings import LASTING, PROMPT, TRANSITION, Finding, Key
+from flip.monitoring.alerts.findings import NO_QUORUM, PROMPT, Finding, Key
+from flip.monitoring.alerts.last_word import LastWord
+from flip.monitoring.alerts.problem_history import RECENT, ProblemHistory
 
-HOLD = 15.0  # seconds
-# Relapses can cost 12 reports an hour, which leaves little for ends. So two ends are at least
-# `RECENT` apart, and the third needs a hold that saves two reports.
-FLAPPING_HOLD = 600.0  # seconds
-RECENT = 300.0  # seconds for which a report stands for a critical relapse
-RECENT_WARNING = 600.0  # the same for a warning
 SAME_RECOVERY = 15.0  # problems that disappear within this many seconds end in one report
-REJOINING = 5.0  # seconds for a node that was cut off to learn what its peers have reported
-END_ADVERTISED = 60.0  # seconds
 FORGOTTEN = 900.0  # seconds after its end, from which a problem starts afresh
-REMINDER = 86400.0  # seconds
-
-
-@dataclass(slots=True)
-class ProblemHistory:
-    """The history of one problem.
-
-    :ivar seen: when it was last present.
-    :ivar since: when its present occurrence began; None while it is absent.
-    :ivar found: when a survey first had that occurrence, which can be seconds after `since`.
-    :ivar ripe: when that occurrence is news; None if it never is.
-    :ivar owed: when its first report was or will be due, even if it is absent by then.
-    :ivar is_told: whether any node has reported its present occurrence.
-    :ivar openings: how often it has opened; from the second time on, relapses count too.
-    :ivar sent: when this node last reported it as open; None if only peers have.
-    :ivar reminded: when any node is known to have done so.
-    :ivar ended: when this node reported its end.
-    :ivar closed: when any node last did so.
-    :ivar was_cut_off: whether what is owed has lasted without quorum, unknown to the peers.
-    :ivar marks: those of the peers, which last changed at `marks_changed`.
-    """
-
-    finding: Finding
-    seen: float
-    since: float | None = None
-    ripe: float | None = None
-    owed: float | None = None
-    is_open: bool = False
-    is_told: bool = False
-    openings: int = 0
-    sent: float | None = None
-    reminded: float = 0.0
-    ended: float | None = None
-    closed: float | None = None
-    was_cut_off: bool = False
-    marks: frozenset[Mark] = frozenset()
-    marks_changed: float = -math.inf
-    found: float = -math.inf
-
-    @property
-    def is_present(self) -> bool:
-        return self.since is not None
-
-    @property
-    def damped_until(self) -> float:
-        """The time before which no report may say that the problem is over."""
-        earlier_ends = self.openings - self.is_open
-        if self.closed is None or not earlier_ends:
-            return -math.inf
-        if earlier_ends == 1:
-            return self.closed + RECENT
-        return self.seen + FLAPPING_HOLD
-
-    @property
-    def recent_until(self) -> float:
-        """The time until which this node's last report stands for a relapse."""
-        if self.sent is None:
-            return -math.inf
-        return self.sent + (RECENT if self.finding.key.is_critical else RECENT_WARNING)
-
-    @property
-    def is_left_to_peer(self) -> bool:
-        """Whether a peer will send the reminders and the end."""
-        return self.sent is None and bool(self.marks - {Mark.ENDED})
-
-    def appear(self, finding: Finding, began: float, now: float) -> None:
-        """Note that the problem is present; it has been as described since `began` at most."""
-        before = self.finding.patience
-        if self.since is None:
-            self.since = began
-            self.found = now
-            if self.is_open and self.openings > 1:  # it is back for at least the third time
-                self.openings += 1
-        if finding.patience is None:
-            self.ripe = None
-        elif self.ripe is None or before is None:
-            self.ripe = began + finding.patience
-        elif finding.patience < before:  # not in the past, or all nodes would send at once
-            self.ripe = min(self.ripe, began + finding.patience)
-        else:
-            self.ripe = max(self.ripe, self.since + finding.patience)
-        self.finding = finding
-        self.seen = now
-        if self.ripe is not None and self.ripe <= now:
-            self.owe(self.ripe)
-
-    def disappear(self, now: float) -> None:
-        has_lasted = self.since is not None and now >= self.since + TRANSITION
-        if has_lasted and self.finding.key.is_critical:  # a peer's warning does not stand for it
-            self.was_cut_off = self.owed is not None and self.finding.summed_up_by is not None
-            self.finding = self.finding._replace(summed_up_by=None)
-        self.since = None
-        self.ripe = None
-        self.is_told = False
-        self.seen = now
-
-    def owe(self, time: float) -> None:
-        if not self.is_open and self.owed is None:
-            self.owed = time
-
-    def open(self, now: float) -> None:
-        if not self.is_open:
-            self.openings += 1
-            self.reminded = now
-        self.is_open = True
-        self.owed = None
-        self.was_cut_off = False
-        self.ended = None
-
-    def close(self, now: float) -> None:
-        if self.owed is not None:  # one report has had both its beginning and its end
-            self.openings += 1
-        self.is_open = False
-        self.is_told = False
-        self.owed = None
-        self.was_cut_off = False
-        self.sent = None
-        self.closed = now
-
-    def hear(self, marks: frozenset[Mark], now: float) -> None:
-        """Take over what the peers have reported."""
-        has_just_ended = Mark.ENDED in marks - self.marks and Mark.TOLD not in marks
-        if marks != self.marks:
-            self.marks = marks
-            self.marks_changed = now
-        if has_just_ended and not self.was_cut_off and (self.is_open or not self.is_present):
-            self.close(now)
-        if marks - {Mark.ENDED} and (self.is_present or self.owed is not None):
-            self.open(now)
-        if Mark.TOLD in marks and self.is_present:
-            self.is_told = True
-        if self.is_left_to_peer and now >= self.reminded + REMINDER:
-            self.reminded = now
-
-    def news_at(self, turn: float) -> float:
-        """Return when this node must report the problem's beginning or relapse."""
-        if self.is_open:
-            return self._relapse_at(turn)
-        times = [time for time in (self.ripe, self.owed) if time is not None]
-        time = min(times, default=math.inf)
-        if self.finding.summed_up_by is not None and not self.is_present:
-            time = max(time, self.seen + REJOINING)
-        return time + turn
-
-    def _relapse_at(self, turn: float) -> float:
-        if self.since is None or self.ripe is None or self.is_told or Mark.RECENT in self.marks:
-            return math.inf
-        time = max(self.ripe, self.since + LASTING, self.marks_changed) + turn
-        return max(time, self.recent_until)
-
-    def ends_at(self) -> float:
-        """Return when the problem ends, if this node is to report that."""
-        is_present_somewhere = self.is_present or Mark.TOLD in self.marks
-        if not self.is_open or is_present_somewhere or self.is_left_to_peer:
-            return math.inf
-        return max(self.seen + HOLD, self.damped_until, self.marks_changed)
-
-    def mark(self, now: float) -> Mark | None:
-        """Return what this node advertises of the problem, if anything."""
-        if self.sent is None:
-            has_just_ended = self.ended is not None and now < self.ended + END_ADVERTISED
-            return Mark.ENDED if has_just_ended else None
-        if self.is_told:
-            return Mark.TOLD
-        return Mark.RECENT if now < self.recent_until else Mark.OPEN
 
 
 @dataclass(slots=True)
@@ -205,6 +27,8 @@ class ReportDraft:
     :ivar context: present problems that are listed, but do not count as reported.
     :ivar news: the keys that the destination has not been told of.
     :ivar has_repetition: whether the end of a present problem may be reported late.
+    :ivar unserved: the data points of `present` and `context`, the newest outage first.
+    :ivar began: the time from which events can concern the problems that the report is about.
     """
 
     time: float
@@ -214,6 +38,8 @@ class ReportDraft:
     context: list[Finding] = field(default_factory=list)
     news: set[Key] = field(default_factory=set)
     has_repetition: bool = False
+    unserved: tuple[str, ...] = ()
+    began: float = math.inf
 
     @property
     def is_critical(self) -> bool:
@@ -224,7 +50,8 @@ class ReportDraft:
 class AlertLedger:
     """The problems that one destination knows of, or has to learn of."""
 
-    def __init__(self, entries: Iterable[ProblemHistory] = ()) -> None:
+    def __init__(self, entries: Iterable[ProblemHistory] = (), named: Iterable[str] = ()) -> None:
+        self.last_word = LastWord(named)
         self.entries = {entry.finding.key: entry for entry in entries}
 
     def observe(
@@ -243,6 +70,7 @@ class AlertLedger:
         present = {finding.key: finding for finding in found}
         for finding in present.values():
             self._entry(finding, now).appear(finding, began, now)
+        self.last_word.observe(present.values(), began)
         for key, entry in list(self.entries.items()):
             if key in present or (entry.is_open and is_hidden(entry.finding)):
                 continue
@@ -258,15 +86,42 @@ class AlertLedger:
         if not entry.is_present and entry.owed is None:
             entry.finding = finding
         entry.seen = now
+        entry.began = min(entry.began, now)
         entry.owe(now + PROMPT)
 
     def hear(self, marks: Mapping[Key, frozenset[Mark]], now: float) -> None:
         """Take over what the peers have reported."""
+        was_isolation_owed = self.owes(NO_QUORUM)
         for key, entry in self.entries.items():
+            was_told = entry.is_told
             entry.hear(marks.get(key, frozenset()), now)
+            if entry.is_told and not was_told:
+                self.last_word.named |= {*entry.finding.data}
             summary = entry.finding.summed_up_by
-            if summary is not None and not entry.is_present and marks.get(summary):
+            is_minor = not entry.is_present or entry.finding.patience is None
+            if summary is not None and is_minor and marks.get(summary):
                 entry.owed = None
+        if was_isolation_owed and not self.owes(NO_QUORUM) and not self.entries[NO_QUORUM].is_open:
+            self._drop_side_effects()
+
+    def _drop_side_effects(self) -> None:
+        """Let a peer's report that quorum is back stand for what this node had meanwhile."""
+        for entry in self.entries.values():
+            if not entry.is_present and entry.finding.summed_up_by is not None:
+                entry.owed = None
+
+    def peer_delivered(self, marks: Mapping[Key, frozenset[Mark]], now: float) -> None:
+        """Note that a peer has just sent a report, which has left it with these marks."""
+        told = (entry for key, entry in self.entries.items() if Mark.TOLD in marks.get(key, ()))
+        self.last_word.peer_delivered(
+            (datum for entry in told for datum in entry.finding.data), now
+        )
+
+    def adopt(self, marks: Mapping[Key, frozenset[Mark]], now: float) -> None:
+        """Take over the open problems of peers that cannot store what they have reported."""
+        for key, entry in self.entries.items():
+            if Mark.TOLD in marks.get(key, ()):
+                entry.adopt(now)
 
     def drop_hearsay(self, delivering: Mapping[str, Severity]) -> None:
         """Leave it to the peers that can deliver to report what they have, or have had.
@@ -283,6 +138,7 @@ class AlertLedger:
 
     def doubt_critical_reports(self) -> None:
         """Let no report so far stand for a critical problem; its end may have been sent since."""
+        self.last_word.named = frozenset()
         for key, entry in self.entries.items():
             if key.is_critical and entry.sent is not None:
                 entry.is_told = False
@@ -291,6 +147,10 @@ class AlertLedger:
     def owes(self, key: Key) -> bool:
         """Return whether the first report of a problem is outstanding."""
         return key in self.entries and self.entries[key].owed is not None
+
+    @property
+    def has_open_problem(self) -> bool:
+        return any(entry.is_open for entry in self.entries.values())
 
     @property
     def has_open_critical_problem(self) -> bool:
@@ -315,10 +175,9 @@ class AlertLedger:
         """Yield the times at which a report is due, given the seconds until this node's turn."""
         for entry in self.entries.values():
             yield entry.news_at(turn)
-            is_reminded = traits_of(entry.finding.code).is_reminded
-            if entry.is_open and is_reminded and not entry.is_left_to_peer:
-                yield max(entry.reminded + REMINDER, entry.marks_changed) + turn
+            yield entry.reminder_at() + turn
         yield self._next_end() + turn
+        yield self.last_word.correction_at() + turn
 
     def _next_end(self) -> float:
         ending = [entry for entry in self.entries.values() if entry.ends_at() < math.inf]
@@ -333,16 +192,30 @@ class AlertLedger:
             section = _section(draft, entry)
             if section is not None:
                 section.append(entry.finding)
-                if not entry.is_open or entry.news_at(turn=0.0) <= now:
+                is_omitted = not self.last_word.named.issuperset(entry.finding.data)
+                is_correction = is_omitted and entry.is_present
+                if not entry.is_open or is_correction or entry.news_at(turn=0.0) <= now:
                     draft.news.add(key)
             if section is draft.present and entry.damped_until > now:
                 draft.has_repetition = True
         _group_failed_deliveries(draft)
+        problems = (*draft.present, *draft.context)
+        draft.unserved = self.last_word.newest_first(
+            datum for finding in problems for datum in finding.data
+        )
+        draft.began = self._beginning(draft)
         return draft
+
+    def _beginning(self, draft: ReportDraft) -> float:
+        """Return when the news and the ends of a draft began, or else its open problems."""
+        open = [finding.key for finding in (*draft.present, *draft.recurring)]
+        topics = [*draft.news.intersection(open), *(finding.key for finding in draft.ended)]
+        return min((self.entries[key].caused_at for key in topics or open), default=math.inf)
 
     def delivered(self, draft: ReportDraft) -> None:
         """Note that the destination has accepted a report. The state may have changed since."""
         time = draft.time
+        self.last_word.delivered(draft.unserved, time)
         for finding in draft.present:
             entry = self._keep_open(finding, time)
             entry.is_told = entry.since is not None and entry.since <= time
@@ -361,7 +234,8 @@ class AlertLedger:
         entry = self._entry(finding, time)
         entry.open(time)
         entry.reminded = time
-        if entry.sent is not None or Mark.TOLD not in entry.marks:
+        # Peers learn from the marks which outages the latest report names.
+        if entry.sent is not None or Mark.TOLD not in entry.marks or finding.data:
             entry.sent = time
         return entry
 

@@ -6,6 +6,8 @@ import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
+from msgspec.structs import replace
+
 from flip.base.alarms import AlarmCode, Severity
 from flip.cluster.wire.alerts import Notice
 from flip.monitoring.alerts.channel import AlertChannel
@@ -16,8 +18,8 @@ from flip.monitoring.alerts.marks import own_marks
 MOST_UNDELIVERED = 2  # codes
 
 
-def own_notice(channels: Sequence[AlertChannel], setting: bytes, node: str, now: float) -> Notice:
-    """Return the notice of `node`, whose destinations have the hash `setting`."""
+def own_notice(channels: Sequence[AlertChannel], basis: Notice, node: str, now: float) -> Notice:
+    """Return the notice of `node`, by adding what concerns its destinations to `basis`."""
     failing = 0
     severity = Severity.OK
     undelivered: set[tuple[str, bool]] = set()
@@ -40,14 +42,19 @@ def own_notice(channels: Sequence[AlertChannel], setting: bytes, node: str, now:
         elif marks := own_marks(channel.ledger, node, now):
             places_by_marks[marks] |= 1 << place
     critical_first = sorted(undelivered, key=lambda problem: (not problem[1], problem[0]))
-    return Notice(
-        setting,
-        failing,
-        severity,
+    return replace(
+        basis,
+        failing=failing,
+        severity=severity,
         undelivered=tuple(critical_first[:MOST_UNDELIVERED]),
         marks=tuple((places, marks) for marks, places in places_by_marks.items()),
         healed=tuple(sorted(healed)[:MOST_UNDELIVERED]),
+        deliveries=bytes(map(_last_delivery, channels)),
     )
+
+
+def _last_delivery(channel: AlertChannel) -> int:
+    return channel.deliveries % 255 + 1 if channel.deliveries else 0
 
 
 def _is_about(node: str, finding: Finding) -> bool:

@@ -27,12 +27,14 @@ class AlertPeers:
     :param just_left: the peers whose last report, sent as they stopped, is still news.
     :ivar records: those of the peers that this node reaches.
     :ivar notices: those of the same peers, if they have the same destinations.
+    :ivar latest: the same with each peer's boot ID, and also of those that have just left.
     """
 
     def __init__(self, node: NodeParts, setting: bytes, just_left: Container[str]) -> None:
         self._me = node.config.id
         self.records: dict[str, Record] = {}
         self.notices: dict[str, Notice] = {}
+        self.latest: dict[str, tuple[int, Notice]] = {}
         self._credible: dict[str, Notice] = {}
         roster = node.membership.roster
         reachable = node.membership.quorum_tracker.reachable
@@ -46,6 +48,7 @@ class AlertPeers:
             notice = decode_notice(record.alerts)
             if notice is None or notice.setting != setting:
                 continue
+            self.latest[id] = record.boot, notice
             if is_reached:
                 self.notices[id] = notice
             # Without its link, a host's mail may be stuck in the queue of its own mail server.
@@ -60,6 +63,17 @@ class AlertPeers:
         """Yield the peers' marks for a destination. A peer has none while it cannot deliver."""
         for notice in self._credible.values():
             yield from notice.marks_of(place)
+
+    def marks_of_forgetful(self, place: int) -> Iterator[tuple[int, Mark]]:
+        """Yield those of `marks` that a restart of their peer would lose."""
+        for notice in self._credible.values():
+            if notice.is_forgetful:
+                yield from notice.marks_of(place)
+
+    def incident(self) -> bytes:
+        """Return the key of the incident that peers have open; empty if none has."""
+        keys = (notice.incident for notice in self.notices.values() if notice.incident)
+        return min(keys, default=b"")
 
     def delivering(self, place: int) -> dict[str, Severity]:
         """Return the peers that can deliver to a destination, each with its `Notice.severity`."""
@@ -85,6 +99,22 @@ class AlertPeers:
     def troubled(self) -> dict[str, Severity]:
         """Return the peers that still have a problem that they have reported."""
         return {id: notice.severity for id, notice in self.notices.items() if notice.severity}
+
+
+class PeerReports:
+    """Notices when a peer has delivered a report to one destination."""
+
+    def __init__(self) -> None:
+        self._last: dict[str, tuple[int, int]] = {}  # each peer's boot ID and last delivery
+
+    def new(self, peers: AlertPeers, place: int) -> Iterator[Iterator[tuple[int, Mark]]]:
+        """Yield the marks of each peer that has delivered since the last call."""
+        for id, (boot, notice) in peers.latest.items():
+            delivery = notice.last_delivery(place)
+            before = self._last.get(id)
+            self._last[id] = boot, delivery
+            if delivery and before not in (None, self._last[id]):
+                yield notice.marks_of(place)
 
 
 def _has_lost_link(record: Record) -> bool:

@@ -17,7 +17,7 @@ from flip.base.alarms import AlarmCode
 from flip.base.timers import Timers
 from flip.cluster.journal.store import Event
 from flip.cluster.membership.member import Change, State
-from flip.cluster.wire.alerts import encode_notice
+from flip.cluster.wire.alerts import Notice, encode_notice
 from flip.monitoring.alerts import storage
 from flip.monitoring.alerts.channel import TIMEOUT, AlertChannel
 from flip.monitoring.alerts.failure_events import (
@@ -27,10 +27,12 @@ from flip.monitoring.alerts.failure_events import (
     peer_failures,
 )
 from flip.monitoring.alerts.findings import Finding, absence
+from flip.monitoring.alerts.incident import fresh_incident
 from flip.monitoring.alerts.last_stop import abandoned, owes_last_report
 from flip.monitoring.alerts.marks import peer_marks
 from flip.monitoring.alerts.notice import next_change, own_notice
 from flip.monitoring.alerts.peers import LAST_RANK, AlertPeers
+from flip.monitoring.alerts.repeated_outages import RepeatedOutages
 from flip.monitoring.alerts.report import Destination
 from flip.monitoring.alerts.survey import REDISCOVERY, ProblemSurvey
 from flip.monitoring.alerts.wording import ClusterSituation, compose
@@ -69,6 +71,8 @@ class AlertService:
         self._verdicts = VerdictCache()
         self._changed_at: float | None = None  # the first change that has not been reviewed
         self._left_at: dict[str, float] = {}
+        self._incident = b""  # its key, while one is open
+        self._repeated = RepeatedOutages(node)
         self._milestones: object = None  # as they were last stored
         node.events.follow(self._event_recorded)
         node.membership.roster.subscribe(self._member_changed)
@@ -86,6 +90,7 @@ class AlertService:
                 node.alarms.set(AlarmCode.ALERT_FAILED, None, channel.destination.name)
         for id in wanted.keys() - self._channels.keys():
             state = stored.get(id, storage.StoredChannel())
+            self._incident = self._incident or state.incident
             ledger = state.ledger(self._now(), self._wall() - self._now())
             self._channels[id] = AlertChannel(
                 node.clock, wanted[id], ledger, self._sent, state.error
@@ -161,6 +166,7 @@ class AlertService:
             self.awaits_quorum_until = None
             for channel in self._channels.values():
                 channel.rejoined()
+        self._repeated.event_recorded(event)
         for failure in failures_of(event, self._node.config, self._node.membership.roster):
             self._note_failure(failure)
         self._changed()
@@ -172,6 +178,7 @@ class AlertService:
             channel.ledger.note_failure(failure, self._now())
 
     def _member_changed(self, change: Change) -> None:
+        self._repeated.member_changed(change)
         if change.member != self._node.config.id:
             self._note_peer_failures(change)
         has_just_left = change.state is State.LEFT and change.state_before is not State.LEFT
@@ -233,7 +240,9 @@ class AlertService:
         survey = ProblemSurvey(
             self._node, document, peers, self.awaits_quorum_until, self.recovers_until
         )
-        findings = [*survey.findings(), *extra]
+        findings = [*survey.findings(), *self._repeated.findings(), *extra]
+        if not self._has_open_problem():
+            self._incident = peers.incident() or fresh_incident(self._node.config)
         # A destination that is down for all nodes learns that from the report that reaches it.
         if_failing = [finding for finding in findings if finding.code != AlarmCode.ALERT_FAILED]
         for place, channel in enumerate(self._channels.values()):
@@ -245,14 +254,23 @@ class AlertService:
                 for finding in candidates
                 if not (finding.is_hearsay and finding.node in delivering)
             ]
+            # First, because a peer's report has not named an outage that this survey finds.
+            for marks in channel.peer_reports.new(peers, place):
+                ledger.peer_delivered(peer_marks(ledger, marks), now)
             ledger.observe(found, began=began, now=now, is_hidden=survey.is_hidden)
             ledger.drop_hearsay(delivering)
             ledger.hear(peer_marks(ledger, peers.marks(place)), now)
+            ledger.adopt(peer_marks(ledger, peers.marks_of_forgetful(place)), now)
         return document
+
+    def _has_open_problem(self) -> bool:
+        return any(channel.ledger.has_open_problem for channel in self._channels.values())
 
     def _send(
         self, channel: AlertChannel, situation: ClusterSituation, timeout: float = TIMEOUT
     ) -> Deferred[None]:
+        config = self._node.config
+        channel.phase = sum(id < config.id for id in config.servers) / len(config.servers)
         draft = channel.ledger.draft(self._now())
         report = compose(draft, situation, channel.error)
         return channel.send(draft, report, has_quorum=situation.status["in_touch"], timeout=timeout)
@@ -269,7 +287,9 @@ class AlertService:
             name = channel.destination.name
             message = channel.error and f"this node cannot deliver alerts ({name}): {channel.error}"
             node.alarms.set(AlarmCode.ALERT_FAILED, message, name)
-        notice = own_notice(channels, self._setting, node.config.id, self._now())
+        incident = self._incident if self._has_open_problem() else b""
+        basis = Notice(self._setting, incident=incident, is_forgetful=bool(node.journal.error))
+        notice = own_notice(channels, basis, node.config.id, self._now())
         node.membership.own.amend(alerts=encode_notice(notice) if channels else b"")
         self._timers.by(next_change(channels, self._now()) + _LATENESS, self._publish)
         self._store()
@@ -284,7 +304,7 @@ class AlertService:
         self._milestones = milestones
         wall_offset = self._wall() - self._now()
         stored = {
-            id: storage.StoredChannel.of(channel.ledger, channel.error, wall_offset)
+            id: storage.StoredChannel.of(channel.ledger, channel.error, wall_offset, self._incident)
             for id, channel in channels
         }
         self._node.journal.remember_alerts(storage.encode(stored))
@@ -299,10 +319,12 @@ class AlertService:
 
     def _situation(self, document: NodeStatus, peers: AlertPeers) -> ClusterSituation:
         node = self._node
-        data = {name: system.data for name, system in node.config.systems.items()}
-        incident = "flip-" + _digest(" ".join(sorted(node.config.servers)))
         return ClusterSituation(
-            document, self._wall(), incident, data, node.events.last(PAGE), peers.troubled()
+            document,
+            self._wall(),
+            f"flip-{(self._incident or fresh_incident(node.config)).hex()}",
+            node.events.last(PAGE),
+            peers.troubled(),
         )
 
     def _now(self) -> float:

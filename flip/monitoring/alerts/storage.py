@@ -13,7 +13,8 @@ import msgspec
 from flip.base.escaping import escape_line
 from flip.base.log import Logger
 from flip.monitoring.alerts.findings import PROMPT, Finding, Key
-from flip.monitoring.alerts.ledger import AlertLedger, ProblemHistory
+from flip.monitoring.alerts.ledger import AlertLedger
+from flip.monitoring.alerts.problem_history import ProblemHistory
 
 _log = Logger()
 
@@ -34,33 +35,45 @@ class StoredProblem(msgspec.Struct, frozen=True, omit_defaults=True):
     seen: float = 0.0
     closed: float | None = None
     is_hearsay: bool = False
+    data: tuple[str, ...] = ()
 
 
 class StoredChannel(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The state of one destination."""
+    """The state of one destination.
+
+    :ivar named: see `LastWord`.
+    :ivar incident: the key of the open incident, if any.
+    """
 
     problems: tuple[StoredProblem, ...] = ()
     error: str | None = None
+    named: tuple[str, ...] = ()
+    incident: bytes = b""
 
     @classmethod
-    def of(cls, ledger: AlertLedger, error: str | None, wall_offset: float) -> StoredChannel:
+    def of(
+        cls, ledger: AlertLedger, error: str | None, wall_offset: float, incident: bytes = b""
+    ) -> StoredChannel:
         """Describe a ledger, given the Unix time at which the monotonic clock read zero."""
         entries = filter(_is_kept, ledger.entries.values())
         problems = tuple(_stored(entry, wall_offset) for entry in entries)
-        return cls(problems, error and escape_line(error))
+        named = tuple(sorted(ledger.last_word.named))
+        return cls(problems, error and escape_line(error), named, incident)
 
     def ledger(self, now: float, wall_offset: float) -> AlertLedger:
         """Return the ledger. What it has told counts as present until a survey shows otherwise."""
-        return AlertLedger(_restored(problem, now, wall_offset) for problem in self.problems)
+        entries = (_restored(problem, now, wall_offset) for problem in self.problems)
+        return AlertLedger(entries, self.named)
 
 
 def milestones(ledger: AlertLedger) -> list[object]:
     """Return what differs whenever a ledger has to be stored again."""
-    return [
+    problems = [
         (key, entry.owed, entry.sent, entry.is_told, entry.openings, entry.closed)
         for key, entry in ledger.entries.items()
         if _is_kept(entry)
     ]
+    return [problems, ledger.last_word.named]
 
 
 def encode(channels: Mapping[str, StoredChannel]) -> str:
@@ -97,6 +110,7 @@ def _stored(entry: ProblemHistory, wall_offset: float) -> StoredProblem:
         seen=entry.seen + wall_offset,
         closed=None if entry.closed is None else entry.closed + wall_offset,
         is_hearsay=finding.is_hearsay,
+        data=finding.data,
     )
 
 
@@ -109,11 +123,13 @@ def _restored(stored: StoredProblem, now: float, wall_offset: float) -> ProblemH
         node=stored.node,
         summed_up_by=stored.summed_up_by,
         is_hearsay=stored.is_hearsay,
+        data=stored.data,
     )
     # No time may lie ahead, even if the wall clock was set back.
     entry = ProblemHistory(
         finding, seen=min(now, stored.seen - wall_offset), openings=stored.openings
     )
+    entry.began = entry.seen - PROMPT
     if stored.closed is not None:
         entry.closed = min(now, stored.closed - wall_offset)
     if stored.sent is not None:

@@ -11,6 +11,7 @@ from flip.base.durations import PLANNED_WORK
 from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause
 from flip.cluster.wire.impairments import reported
 from flip.cluster.wire.messages import Status
+from flip.monitoring.alerts.evidence import doubtful_outages
 from flip.monitoring.alerts.findings import (
     DOUBTFUL,
     LASTING,
@@ -20,9 +21,12 @@ from flip.monitoring.alerts.findings import (
     Key,
     absence,
     outage,
+    repeated_outage,
     service_failure,
+    unwritable_state,
 )
 from flip.monitoring.alerts.peers import AlertPeers
+from flip.monitoring.alerts.repeated_outages import QUIET
 from flip.monitoring.assessment.problems import NAMED, failing_data
 from flip.monitoring.assessment.status_types import NodeStatus, TroubleFields
 from flip.monitoring.parts import NodeParts
@@ -75,6 +79,7 @@ class ProblemSurvey:
         self._overdue = {
             id for code, id in self._alarms if traits_of(code).category is Category.ABSENCE
         }
+        self._doubts = {finding.key: finding for finding in doubtful_outages(node, status)}
         self._risks = {(risk["code"], risk["subject"], risk["message"]) for risk in status["risks"]}
 
     def findings(self) -> list[Finding]:
@@ -85,8 +90,10 @@ class ProblemSurvey:
                 _add(found, finding)
         for finding in (*self._unlisted_outages(), *self._silent_peers()):
             _add(found, finding)
+        for finding in self._doubts.values():
+            _add(found, finding)
         own = frozenset(found)
-        for finding in (*self._of_peers(own), *self._mute_peers()):
+        for finding in (*self._of_peers(own), *self._mute_peers(), *self._forgetful_peers()):
             _add(found, finding)
         for finding in self._hearsay(own):
             found.setdefault(finding.key, finding)
@@ -104,6 +111,8 @@ class ProblemSurvey:
         is_cause = traits_of(key.code).is_cause
         if self._status["uptime"] < REDISCOVERY and not (is_ready and is_cause):
             return True
+        if key == repeated_outage(key.subject):
+            return self._status["uptime"] < QUIET  # a new run counts from zero
         if key.code == AlarmCode.NO_QUORUM and not key.subject:
             return not self._status["in_touch"]  # the health of a stopping node omits it
         if key.is_local or key.is_critical or finding.node == self._me:
@@ -131,6 +140,8 @@ class ProblemSurvey:
             yield self._failed_service(finding)
         elif code == AlarmCode.ALERT_FAILED:
             yield finding._replace(key=Key(code, self._me), node=self._me)
+        elif code in (AlarmCode.STATE_UNWRITABLE, AlarmCode.GRANTS_UNWRITABLE):
+            yield finding._replace(key=unwritable_state(self._me), node=self._me)
         else:
             yield finding
 
@@ -171,8 +182,11 @@ class ProblemSurvey:
     def _outage(self, finding: Finding) -> Finding:
         """Give a failover that waits for a lease or a slow start the time to finish."""
         name = finding.key.subject
-        finding = finding._replace(key=outage(name))
         system = self._status["data"][name]
+        known = [*system["unserved"], *failing_data(system)] or system["moving"]
+        configured = self._node.config.systems.get(name)
+        data = known or (configured.data if configured else ())
+        finding = finding._replace(key=outage(name), data=tuple(data))
         starting = system["starting"]
         claimed = {datum for data in starting.values() for datum in data}
         is_acquired = finding.code == AlarmCode.UNSERVED and claimed >= {*system["unserved"]}
@@ -208,6 +222,8 @@ class ProblemSurvey:
                 finding = finding._replace(patience=PLANNED_WORK)
             if not check.penalty:
                 finding = finding._replace(key=service_failure(self._me, system), node=self._me)
+            elif outage(system) in self._doubts:
+                finding = finding._replace(patience=None, summed_up_by=outage(system))
         return finding
 
     def _failed_service(self, finding: Finding) -> Finding:
@@ -244,7 +260,7 @@ class ProblemSurvey:
         for name, system in self._status["data"].items():
             if data := failing_data(system):
                 message = f"{name}: the service of {few(data, NAMED)} fails its check"
-                yield Finding(outage(name), code, message, code.remedy)
+                yield Finding(outage(name), code, message, code.remedy, data=tuple(data))
 
     def _silent_peers(self) -> Iterator[Finding]:
         """Yield the peers that `no-quorum` stands for, so that their return is no further news."""
@@ -286,6 +302,14 @@ class ProblemSurvey:
             if notice.failing:
                 key = Key(AlarmCode.ALERT_FAILED, id)
                 message = f"{id} cannot deliver alerts"
+                yield Finding(key, key.code, message, _details_on(id), DOUBTFUL, node=id)
+
+    def _forgetful_peers(self) -> Iterator[Finding]:
+        """Yield each peer's failure to store its reports, which it would repeat at each start."""
+        for id, notice in self._peers.notices.items():
+            if notice.is_forgetful:
+                key = unwritable_state(id)
+                message = f"{id} cannot write its state database"
                 yield Finding(key, key.code, message, _details_on(id), DOUBTFUL, node=id)
 
     def _hearsay(self, own: frozenset[Key]) -> Iterator[Finding]:
@@ -334,10 +358,11 @@ class ProblemSurvey:
 def _add(found: dict[Key, Finding], finding: Finding) -> None:
     """Add a finding. Of two with the same key, keep the first, unless the second is more urgent."""
     first = found.setdefault(finding.key, finding)
-    if finding.patience is None:
-        return
-    if first.patience is None or finding.patience < first.patience:
-        found[finding.key] = finding
+    is_more_urgent = finding.patience is not None and (
+        first.patience is None or finding.patience < first.patience
+    )
+    data = tuple(dict.fromkeys((*first.data, *finding.data)))
+    found[finding.key] = (finding if is_more_urgent else first)._replace(data=data)
 
 
 def _unless_consequence(finding: Finding) -> Finding:

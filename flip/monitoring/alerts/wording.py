@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import time
+from collections import defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
@@ -11,8 +12,9 @@ from flip.base.abbreviation import LISTED, few
 from flip.base.alarms import AlarmCode, Severity, traits_of, with_remedy
 from flip.base.escaping import escape_line
 from flip.cluster.journal.store import Event
-from flip.monitoring.alerts.findings import Finding
-from flip.monitoring.alerts.ledger import FLAPPING_HOLD, ReportDraft
+from flip.monitoring.alerts.findings import Finding, outage, repeated_outage
+from flip.monitoring.alerts.ledger import ReportDraft
+from flip.monitoring.alerts.problem_history import FLAPPING_HOLD
 from flip.monitoring.alerts.report import (
     Report,
     ReportedEvent,
@@ -20,7 +22,6 @@ from flip.monitoring.alerts.report import (
     ReportSeverity,
     Served,
 )
-from flip.monitoring.assessment.problems import failing_data
 from flip.monitoring.assessment.status_types import NodeStatus
 
 NAMED = 3  # nodes or data points in a subject
@@ -48,14 +49,13 @@ class ClusterSituation:
     """What a report says besides the problems.
 
     :ivar time: Unix time.
-    :ivar data: the data points of each system.
+    :ivar incident: see `Report`.
     :ivar troubled: the peers that still have a problem that they have reported.
     """
 
     status: NodeStatus
     time: float
     incident: str
-    data: Mapping[str, Sequence[str]]
     events: Sequence[Event]
     troubled: Mapping[str, Severity]
 
@@ -78,16 +78,16 @@ def compose(
     severity = _severity(draft)
     elsewhere = {id: worst for id, worst in situation.troubled.items() if worst > severity}
     severity = max([severity, *elsewhere.values()])
-    unserved = _unserved(problems, situation)
+    unserved = draft.unserved
     owners = _owners(situation.status)
     served = _served(problems, situation.status)
     if served == "yes" and Severity.CRITICAL in elsewhere.values():
         served = "unknown"  # only a paused owner knows that its service is down
-    events = _events(situation)
+    events = _events(draft, situation)
     cause = _cause(draft, me) or f"alerts from {me} are delivered again"
     if elsewhere:
         cause += f"; see also the reports of {few(sorted(elsewhere), NAMED)}"
-    clients = _clients(served, unserved, owners, me)
+    clients = _outages(problems, unserved, served, me) if unserved else _clients(served, owners, me)
     if served == "yes" and any(situation.status["members"][id]["paused"] for id in owners):
         clients += " (not verified, because of a pause)"
         served = "unknown"
@@ -99,10 +99,10 @@ def compose(
     heading = "Problems" if severity > Severity.OK else "No cause for an alert so far"
     remaining = (f"a problem that {id} has reported is still open" for id in elsewhere)
     lines = [
+        *_section("Owners", (f"{id}: {few(data)}" for id, data in owners.items())),
         *_section(heading, [*(_line(finding, me) for finding in problems), *remaining]),
         *_section("Recurring, but absent now", (_line(past, me) for past in draft.recurring)),
         *_section("Over", (_summary(finding, me) for finding in draft.ended)),
-        *_section("Owners", (f"{id}: {few(data)}" for id, data in owners.items())),
         *_section("Recent events", (f"{_clock(event.time)} {event.text}" for event in events)),
         *_footer(draft, situation, earlier_error),
     ]
@@ -170,36 +170,40 @@ def _cause(draft: ReportDraft, me: str) -> str | None:
     return None
 
 
-def _unserved(problems: Iterable[Finding], situation: ClusterSituation) -> tuple[str, ...]:
-    data: list[str] = []
-    for finding in problems:
-        name = finding.key.subject
-        system = situation.status["data"].get(name)
-        if finding.key.code == AlarmCode.UNSERVED and system is not None:
-            known = [*system["unserved"], *failing_data(system)]
-            data += known or system["moving"] or situation.data.get(name, ())
-    return tuple(dict.fromkeys(data))
-
-
 def _served(problems: Sequence[Finding], status: NodeStatus) -> Served:
     peers = (member for id, member in status["members"].items() if id != status["id"])
     hears_all = all(peer["reachable"] or peer["state"] == "left" for peer in peers)
-    outages = (finding.key for finding in problems if finding.key.code == AlarmCode.UNSERVED)
-    if any(key.subject in status["data"] for key in outages):
+    if any(_is_certain_outage(finding) for finding in problems):
         return "no" if status["in_touch"] or hears_all else "unknown"
-    has_doubts = any(traits_of(finding.code).doubts_service for finding in problems)
+    has_doubts = any(finding.data or traits_of(finding.code).doubts_service for finding in problems)
     has_gaps = any(system["unserved"] for system in status["data"].values())
     is_cut_off = not (status["in_touch"] or hears_all)
     return "unknown" if has_doubts or has_gaps or is_cut_off or not status["data"] else "yes"
 
 
-def _clients(
-    served: Served, unserved: Sequence[str], owners: Mapping[str, Sequence[str]], me: str
-) -> str:
-    if served == "no":
-        return f"{few(unserved, NAMED)} NOT SERVED"
-    if unserved:
-        return f"{few(unserved, NAMED)} MAY NOT BE SERVED ({me} cannot tell)"
+def _is_certain_outage(finding: Finding) -> bool:
+    is_outage = bool(finding.data) and finding.key == outage(finding.key.subject)
+    return is_outage and finding.code != AlarmCode.CHECK_FAILED
+
+
+def _outages(problems: Sequence[Finding], unserved: Sequence[str], served: Served, me: str) -> str:
+    """Return the part of the subject that names the data points of outages."""
+    verdicts: dict[str, str] = {}
+    for finding in problems:
+        if _is_certain_outage(finding):
+            verdict = "NOT SERVED" if served == "no" else f"MAY NOT BE SERVED ({me} cannot tell)"
+            verdicts |= dict.fromkeys(finding.data, verdict)
+        elif finding.key == repeated_outage(finding.key.subject):
+            verdicts = dict.fromkeys(finding.data, "REPEATEDLY NOT SERVED") | verdicts
+        else:
+            verdicts |= dict.fromkeys(finding.data, "MAY NOT BE SERVED")
+    groups = defaultdict[str, list[str]](list)
+    for datum in unserved:
+        groups[verdicts[datum]].append(datum)
+    return ", ".join(f"{few(data, NAMED)} {verdict}" for verdict, data in groups.items())
+
+
+def _clients(served: Served, owners: Mapping[str, Sequence[str]], me: str) -> str:
     held = few(list(dict.fromkeys(datum for data in owners.values() for datum in data)), NAMED)
     nodes = few(list(owners), NAMED)
     if served == "yes":
@@ -218,12 +222,13 @@ def _owners(status: NodeStatus) -> dict[str, tuple[str, ...]]:
     return owners
 
 
-def _events(situation: ClusterSituation) -> tuple[ReportedEvent, ...]:
+def _events(draft: ReportDraft, situation: ClusterSituation) -> tuple[ReportedEvent, ...]:
     me = situation.status["id"]
+    age = min(draft.time - draft.began, EVENT_AGE)
     events = [
         ReportedEvent(event.time, event.kind, _named(event.text, me))
         for event in situation.events
-        if event.kind in SHOWN_EVENTS and event.time >= situation.time - EVENT_AGE
+        if event.kind in SHOWN_EVENTS and event.time >= situation.time - age
     ]
     return tuple(events[-EVENTS:])
 

@@ -355,7 +355,12 @@ class Handovers:
 
 
 def previous_run_crashed(journal: Journal, me: str) -> bool:
-    """Return whether this node has run before, and has recorded no graceful end of that run."""
+    """Return whether this node has run before, and has recorded no graceful end of that run.
+
+    A database that cannot be written may have missed that end, so it is no evidence.
+    """
+    if journal.error is not None:
+        return False
     earlier = [
         event for event in journal.events(LAST_EVENTS) if event.id <= journal.inherited_event
     ]

@@ -35,6 +35,7 @@ from flip.simulation.invariants.failback import FailbackRespected
 from flip.simulation.invariants.fencing import Fenced
 from flip.simulation.invariants.holdings import LegalHoldings
 from flip.simulation.invariants.isolation import Isolated, LiveNextOwner
+from flip.simulation.invariants.latest_report import LatestReportTrue
 from flip.simulation.invariants.lost_voters import GivesWay
 from flip.simulation.invariants.outdated import OnlyUnchanged
 from flip.simulation.invariants.owners import Exclusive, LeaseStability, Neighbours, Overlaps
@@ -65,6 +66,7 @@ class Invariants:
         self.neighbours = Neighbours()
         self.reports = OutagesReported(world, truth)
         self.alerts = CriticalReported(world, truth)
+        self.latest_report = LatestReportTrue(world, truth, self.alerts)
         for observer in (
             truth,  # first, because the invariants query it
             truth.leases,

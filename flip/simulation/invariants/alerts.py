@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
@@ -39,6 +39,7 @@ class AlertCoverage(StrEnum):
     EXPIRED_WAIT = "... that outlasted the 5 minutes of that report"
     DELIVERY_FAULT = "... while its node could not deliver"
     PEER_DELIVERY = "... and a peer delivered"
+    LASTING_OUTAGE = "an outage that the latest report had to name"
 
 
 @dataclass
@@ -108,12 +109,14 @@ class CriticalReported(Invariant):
     Health is sampled every second, and only once a configuration has `alert`.
 
     :ivar coverage: what the run has put to the test so far.
+    :ivar after_sample: called whenever `histories` has been updated.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         super().__init__(world, truth)
         self.coverage: set[AlertCoverage] = set()
-        self._histories: dict[Machine, HealthHistory] = {}
+        self.histories: dict[Machine, HealthHistory] = {}
+        self.after_sample: list[Callable[[], None]] = []
         self._obligations: list[_Obligation] = []
         # By node: the reports of the senders that were linked to it at that time.
         self._own_side = defaultdict[str, list[DeliveredReport]](list)
@@ -124,17 +127,17 @@ class CriticalReported(Invariant):
 
     def reconfigured(self, machine: Machine) -> None:
         """Start to sample a machine that has `alert`."""
-        if machine.config.alert is None or machine in self._histories:
+        if machine.config.alert is None or machine in self.histories:
             return
-        if not self._histories:
+        if not self.histories:
             self.world.agenda.after(FIRST_SAMPLE, self._sample)
-        self._histories[machine] = HealthHistory(machine)
+        self.histories[machine] = HealthHistory(machine)
 
     def process_changed(self, machine: Machine) -> None:
         """Follow the runs of a machine."""
         self.reconfigured(machine)
-        if machine in self._histories:
-            self._histories[machine].process_changed()
+        if machine in self.histories:
+            self.histories[machine].process_changed()
         if machine.node is None:
             self._obligations = [
                 obligation for obligation in self._obligations if obligation.machine is not machine
@@ -145,10 +148,10 @@ class CriticalReported(Invariant):
         self._sort_reports()
         ongoing = [
             occurrence
-            for history in self._histories.values()
+            for history in self.histories.values()
             for occurrence in history.present.values()
         ]
-        for machine, history in self._histories.items():
+        for machine, history in self.histories.items():
             begun = history.sample(ongoing)
             for destination in destination_names(machine.config):
                 self._note_delivery_fault(machine.id, destination)
@@ -156,6 +159,8 @@ class CriticalReported(Invariant):
                     _Obligation(machine, occurrence, destination) for occurrence in begun
                 )
         self._obligations = list(filter(self._check, self._obligations))
+        for observer in self.after_sample:
+            observer()
         return False
 
     def _sort_reports(self) -> None:
@@ -176,6 +181,10 @@ class CriticalReported(Invariant):
         is_long = now - self._failing_since.setdefault(route, now) >= LONG_FAILURE
         self._unable_until[route] = now + RECENT if is_long else now
 
+    def can_deliver(self, id: str, destination: str) -> bool:
+        """Return whether a node's attempts would succeed, and it can be expected to make one."""
+        return self._unable_until.get((id, destination), -math.inf) < self.world.now
+
     def _senders(self, machine: Machine, destination: str) -> Iterator[str]:
         """Yield the nodes that can deliver a machine's problems now."""
         if not machine.running:
@@ -183,7 +192,7 @@ class CriticalReported(Invariant):
         for sender in self.truth.running():
             pair = machine.id, sender.id
             is_linked = self.truth.mutual(*pair) and not self.truth.is_unreliable(*pair)
-            is_able = self._unable_until.get((sender.id, destination), -math.inf) < self.world.now
+            is_able = self.can_deliver(sender.id, destination)
             is_configured = destination in destination_names(sender.config)
             if (sender is machine or is_linked) and is_able and is_configured:
                 yield sender.id

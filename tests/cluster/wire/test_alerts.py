@@ -21,9 +21,14 @@ NOTICE = Notice(b"abcd", 0b10, Severity.WARNING, marks=((0b01, pack_marks([(TAG,
 
 class NoticeTests(SynchronousTestCase):
     def test_format(self):
-        assert_that(
-            encode_notice(NOTICE).hex(), equal_to("96c40461626364020190919201c404ba4c7ef690")
-        )
+        notice = msgspec.structs.replace(NOTICE, deliveries=b"\2", incident=b"k", is_forgetful=True)
+        expected = "99c40461626364020190919201c404ba4c7ef690c40102c4016bc3"
+        assert_that(encode_notice(notice).hex(), equal_to(expected))
+
+    def test_notice_without_the_later_fields(self):
+        notice = decode_notice(bytes.fromhex("96c40461626364020190919201c404ba4c7ef690"))
+        assert_that(notice, equal_to(NOTICE))
+        assert_that(notice.last_delivery(1), equal_to(0))
 
     def test_marks_apply_to_their_destinations(self):
         notice = decode_notice(encode_notice(NOTICE))
@@ -46,3 +51,11 @@ class NoticeTests(SynchronousTestCase):
         encoded = encode_notice(Notice(b"abcd", 1 << 11, Severity.CRITICAL, codes, marks))
         assert_that(len(encoded), less_than_or_equal_to(ALERTS_SIZE))
         assert_that(decode_notice(encoded).marks, equal_to(marks[:1]))
+
+    def test_notice_of_many_failing_destinations_fits(self):
+        longest = max(AlarmCode, key=len)
+        notice = Notice(b"abcd", 2**32 - 1, Severity.CRITICAL, ((longest, True),) * 2)
+        notice = msgspec.structs.replace(
+            notice, healed=(longest,) * 2, deliveries=bytes(32), incident=bytes(6)
+        )
+        assert_that(len(encode_notice(notice)), less_than_or_equal_to(ALERTS_SIZE))

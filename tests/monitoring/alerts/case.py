@@ -3,7 +3,9 @@
 from hamcrest import assert_that, equal_to
 
 from flip.monitoring.reports.status import status
+from tests.scenarios.case import larger
 from tests.scenarios.log_case import FILES, LogCase
+from tests.scenarios.service_case import PROVIDER
 
 MAIL = "ops@example.org"
 WEBHOOK = "https://chat.example.org/hooks/secret"
@@ -45,3 +47,15 @@ class AlertCase(LogCase):
 
 def codes(problems):
     return [problem.code for problem in problems]
+
+
+def systems_with(*checks):
+    """Return a file of three servers, with a system for each check: s0 has 192.0.2.10."""
+    file = larger(3, 0)
+    file["cluster"]["system"] = {
+        f"s{n}": {**PROVIDER, "type": "failover", "check": check, "data": [f"192.0.2.{n + 10}"]}
+        for n, check in enumerate(checks)
+    }
+    for server in file["servers"].values():
+        server["systems"] = [*file["cluster"]["system"]]
+    return file

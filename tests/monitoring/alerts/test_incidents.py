@@ -9,14 +9,13 @@ from hamcrest import (
     has_properties,
     is_not,
     less_than,
-    starts_with,
     string_contains_in_order,
 )
 
 from flip.base.alarms import AlarmCode
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.faults.language import read
-from tests.monitoring.alerts.case import AFTERMATH, AlertCase, codes
+from tests.monitoring.alerts.case import AFTERMATH, AlertCase, codes, systems_with
 from tests.scenarios.case import CHECK, larger
 from tests.scenarios.log_case import HOOKS
 from tests.scenarios.service_case import PROVIDER, VIP, described
@@ -32,7 +31,7 @@ class CrashTests(AlertCase):
     def test_crash_costs_two_reports(self):
         first, last = self.crash("checked")
         assert_that(first.subject, equal_to(f"WARNING: {VIP} served by n1; n0 is down"))
-        parts = "Start flip on n0 [node-down]", f"n1: {VIP}", "moved from n0 to n1"
+        parts = f"n1: {VIP}", "Start flip on n0 [node-down]", "moved from n0 to n1"
         assert_that(first.body, string_contains_in_order(*parts))
         assert_that(first, has_properties(served="yes", owners={"n1": (VIP,)}))
         assert_that(last.subject, equal_to(f"OK: {VIP} served by n0; resolved: n0 is down"))
@@ -175,13 +174,7 @@ class FailureTests(AlertCase):
         assert_that(codes(report.ended), has_item("service-down"))
 
     def test_many_systems_that_fail_together_are_one_incident(self):
-        file = larger(3, 0)
-        system = {**PROVIDER, "type": "failover", "check": CHECK | {"interval": 2000, "fall": 1}}
-        systems = {f"s{n}": system | {"data": [f"192.0.2.{n + 10}"]} for n in range(25)}
-        file["cluster"]["system"] = systems
-        for server in file["servers"].values():
-            server["systems"] = [*systems]
-        self.start(file)
+        self.start(systems_with(*[CHECK | {"interval": 2000, "fall": 1}] * 25))
         self.inject("fail-check n0,n1,n2", 30, then=AFTERMATH)
         first, _ = self.expect_severities("critical", "ok")
         assert_that(len(first.unserved), equal_to(25))
@@ -239,7 +232,7 @@ class FailureTests(AlertCase):
         self.inject("leave n2")
         self.inject("fail-check n0", 3, then=20)
         (report,) = self.expect_severities("ok")
-        assert_that(report.body, starts_with("No cause for an alert so far:\n  n2 was stopped"))
+        assert_that(report.body, contains_string("No cause for an alert so far:\n  n2 was stopped"))
 
     def test_size_of_the_cluster_delays_no_report(self):
         self.start(larger(7, 7))

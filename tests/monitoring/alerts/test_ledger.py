@@ -3,7 +3,7 @@
 import itertools
 import math
 
-from hamcrest import assert_that, empty, equal_to, less_than_or_equal_to
+from hamcrest import assert_that, empty, ends_with, equal_to, less_than_or_equal_to
 from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
@@ -178,6 +178,17 @@ class StorageTests(SynchronousTestCase):
         reporter.run(20, OUTAGE)
         stored = storage.StoredChannel.of(reporter.ledger, "refused", 1_700_000_000.0)
         assert_that(storage.encode({"0a1b2c3d": stored}), equal_to(self.STORED))
+
+    def test_named_outages_and_the_incident_are_kept(self):
+        reporter = Reporter()
+        reporter.run(20, OUTAGE._replace(data=("192.0.2.10",)))
+        text = storage.encode({"id": storage.StoredChannel.of(reporter.ledger, None, 0.0, b"key")})
+        assert_that(
+            text, ends_with('"data":["192.0.2.10"]}],"named":["192.0.2.10"],"incident":"a2V5"}}')
+        )
+        assert_that(
+            storage.decode(text)["id"].ledger(0.0, 0.0).last_word.named, equal_to({"192.0.2.10"})
+        )
 
     def test_hearsay_can_be_dropped_after_a_restart(self):
         ledger = AlertLedger()

@@ -7,10 +7,11 @@ from hamcrest import assert_that, empty, equal_to, has_items, is_not
 
 from flip.cluster.wire.alerts import Mark
 from flip.errors import BadFault
-from flip.monitoring.alerts import ledger, on_demand, service, survey
+from flip.monitoring.alerts import on_demand, problem_history, repeated_outages, service, survey
 from flip.monitoring.alerts.channel import AlertChannel
-from flip.monitoring.alerts.ledger import ProblemHistory
+from flip.monitoring.alerts.last_word import LastWord
 from flip.monitoring.alerts.peers import AlertPeers
+from flip.monitoring.alerts.problem_history import ProblemHistory
 from flip.simulation.beliefs import Beliefs
 from flip.simulation.faults import check, read, schedule_faults
 from flip.simulation.inbox import SimulatedDestination
@@ -20,7 +21,8 @@ from flip.simulation.scaling import configured
 from flip.simulation.schedules import play
 from flip.simulation.world import World
 from tests.campaign.generator import ALERTS, generate
-from tests.scenarios.case import system
+from tests.monitoring.alerts.case import systems_with
+from tests.scenarios.case import CHECK, system
 from tests.simulation.planted_faults import PlantedFaultCase
 from tests.simulation.violations import violation_of
 
@@ -87,6 +89,7 @@ class PlantedTests(AlertInvariantCase):
 
         faults = [f"{OUTAGE}@10-35", f"{OUTAGE}@80"]
         patch = ProblemHistory, "news_at", held_back
+        self.patch(LastWord, "correction_at", lambda word: math.inf)
         self.expect_noticed(patch, faults, 135, reaches=[AlertCoverage.RELAPSE])
 
     def test_stale_marks_of_a_dead_peer_are_trusted(self):
@@ -118,8 +121,8 @@ class PlantedTests(AlertInvariantCase):
 
     def test_no_daily_report(self):
         self.patch(alerts, "DAY", 60.0)
-        self.patch(ledger, "REMINDER", 60.0)
-        self.expect_noticed((ledger, "REMINDER", 90.0), [f"{OUTAGE}@10"], 120)
+        self.patch(problem_history, "REMINDER", 60.0)
+        self.expect_noticed((problem_history, "REMINDER", 90.0), [f"{OUTAGE}@10"], 120)
 
     def test_started_node_that_awaits_quorum_for_too_long(self):
         patient = survey.ProblemSurvey, "_quorum_patience", lambda *args: 400.0
@@ -129,6 +132,31 @@ class PlantedTests(AlertInvariantCase):
         clean = on_demand, "previous_run_crashed", lambda *args: False
         faults = [f"reboot {','.join(OTHERS)}@10", f"restart {FIRST}@10"]
         self.expect_noticed(clean, faults, 75, pattern="no-quorum")
+
+
+class PlantedLatestReportTests(AlertInvariantCase):
+    def expect_noticed(self, patch, faults, seconds):
+        scenario = faults, seconds, (), systems_with(CHECK, CHECK) | {"alert": {"mail": MAIL}}
+        self.play(*scenario)
+        assert_that(self.invariants.alerts.coverage, has_items(AlertCoverage.LASTING_OUTAGE))
+        self.patch(*patch)
+        self.assert_violated(violation_of("LatestReportTrue", "192.0.2.10"), self.play, *scenario)
+
+    def test_report_of_a_peer_is_not_taken_for_the_latest(self):
+        self.patch(repeated_outages, "TOO_MANY", math.inf)  # it would report the third one anyway
+        outages = [f"fail-check n0,n1,n2/s0@{span}" for span in ("35-55", "95-115", "155")]
+        faults = [*outages, "fail-check n2/s1@125-129", "fail-alert n2@150"]
+        self.expect_noticed((LastWord, "peer_delivered", lambda *args: None), faults, 215)
+
+    def test_report_omits_the_older_outage(self):
+        compose = service.compose
+
+        def only_newest(*args):
+            report = compose(*args)
+            return replace(report, unserved=report.unserved[:1])
+
+        faults = ["fail-check n0,n1,n2/s0@10", "fail-check n0,n1,n2/s1@40"]
+        self.expect_noticed((service, "compose", only_newest), faults, 80)
 
 
 class SamplingTests(AlertInvariantCase):
