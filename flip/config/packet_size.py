@@ -18,6 +18,7 @@ ALERTS_SIZE = 140  # bytes for what a node has reported; further problems may be
 _IDS_PER_PACKET = 5  # server IDs in such a packet
 _IMPAIRMENTS_SIZE = 66  # bytes for four kinds of defect at once
 _ENTRY_SIZE = 4  # bytes per ineligible system besides its name: the length, state and cause
+_AGE_SIZE = 3  # bytes per system with a check, for the age of a fault of up to a minute
 _ROLE_SIZE = 18  # bytes per system with a role check, besides its name and its owner's ID
 _SUBNET_SIZE = 5  # bytes per subnet besides its address
 _MOST_SUBNETS = 16  # that a record lists
@@ -34,6 +35,8 @@ def needed_packet_size(config: Config) -> int:
         for server in config.servers.values()
     )
     for name, system in config.systems.items():
+        if system.checks:
+            size += _AGE_SIZE
         if any(check.can_demote for check in system.checks):
             size += penalty_size(name)
         if system.role_check is not None:

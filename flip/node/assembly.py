@@ -186,7 +186,6 @@ class Assembly:
                 eligibility.reasons,
                 view.yielded,
                 lease_loss=leases.recent_loss,
-                last_passes=lambda system: self.parts.health.last_passes(system),
                 service=lambda: data_status(self.parts),
                 is_removed=self._is_removed,
             ),

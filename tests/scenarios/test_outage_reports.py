@@ -22,6 +22,7 @@ from flip.monitoring.movement.outage_starts import OutageStarts
 from flip.monitoring.progress.drain_progress import drain_progress
 from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import status
+from flip.reconciler.candidacy import eligibility
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.schedules import play
@@ -273,10 +274,22 @@ class FigureTests(OutageCase):
         self.start(described(check=CHECK | {"fall": 15}))
         self.play("fail-check n0", seconds=20)
 
-    def test_owner_counts_from_its_last_passing_check_and_peers_give_no_figure(self):
+    def test_every_node_counts_from_the_last_passing_check_of_the_owner(self):
         self.fail_check_slowly()
-        assert_that(self.figures("n0"), contains_exactly(between(15, 16)))
+        for id in NODES:
+            assert_that(self.figures(id), contains_exactly(between(15, 16)))
+
+    def test_peers_give_no_figure_if_the_owner_does_not_date_its_fault(self):
+        self.patch(eligibility, "encode_fault_ages", lambda ages: ())  # as in 0.4.0
+        self.fail_check_slowly()
         assert_that(self.figures("n1"), contains_exactly(none()))
+
+    def test_peer_that_learns_of_a_fault_late_gives_no_figure(self):
+        self.start(described(check=CHECK))
+        self.play("kill n1", lasting=40, seconds=5)
+        self.play("fail-check n0", seconds=0)
+        self.play("cut n2", lasting=20, seconds=50)
+        assert_that(self.figures("n2"), contains_exactly(none()))
 
     def test_invariant_notices_a_figure_that_begins_too_late(self):
         self.patch(OutageStarts, "of", lambda starts, *_: starts._seconds())
@@ -319,8 +332,8 @@ class FigureTests(OutageCase):
     def test_delay_of_a_link_check_counts(self):
         self.start(described(**ADDRESSES, check={"link": "eth0", "fall_after": 8000}))
         self.play("link n0/eth0", seconds=12)
-        assert_that(self.figures("n0"), contains_exactly(between(8, 9)))
-        assert_that(self.figures("n1"), contains_exactly(none()))
+        for id in NODES:
+            assert_that(self.figures(id), contains_exactly(between(8, 9)))
 
     def test_pair_that_lost_both_links_gives_no_short_figure(self):
         self.start(witness_pair.described(failback="manual"))

@@ -19,7 +19,7 @@ from flip.cluster.membership.claim_encoder import ClaimEncoder, Lists
 from flip.cluster.membership.member import OUTSIDERS, Change, Claims, supersedes, voter_names
 from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.claims import claims_hash
-from flip.cluster.wire.messages import INCARNATIONS, Record, Status, Update
+from flip.cluster.wire.messages import INCARNATIONS, FaultAges, Record, Status, Update
 
 # The incarnation increment on seeing a record from another run with this ID. Lagging peers may keep
 # sending the records of a dead run, a few refutations apart. A record above the leap was written by
@@ -90,6 +90,7 @@ class OwnRecord:
         draining: bytes | None = None,
         alerts: bytes | None = None,
         silences: bytes | None = None,
+        fault_ages: FaultAges | None = None,
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed.
 
@@ -112,6 +113,7 @@ class OwnRecord:
             "draining": draining,
             "alerts": alerts,
             "silences": silences,
+            "fault_ages": fault_ages,
         }
         changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding

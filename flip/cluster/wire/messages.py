@@ -27,6 +27,8 @@ Count = Incarnation  # any other number that cannot be negative
 Name = Annotated[str, msgspec.Meta(max_length=255)]
 ShortBytes = Annotated[bytes, msgspec.Meta(max_length=64)]
 LongBytes = Annotated[bytes, msgspec.Meta(max_length=4096)]
+MOST_AGES = 1024
+FaultAges = Annotated[tuple[Count | None, ...], msgspec.Meta(max_length=MOST_AGES)]
 Digest = ShortBytes  # a hash
 Standings = LongBytes  # see `Record.standings`
 Datum = Annotated[str, msgspec.Meta(max_length=256)]  # a data point of an exclusive system
@@ -106,6 +108,7 @@ class Record(msgspec.Struct, array_like=True, frozen=True, gc=False):
     draining: LongBytes = b""  # encoded by `flip.cluster.wire.draining`
     alerts: LongBytes = b""  # encoded by `flip.cluster.wire.alerts`
     silences: LongBytes = b""  # encoded by `flip.cluster.wire.silences`
+    fault_ages: FaultAges = ()  # encoded by `flip.cluster.wire.faults`
 
     @property
     def stamp(self) -> tuple[int, int]:

@@ -50,6 +50,7 @@ from flip.cluster.journal.store import EventDetails
 from flip.cluster.membership.member import NO_CLAIMS, Change, Claims, State
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.claims import Phase, differing
+from flip.cluster.wire.faults import has_fault
 from flip.cluster.wire.messages import Status, active_revision
 from flip.config import Config, ConfigHolder
 from flip.config.declarations import ONE_OWNER
@@ -73,7 +74,7 @@ from flip.monitoring.movement.move_causes import (
 )
 from flip.monitoring.movement.move_events import MoveEvents
 from flip.monitoring.movement.move_messages import RELEASED, TAKEN, UNSERVED
-from flip.monitoring.movement.outage_starts import LastPasses, OutageStarts, has_fault
+from flip.monitoring.movement.outage_starts import OutageStarts
 from flip.reconciler.cluster.exiting_voters import needed_exiting_voters
 
 GATHER = 1.0  # seconds to wait for similar moves, in total
@@ -93,7 +94,6 @@ class MoveTracker:
     :param own: returns why this node is not eligible for a system, or None if it is eligible.
     :param yielded: a live view of the systems and data points that this node leaves to its only
         peer, which proves that it serves them although gossip fails (R12).
-    :param last_passes: see `HealthChecks.last_passes`.
     :param service: returns the health verdict's state of each system.
     :param lease_loss: see `MoveCauses`.
     :param is_removed: returns whether this node was removed, so that its peers ignore it.
@@ -111,7 +111,6 @@ class MoveTracker:
         holders: Holders,
         own: Callable[[str], str | None],
         yielded: Collection[tuple[str, str]] = (),
-        last_passes: LastPasses = lambda system: (),
         service: Callable[[], Mapping[str, DataStatus]] = dict,
         lease_loss: Callable[[str], str | None] = lambda system: None,
         is_removed: Callable[[], bool] = lambda: False,
@@ -130,7 +129,7 @@ class MoveTracker:
             config.id, clock.seconds, own, waits, lease_loss, self._config, self._departing_voters
         )
         self.last_claims: dict[str, Claims] = {}
-        self._starts = OutageStarts(self._config, clock.seconds, membership, last_passes)
+        self._starts = OutageStarts(self._config, clock.seconds, membership)
         self._service = service
         self._abandoned: set[tuple[str, str]] = set()  # by the previous run, and not held since
         # By system and data point. Data points that are lost together share one `OwnerLoss`.

@@ -2,8 +2,8 @@
 
 An outage begins with the earliest of: the start of the release, the last contact with an owner that
 is down, and the start of a *fault*, which is any reported condition in which the owner's service
-may not work. Only the owner knows its last passing check, and no node knows when a resource
-crashed. In such cases the start is None, and events give no figure.
+may not work. The owner dates a fault by its last passing check (`flip.cluster.wire.faults`). If the
+start is unknown, as when a resource has crashed, it is None, and events give no figure.
 """
 
 from __future__ import annotations
@@ -14,33 +14,12 @@ from dataclasses import dataclass
 
 from flip.cluster.membership.member import NO_CLAIMS, Change, State
 from flip.cluster.membership.service import Membership
-from flip.cluster.wire.eligibility import (
-    EligibilityState,
-    ExclusionCause,
-    changed_systems,
-    eligibility_state,
-    exclusion_cause,
-)
+from flip.cluster.wire.eligibility import ExclusionCause, changed_systems, exclusion_cause
+from flip.cluster.wire.faults import fault_age, has_fault
 from flip.cluster.wire.impairments import reported
 from flip.cluster.wire.messages import Record, RestartState
 from flip.config import ConfigSource
 
-LastPasses = Callable[[str], Sequence[float | None]]
-
-# A member that is not eligible for one of these causes serves until it releases.
-HARMLESS = frozenset(
-    {
-        ExclusionCause.RETURNED,
-        ExclusionCause.DRAINED,
-        ExclusionCause.STOPPING,
-        ExclusionCause.RESTARTING,
-        ExclusionCause.NOT_READY,
-        ExclusionCause.UNGUARDED,
-        ExclusionCause.FLAPPING,
-        ExclusionCause.NO_WATCHDOG,
-        ExclusionCause.NO_VOTERS,
-    }
-)
 AFTERMATH = 2  # detection times within which a release belongs to a fault or partition that ended
 
 
@@ -51,22 +30,17 @@ class _Fault:
 
 
 class OutageStarts:
-    """The evidence for the start of an outage.
-
-    :param last_passes: see `HealthChecks.last_passes`.
-    """
+    """The evidence for the start of an outage."""
 
     def __init__(
         self,
         config: ConfigSource,
         seconds: Callable[[], float],
         membership: Membership,
-        last_passes: LastPasses,
     ) -> None:
         self._config = config
         self._seconds = seconds
         self._membership = membership
-        self._last_passes = last_passes
         self._suspected_at: dict[str, float] = {}  # by member: when it was first suspected
         self._returned_at: dict[str, float] = {}  # by member: when it last ceased to be down
         self._faults: dict[tuple[str, str], _Fault] = {}  # the latest, by member and system
@@ -149,11 +123,11 @@ class OutageStarts:
         configured = self._config.current.systems.get(system)
         if configured is None or not (change.claims_before or NO_CLAIMS).get(system):
             return None
+        age = fault_age(record, system)
+        is_own = change.member == self._membership.roster.me
+        if age is not None and (is_own or not self._is_old_news(change)):
+            return self._seconds() - age
         is_link = exclusion_cause(record, system) is ExclusionCause.LINK
-        if change.member == self._membership.roster.me:
-            passes = self._last_passes(system)
-            if passes:
-                return earliest(*passes)
         is_delayed = any(check.fall_after for check in configured.checks)
         if is_link and not is_delayed and not self._is_old_news(change):
             return self._seconds()
@@ -183,16 +157,6 @@ def earliest(*times: float | None) -> float | None:
     """Return the earliest of some times, or None if any of them is unknown."""
     known = [time for time in times if time is not None]
     return min(known) if len(known) == len(times) else None
-
-
-def has_fault(record: Record | None, system: str) -> bool:
-    """Return whether a member is not eligible for a reason that may affect its clients."""
-    if record is None or system not in record.ineligible:
-        return False
-    cause = exclusion_cause(record, system)
-    if cause is ExclusionCause.UNTOLD:
-        return eligibility_state(record, system) > EligibilityState.DRAINED
-    return cause not in HARMLESS
 
 
 def _is_in_doubt(record: Record, system: str, data: Sequence[str]) -> bool:

@@ -8,7 +8,7 @@ penalties of its failing checks.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import NamedTuple
 
@@ -23,6 +23,7 @@ from flip.cluster.wire.eligibility import (
     setting_penalty,
     state_name,
 )
+from flip.cluster.wire.faults import HARMLESS, encode_fault_ages
 from flip.config.sections.checks import PENALTY_ROOM, penalty_size
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.local.hook_queue import PassScheduler
@@ -56,6 +57,8 @@ class Eligibility:
 
     :param systems: all systems configured for this node.
     :ivar exclusions: the current exclusions, each with its message for operators.
+    :ivar failing_for: returns the seconds since a system's service last passed the checks that now
+        fail, or None if that is unknown. The health checks set it.
     """
 
     def __init__(
@@ -79,6 +82,8 @@ class Eligibility:
         self._general: dict[tuple[ExclusionCause, str], tuple[str | None, float | None]] = {}
         self._penalties: dict[str, dict[str, int]] = {}  # by system and health check
         self._unproven: set[Exclusion] = set()  # see `add`
+        self.failing_for: Callable[[str], float | None] = lambda system: None
+        self._fault_ages: dict[str, float | None] = {}  # by system, as first published
         self._in_batch = False
         self._is_declaration_due = False  # at the end of the batch
 
@@ -256,7 +261,18 @@ class Eligibility:
         penalties = self._advertised_penalties(ineligible)
         causes = [self._standings[system].cause for system in ineligible]
         encoded = encode_eligibility(self.advertised_states, causes, penalties)
-        self._membership.own.amend(ineligible=ineligible, standings=encoded)
+        self._date_faults()
+        ages = encode_fault_ages([self._fault_ages.get(system) for system in ineligible])
+        self._membership.own.amend(ineligible=ineligible, standings=encoded, fault_ages=ages)
+
+    def _date_faults(self) -> None:
+        """Give each new fault its age, and forget those that have ended."""
+        known = self._fault_ages
+        self._fault_ages = {
+            system: known[system] if system in known else self.failing_for(system)
+            for system, standing in self._standings.items()
+            if standing.cause not in HARMLESS
+        }
 
     def _advertised_penalties(self, ineligible: tuple[str, ...]) -> dict[str, int]:
         """Return the penalties of checks, and as many for host settings as fit into the record."""

@@ -224,14 +224,18 @@ class HealthChecks:
         """Return each check of a system with its state, in configuration order."""
         return [(runner.check, runner.condition) for runner in self._checks.get(system, ())]
 
-    def last_passes(self, system: str) -> list[float | None]:
-        """Return `HealthCheck.last_pass` of each check that excludes this node, or is about to."""
-        return [
+    def _failing_for(self, system: str) -> float | None:
+        """Return the seconds since all checks passed that exclude this node, or are about to."""
+        passes = [
             runner.last_pass
             for runner in self._checks.get(system, ())
             if runner.demotion is None
             and (runner.condition.fit is False or runner.condition.failures)
         ]
+        known = [time for time in passes if time is not None]
+        if not known or len(known) < len(passes):
+            return None
+        return self._clock.seconds() - min(known)
 
     def condition(self, system: str) -> CheckResults | None:
         """Return the state of a system's check that is in the worst state; None without checks."""
@@ -261,6 +265,7 @@ class HealthChecks:
         :param healthy: the systems that were healthy before a graceful restart, and stay so.
         :param penalized: by system, the checks that demoted this node then, and continue to.
         """
+        self._eligibility.failing_for = self._failing_for
         self._watch_stalls()
         self._recall_reactions()
         with self._eligibility.batch():

@@ -32,6 +32,7 @@ from flip.cluster.membership.datagram import FALLBACK_PERIOD, LOG_PAUSE, piggyba
 from flip.cluster.membership.dissemination import SMALL
 from flip.cluster.wire.claims import Phase, claims_hash, data_digest, encode_claims
 from flip.cluster.wire.messages import (
+    FEATURES,
     INCARNATIONS,
     Ack,
     Gossip,
@@ -538,8 +539,8 @@ class PacketSizeTests(SynchronousTestCase):
             body = bytes(data.draw(st.integers(0, 2 * max_packet)))
             top = INCARNATIONS - 2
             systems = tuple(data.draw(st.lists(st.text("s", min_size=64, max_size=64), max_size=1)))
-            # The longest ID and system name leave the smallest packet only 32 bits for the version.
-            # It counts the records of one run, which would take a century at one per second.
+            # The longest ID and system name leave the smallest packet only 32 bits for each of the
+            # two versions. A record with more needs a datagram of its own, as in the next test.
             is_tightest = max_packet == 512 and len(id.encode()) >= 63 and systems
             own = Record(
                 id,
@@ -549,7 +550,7 @@ class PacketSizeTests(SynchronousTestCase):
                 top,
                 2**64 - 1,
                 bytes(8),
-                2**53,
+                2**32 - 1 if is_tightest else 2**53,
                 claims_hash(body),
                 systems,
             )
@@ -568,6 +569,19 @@ class PacketSizeTests(SynchronousTestCase):
             gets_updates = node.protocol._dissemination.about(id)
             assert gets_updates is not None
             assert_that(gets_updates.record, equal_to(node.roster[id].record))
+
+    def test_largest_record_is_sent_despite_the_smallest_packet(self) -> None:
+        me, peer, third = (letter * 64 for letter in "xyz")
+        node = Node(config(id=me, servers=(me, peer, third), max_packet=512))
+        self.addCleanup(node.stop)
+        top = INCARNATIONS - 2
+        own = Record(peer, top, top, Status.LEFT, top, 2**64 - 1, bytes(8), 2**53, b"", ("s" * 64,))
+        own = msgspec.structs.replace(own, standings=b"\4\1", features=FEATURES, fault_ages=(top,))
+        node.roster.merge((Update(peer, own, b""),), peer)
+        node.protocol.gossip(third)
+        sent = Member(node, third).receive()
+        records = [update.record for message in sent for update in message.updates]
+        assert_that(records, has_item(own))
 
     def test_room_for_updates_shrinks_by_the_longest_id_in_bytes(self) -> None:
         assert_that(

@@ -94,6 +94,7 @@ class CodecTests(SynchronousTestCase):
             b"",
             b"",
             b"",
+            [],
         ]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
@@ -174,6 +175,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             b"",
             b"",
             b"",
+            [],
             {"new": "field"},
         ]
         update = ["a", record, None, 0, [], b"new", ["field"]]
@@ -191,6 +193,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             {"other_subnets": b"\x90"},
             {"draining": b"\x78"},
             {"silences": b"\x80"},
+            {"fault_ages": (0,)},
             {"files": bytes(8)},
             {"revision": 1},
             {"revision": 1 << 40},
