@@ -214,6 +214,16 @@ class SeverityTests(OutageCase):
         outage = has_entries(code="unserved", text=contains_string("n0 cannot reach n2"))
         assert_that(troubles(self.world, "n1")[0], outage)
 
+    def test_remedy_says_where_the_failing_check_is_named(self):
+        self.start(described(check=CHECK))
+        for fault, code, nodes in (
+            ("fail-check n1", "no-standby", "n1"),
+            ("fail-check n0", "service-down", "n0, n1"),
+        ):
+            self.play(fault, seconds=8)
+            cure = contains_string(f"check on {nodes}; 'flip status' there")
+            assert_that(troubles(self.world, "n2")[0], has_entries(code=code, cure=cure))
+
     def test_lost_quorum_names_the_peer_and_the_witness(self):
         self.start(witness_pair.described())
         self.play("no-witness b", "reboot a", seconds=12)
