@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from itertools import pairwise
 
 from flip.simulation.picture.palette import FAINT, INK
-from flip.simulation.picture.svg import Canvas, fitted, width_of
+from flip.simulation.picture.svg import Canvas, fitted_name, width_of
 from flip.simulation.report.series import Interval
 
 NAME = 12.0  # font size of a lane's name
@@ -41,7 +41,7 @@ class Plot:
         self.canvas.text(
             self.left - 8,
             y,
-            fitted(text, self.left - 12, NAME),
+            fitted_name(text, self.left - 12, NAME),
             NAME,
             text_anchor="end",
             fill=INK,

@@ -22,6 +22,15 @@ def fitted(text: str, room: float, size: float) -> str:
     return f"{text[:letters]}…" if letters > 1 else ""
 
 
+def fitted_name(name: str, room: float, size: float) -> str:
+    """Like `fitted`, but omit the middle, because similar names tend to differ at their end."""
+    short = fitted(name, room, size)
+    if short in ("", name):
+        return short
+    tail = len(short) // 2
+    return f"{name[: len(short) - tail - 1]}…{name[-tail:]}"
+
+
 def _number(value: float | str) -> str:
     return value if isinstance(value, str) else f"{value:.2f}".rstrip("0").rstrip(".")
 

@@ -20,7 +20,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.picture import draw, page
 from flip.simulation.picture.palette import PROBLEM, colour, on, pale
-from flip.simulation.picture.svg import Canvas
+from flip.simulation.picture.svg import Canvas, fitted_name
 from flip.simulation.playback import RecordedRun, answer, record_run
 from flip.simulation.report.recording import FaultMark, ProcessState, Recording
 from flip.simulation.report.timeline import timeline
@@ -278,3 +278,9 @@ class CanvasTests(SynchronousTestCase):
                 '<line x1="0" y1="0" x2="1" y2="1" stroke="#000000" />'
             ),
         )
+
+
+class NameTests(SynchronousTestCase):
+    def test_long_name_keeps_both_of_its_ends(self) -> None:
+        assert_that(fitted_name("prod-lb-frankfurt-01", 55, 10), equal_to("prod…rt-01"))
+        assert_that(fitted_name("web1", 55, 10), equal_to("web1"))
