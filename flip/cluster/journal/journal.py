@@ -47,6 +47,7 @@ class Journal:
     this node, not a `down` hook.
 
     :ivar path: the location of the database, for use in messages.
+    :ivar now: returns the wall-clock time with which events are dated.
     :ivar clean: whether the journal listed everything that the previous run held; see `open`.
     :ivar run_file: tells the next run about a crash, and which services have reacted.
     """
@@ -69,7 +70,7 @@ class Journal:
         self.clean = False
         self.run_file = RunFile(disk, in_thread, now)
         self._disk = disk
-        self._now = now
+        self.now = now
         self._writer = Writer(disk, now, background)
         seconds = None if background is None else background.clock.seconds
         self._grant_store = GrantStore(
@@ -365,7 +366,7 @@ class Journal:
         """
         if incarnation <= self._contents.voted_down_incarnation:
             return False
-        now = self._now()
+        now = self.now()
         self._contents.voted_down_incarnation = incarnation
         self._contents.downs = [*self._contents.downs, now][-DOWNS_KEPT:]
         self._writer.write(
@@ -376,7 +377,7 @@ class Journal:
 
     def downs_since(self, seconds: float) -> int:
         """Return how often this node was voted down in the last `seconds`."""
-        now = self._now()
+        now = self.now()
         # `abs`, because the wall clock may have been set back.
         return sum(abs(now - time) <= seconds for time in self._contents.downs)
 

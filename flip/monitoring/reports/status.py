@@ -36,7 +36,7 @@ from flip.cluster.wire.roles import role_report
 from flip.config import values
 from flip.config.build import Layout, layout
 from flip.monitoring.assessment.outlook import ClusterOutlook, ServerView
-from flip.monitoring.assessment.problems import find_problems
+from flip.monitoring.assessment.problems import find_problems, headline
 from flip.monitoring.assessment.status_types import (
     Check,
     Claimed,
@@ -121,11 +121,16 @@ def status(node: NodeParts, cache: VerdictCache | None = None) -> NodeStatus:
             {"time": event.time, "kind": event.kind, "text": event.text}
             for event in node.journal.events(EVENTS)
         ],
-        "troubles": [],  # derived from the other fields below
+        "time": node.journal.now(),
+        # These two are derived from the other fields below.
+        "troubles": [],
+        "headline": "",
     }
     if draining := draining_status(node):
         document["connection_draining"] = draining
-    document["troubles"] = [problem.plain() for problem in find_problems(document)]
+    problems = find_problems(document)
+    document["troubles"] = [problem.plain() for problem in problems]
+    document["headline"] = headline(document, problems)
     return document
 
 
