@@ -29,7 +29,11 @@ OFFLINE = (
     f"--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE {LOOPBACK}",
 )
 COMMAND_FD, RESPONSE_FD = 3, 4  # the descriptors on which Chromium expects its pipes
-LOADED = 'location.href != "about:blank" && document.readyState == "complete"'
+LOADED = '!window.previous && document.readyState == "complete"'
+
+
+class CommandFailed(AssertionError):
+    """Chromium has refused a command."""
 
 
 class Browser:
@@ -64,10 +68,22 @@ class Browser:
         self._unread = b""
         self._number = 0
         self._session: str | None = None
-        page = self.send("Target.createTarget", url=url)["targetId"]
+        page = self.send("Target.createTarget", url="about:blank")["targetId"]
         attached = self.send("Target.attachToTarget", targetId=page, flatten=True)
         self._session = attached["sessionId"]
-        wait_until(lambda: self.value(LOADED), f"{url} has loaded")
+        self.visit(url)
+
+    def visit(self, url: str) -> None:
+        """Load a page in place of the present one."""
+        wait_until(lambda: self._holds("window.previous = true"), "the present page exists")
+        self.send("Page.navigate", url=url)
+        wait_until(lambda: self._holds(LOADED), f"{url} has loaded")
+
+    def _holds(self, condition: str) -> bool:
+        try:
+            return bool(self.value(condition))
+        except CommandFailed:  # between two pages, there is none to ask
+            return False
 
     def send(self, method: str, **parameters: Any) -> dict[str, Any]:
         """Send a DevTools command and return its result."""
@@ -80,7 +96,7 @@ class Browser:
             answer = json.loads(self._read())
             if answer.get("id") == self._number:
                 if "error" in answer:
-                    raise AssertionError(f"{method}: {answer['error']}")
+                    raise CommandFailed(f"{method}: {answer['error']}")
                 result: dict[str, Any] = answer["result"]
                 return result
 

@@ -7,12 +7,8 @@ from typing import Any
 
 from hamcrest import assert_that, equal_to
 
-from flip.cli.demo.scenario import DATA, IDS
-from tests.end_to_end.browser import PROGRAM, Browser
-from tests.end_to_end.case import DaemonTestCase
-from tests.end_to_end.cluster import LOOPBACK
-from tests.ports import free_ports
-from tests.required import require
+from flip.cli.demo.scenario import DATA
+from tests.end_to_end.page_case import PageCase
 
 MARKUP = "<u>loud"  # a browser would underline this name if it were not escaped
 SHOWN = """({
@@ -41,23 +37,17 @@ FIRST_SCREEN = """[...document.querySelectorAll("#systems dd")]
 """
 
 
-class BrowserTests(DaemonTestCase):
+class BrowserTests(PageCase):
     """The page at / of a node's HTTP port."""
 
     def setUp(self) -> None:
-        require(PROGRAM)
-        self.nodes = self.cluster()
+        super().setUp()
         self.nodes.system["data"].append(MARKUP)
         self.nodes.system["hook_timeout"] = 60_000
         self.broken = self.nodes.root / "broken"
         self.nodes.system["check"] = {"run": ["test", "!", "-e", str(self.broken)], "timeout": 5000}
-        ports = free_ports(LOOPBACK, len(IDS))
-        for id, port in zip(IDS, ports, strict=True):
-            http = {"listen": f"{LOOPBACK}:{port}"}
-            self.nodes.start(id, path=self.nodes.write(f"{id}.json", http=http))
-        self.nodes.wait(lambda: self.nodes.status(IDS[0]), 20, "the first node answers")
-        self.browser = Browser(f"http://{LOOPBACK}:{ports[0]}/")
-        self.addCleanup(self.browser.close)
+        self.start()
+        self.browser = self.open("flip")
 
     def await_page(self, headline: str, problem: str, **expected: list[str]) -> None:
         """Wait until the page shows these texts, and these nodes with their data points."""
@@ -109,7 +99,8 @@ class BrowserTests(DaemonTestCase):
         self.addCleanup(stopped.touch)
         self.nodes.flip("drain", "-c", str(self.nodes.write()), "--id", "flip1")
         moving = ["flip1", f"{MARKUP}, {second} (moving)", "moving"]
-        self.await_first_screen("healthy, 2 data points moving", staying, moving)
+        self.await_first_screen("healthy", staying, moving)
+        self.assertIn("planned move", self.browser.value(SHOWN)["headline"])
         stopped.touch()
         everything = f"{MARKUP}, {first}, {second}"
         self.await_first_screen("healthy", ["flip", everything, ""])
@@ -144,25 +135,18 @@ class BrowserTests(DaemonTestCase):
         self.nodes.flip("undrain", *node)
         self.nodes.wait(lambda: not self.browser.value(marked), 30, "no longer marked")
 
-    def test_failing_check_of_a_peer_is_named(self):
-        second, first = DATA
-        self.await_page("healthy", "", flip=[first], flip1=[second, MARKUP], flip2=[])
-        shown = "status.members.flip1.systems.ip.check_failing = true, show([]), verdict"
-        self.assertEqual(self.browser.value(shown), "healthy, but a check fails on flip1")
-
     def test_disabled_system_is_named_and_healthy(self):
         second, first = DATA
         self.await_page("healthy", "", flip=[first], flip1=[second, MARKUP], flip2=[])
         self.nodes.flip("disable", "ip", "--yes", "-c", str(self.nodes.write()), "--id", "flip")
-        self.await_page("healthy, ip disabled", "", flip=[], flip1=[], flip2=[])
+        self.await_page("ip is disabled", "", flip=[], flip1=[], flip2=[])
         self.nodes.wait(lambda: "disabled" in self.explanation().splitlines(), 30, self.explanation)
 
-    def test_frozen_or_dead_node_is_noticed_before_its_status_is_old(self):
+    def test_frozen_or_dead_node_is_noticed(self):
         def await_headline(text):
             self.nodes.wait(lambda: text in self.browser.value(SHOWN)["headline"], 30, text)
 
         await_headline("healthy")
-        self.browser.value("performance.now = () => answered")  # the status never ages
         for number, headline in (
             (signal.SIGSTOP, "not responding"),
             (signal.SIGCONT, "healthy"),

@@ -1,10 +1,7 @@
 """Connection draining in the status, the metrics, the dashboard and the events of moves."""
 
 import io
-import json
 import math
-import re
-import subprocess
 from contextlib import redirect_stdout
 
 from hamcrest import assert_that, close_to, contains_string, empty, equal_to, greater_than
@@ -17,9 +14,9 @@ from flip.control.web import openapi
 from flip.errors import AddressError
 from flip.monitoring.assessment.status_types import read
 from flip.monitoring.reports.status import status
-from tests.control.web.sites import FOLDER, scrape
+from tests.control.web.scripts import evaluate
+from tests.control.web.sites import scrape
 from tests.matchers import has_entries
-from tests.required import require
 from tests.scenarios.draining_case import SECONDS, VIP, VIP6, DrainingCase
 
 LEFT = close_to(SECONDS - 1, 0.5)
@@ -83,16 +80,12 @@ class StatusTests(DrainingCase):
         assert_that(self.metrics("n0"), empty())
 
     def test_dashboard_has_the_lines_of_the_status(self):
-        require("node")
         self.draining()
-        functions = re.findall(r"(?ms)^function .*?^}", (FOLDER / "page.js").read_text())
-        statuses = json.dumps([*map(self.status, ("n0", "n1", "n2")), {}])
-        program = f"""{"".join(functions)}
-            const number = new Intl.NumberFormat();
-            for (var status of {statuses}) console.log(drainingLines("ip").join());"""
-        printed = subprocess.check_output(["node"], input=program, text=True, timeout=60)
+        statuses = [*map(self.status, ("n0", "n1", "n2")), {}]
+        views = [{"status": one} for one in statuses]
+        printed = evaluate('drainingLines("ip").join()', views)
         expected = [LINES["n0"].replace("this node", "n0"), LINES["n1"], "", ""]
-        assert_that(printed.splitlines(), equal_to(expected))
+        assert_that(printed, equal_to(expected))
 
 
 class MoveTests(DrainingCase):

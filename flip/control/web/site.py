@@ -42,15 +42,8 @@ if TYPE_CHECKING:
 
 METHODS = (b"GET", b"HEAD")
 PROBES = (b"/v1/ready", b"/v1/health")  # also answer OPTIONS, the default of HAProxy's checks
-SCRIPT = b"text/javascript; charset=utf-8"
-# The dashboard: the URL path, file name and content type of each file.
-FILES = (
-    (b"/", "index.html", b"text/html; charset=utf-8"),
-    (b"/page.css", "page.css", b"text/css; charset=utf-8"),
-    (b"/page.js", "page.js", SCRIPT),
-    (b"/page.history.js", "page.history.js", SCRIPT),
-    (b"/page.picture.js", "page.picture.js", SCRIPT),
-)
+# The content types of the dashboard's files, by suffix.
+TYPES = {".html": b"text/html", ".css": b"text/css", ".js": b"text/javascript"}
 
 Page = Callable[[Request], Answered]  # the handler of one path
 
@@ -72,11 +65,13 @@ def _metrics(running: RunningNode, status: Callable[[], NodeStatus]) -> Metrics 
 def _files() -> dict[bytes, Page]:
     """Return the handlers for the dashboard's static files."""
     folder = Path(__file__).with_name("page")
-    return {path: _file(folder / name, type) for path, name, type in FILES}
+    assets = (file for file in folder.glob("page.*") if file.suffix in TYPES)
+    pages = {f"/{file.name}".encode(): _file(file) for file in assets}
+    return {b"/": _file(folder / "index.html"), **pages}
 
 
-def _file(file: Path, type: bytes) -> Page:
-    response = Response(file.read_bytes(), type=type)
+def _file(file: Path) -> Page:
+    response = Response(file.read_bytes(), type=TYPES[file.suffix] + b"; charset=utf-8")
     return lambda request: response
 
 

@@ -2,34 +2,24 @@
 
 from __future__ import annotations
 
-import json
 import random
-import subprocess
 
-from flip.monitoring.history.events import plain
-from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.world import World
-from tests.control.web.sites import FOLDER
+from tests.control.web.scripts import evaluate, view_of
 from tests.required import require
 from tests.scenarios.case import ClusterTestCase, larger
 
 VIEWER = "n0"  # the node that serves the page
 CALM = 12.0  # seconds after each step; the truth is sampled when its moves are over
-PROGRAM = """
-let status;
-console.log(JSON.stringify(JSON.parse(require("fs").readFileSync(0)).map((view) => {
-  status = view.status;
-  known.splice(0, Infinity, ...view.events);
-  truncated = view.truncated;
-  const lanes = [...ownership(historyStart(view.now), view.now)];
+LANES = """{
+  const lanes = [...ownership(historyStart(status.time), status.time)];
   return view.times.map((time) => Object.fromEntries(lanes.map(([id, lane]) => {
     const covers = (span) => span.from <= time && time < span.to;
     const bars = lane.held.filter(covers).map((span) => span.datum);
     return [id, { ...amounts(lane).find(covers), bars }];
   })));
-})));
-"""
+}"""
 
 
 def described(size):
@@ -61,10 +51,7 @@ class Run:
     def look(self, skipped=0):
         viewer = self.world[VIEWER]
         if viewer.running:
-            parts = viewer.running_node.parts
-            events = [plain(one) for one in parts.events.after(0, 10_000)][skipped:]
-            view = {"status": status(parts), "events": events, "truncated": skipped > 0}
-            self.views.append(view | {"now": viewer.wall(), "times": list(self.truth)})
+            self.views.append(view_of(viewer, skipped) | {"times": list(self.truth)})
 
     def drain(self, id):
         self.world[id].running_node.parts.reconciler.failback.drain()
@@ -146,11 +133,7 @@ class HistoryTests(ClusterTestCase):
 
     def check(self, run):
         """Compare every view with the truth, and return the last one's lanes by step."""
-        script = (FOLDER / "page.history.js").read_text() + PROGRAM
-        output = subprocess.check_output(
-            ["node", "-e", script], input=json.dumps(run.views), text=True
-        )
-        views = json.loads(output)
+        views = evaluate(LANES, run.views)
         for view in views:
             for step, truth, lanes in zip(run.steps, run.truth.values(), view, strict=False):
                 for id, lane in lanes.items():
@@ -204,12 +187,28 @@ class HistoryTests(ClusterTestCase):
         view["events"] = [one for one in view["events"] if one.get("reason") != "vacant"]
         self.assertFalse(self.check(run)["start"]["n1"]["exact"])
 
+    def test_system_that_was_disabled_before_the_run_leaves_counts_exact(self):
+        description = described(6)
+        systems = description["cluster"]["system"]
+        systems["off"] = systems["ip"] | {"data": ["a"], "disabled": True}
+        for server in description["servers"].values():
+            server["systems"] = ["ip", "off"]
+        run = Run(self.cluster(description), 6)
+        self.assertTrue(all(lane["exact"] for lane in self.check(run)["start"].values()))
+
+    def test_system_that_never_had_an_owner_leaves_counts_exact(self):
+        run = self.begin(size=6)
+        run.settle("calm")
+        data = run.views[-1]["status"]["data"]
+        data["db"] = data["ip"] | {"points": 1, "unserved": ["a"]}
+        self.assertTrue(all(lane["exact"] for lane in self.check(run)["start"].values()))
+
     def test_second_owner_is_not_shown_as_the_owner_all_along(self):
         run = self.begin(size=6)
         ended, datum = run.views[0], min(run.world["n1"].held())
         release = {"kind": "released", "system": "ip", "data": [datum], "from": "n2", "to": "n1"}
         for events in ended["events"], ended["status"]["events"]:
-            events.append(release | {"time": ended["now"]})
+            events.append(release | {"time": ended["status"]["time"]})
         run.look()
         lasting = run.views[1]["status"]
         lasting["members"]["n2"]["systems"]["ip"]["claims"][datum] = "held"

@@ -1,8 +1,9 @@
-// Reconstructs node outages and data point ownership over time from the events.
+// Reconstructs the absences of nodes and data point ownership over time from the events.
 "use strict";
 
 const MOST_KNOWN = 3000; // events
 const CATCH_UP = 3; // seconds after regaining quorum in which a node reports the moves that it missed
+const REPORTED = 10; // seconds after its cause within which an event reports a data point without an owner
 const AWAY = { down: "down", "confirmed-down": "down", left: "stopped" };
 const HERE = new Set(["alive", "seen", "restarted"]);
 const PRESENCE = new Set([...Object.keys(AWAY), ...HERE, "probably-down"]);
@@ -36,7 +37,7 @@ function historyStart(now) {
   return known.length && known[0].time < began - 1 ? known[0].time : began;
 }
 
-// Return each node's outages as time spans.
+// Return each node's absences as time spans.
 function absences(begin) {
   const found = new Map(Object.keys(status.members).map((id) => [id, []]));
   const open = (id, event, state) => {
@@ -159,9 +160,13 @@ function trace(run, facts, add) {
   add(time, run.to, holds);
 }
 
-// Return whether neither an event nor a claim accounts for some data point, as during its first move.
+// Return whether a data point has lost its owner, but neither an event nor a claim shows that yet,
+// as during its first move. One that has had no owner throughout the run was not lost.
 function hasUnreportedLoss(run) {
-  return Object.entries(status.data).some(([system, { points }]) => {
+  const isCalm = run.to - (run.events.at(-1)?.time ?? run.from) > REPORTED;
+  return Object.entries(status.data).some(([system, { points, disabled, moving }]) => {
+    const wasDisabled = run.events.some((event) => event.kind === "disabled" && event.system === system);
+    if (disabled ? !wasDisabled : isCalm && !moving.length) return false;
     const named = new Set(run.events.flatMap((event) => (event.system === system && event.data) || []));
     for (const member of Object.values(status.members)) {
       for (const [datum, phase] of Object.entries(member.systems[system]?.claims ?? {})) {
@@ -243,34 +248,4 @@ function held(id) {
   const member = status.members[id];
   if (member.state === "down" || member.state === "left") return 0;
   return Object.values(member.systems).reduce((sum, one) => sum + one.held.length, 0);
-}
-
-// Return the time spans in which data points were unserved, each with its event.
-function gaps() {
-  const found = known.filter((event) => event.kind === "taken" && event.unserved >= 0.05);
-  const isOpen = (event) => event.data.some((datum) => status.data[event.system]?.unserved.includes(datum));
-  // No `taken` event has the length of an outage that lasted until its system was disabled.
-  const end = (outage) => {
-    const isTaken = (event) => event.kind === "taken" && event.data.some((datum) => outage.data.includes(datum));
-    const follows = (event) => event.id > outage.id && event.system === outage.system;
-    const next = known.find((event) => follows(event) && (event.kind === "disabled" || isTaken(event)));
-    if (next?.kind === "disabled") return next.time;
-    return isOpen(outage) ? Infinity : null;
-  };
-  const reported = known.filter((event) => event.kind === "unserved");
-  return [
-    ...found.map((event) => ({ from: event.time - event.unserved, to: event.time, event })),
-    ...reported.map((event) => ({ from: event.time - event.unserved, to: end(event), event })).filter((gap) => gap.to),
-  ];
-}
-
-// Return the spans in which this node had the alarm that a service works on no node.
-function serviceFailures(begin, now) {
-  return runs(begin, now).flatMap((run) => {
-    const changes = run.events.filter((event) => event.code === "service-down");
-    return changes.flatMap((event, index) => {
-      const next = changes.slice(index + 1).find((later) => later.subject === event.subject);
-      return event.kind === "alarm" ? [{ from: event.time, to: next?.time ?? run.to, event }] : [];
-    });
-  });
 }

@@ -6,8 +6,8 @@ const MOST_LANES = 24; // with more nodes, those without events are collapsed in
 const STEPS = [5, 10, 15, 30, 60, 120, 300, 600, 900, 1200, 1800]; // seconds between axis ticks
 const SHORTEST = 30; // minimum time range in seconds
 const COLOURS = 6;
-let chosen = null; // the subject of the details panel
-let upcoming = {}; // the next owner of the selected data point
+const LETTER = 7.5; // the width of a character in a caption, in pixels
+const CAPTION = 15; // the height of a caption that is above its lane
 let allLanes = false;
 let drawing = 0;
 
@@ -39,33 +39,34 @@ function draw() {
   if (!status || !width) return;
   $("loading").hidden = hasHistory();
   if (!hasHistory()) return;
-  // The browser's clock may be behind the node's.
-  const now = Math.max(Date.now() / 1000, known.at(-1)?.time ?? 0);
+  // The browser's clock may differ from the node's, which may have been set back.
+  const now = Math.max(status.time, status.events.at(-1)?.time ?? 0);
   const first = historyStart(now);
   const length = Math.min(Number($("range").value), Math.max(now - first, SHORTEST));
   const begin = Math.max(now - length, first);
   const away = absences(begin);
   const ids = Object.keys(status.members).sort(byName);
   const longest = Math.max(...ids.map((id) => id.length), 8);
-  const left = Math.min(longest * 7.5 + 12, width * 0.28);
+  // Names that would take too much of the width go above their lanes.
+  const stacked = longest * LETTER + 12 > width * 0.28;
+  const left = stacked ? 0 : longest * LETTER + 12;
   const x = (time) => left + Math.min(Math.max((time - now) / length + 1, 0), 1) * (width - left - 4);
-  const plot = { now, begin, start: now - length, length, left, width, x, shapes: [], breaks: [] };
-  const events = known.filter((event) => event.time >= plot.start);
+  const plot = { now, begin, start: now - length, length, left, stacked, width, x, shapes: [], breaks: [] };
+  const events = known.filter((event) => plot.start <= event.time && event.time <= now);
   const busy = new Set(events.flatMap((event) => [event.from, event.to]));
   for (const [id, spans] of away) if (spans.some((span) => span.to > plot.start)) busy.add(id);
   const whole = ids.length <= MOST_LANES || allLanes;
   const drawn = whole ? ids : ids.filter((id) => busy.has(id));
   const top = drawMarks(plot, events);
-  let y = drawGaps(plot, top);
+  let y = drawInterruptions(plot, top);
   y = drawLanes(plot, drawn, away, events, y);
   if (ids.length > MOST_LANES) y = drawOthers(plot, ids.length - drawn.length, y);
   drawAxis(plot, top, y);
-  const focused = picture.contains(document.activeElement) ? document.activeElement.dataset.about : null;
   picture.setAttribute("height", y + 20);
   picture.setAttribute("viewBox", `0 0 ${width} ${y + 20}`);
-  picture.replaceChildren(hatching(), ...plot.shapes);
+  keepingFocus(picture, () => picture.replaceChildren(hatching(), ...plot.shapes));
   $("legend").hidden = !picture.querySelector(".vague");
-  if (focused) [...picture.querySelectorAll("[data-about]")].find((one) => one.dataset.about === focused)?.focus();
+  $("unmeasured").hidden = !picture.querySelector(".gap.unmeasured");
 }
 
 function hatching() {
@@ -80,18 +81,20 @@ function bar(plot, span, y, height, name, least = 0) {
   return shape("rect", { x: Math.min(from, plot.width - 4 - width), y, width, height, class: name });
 }
 
-function caption(plot, id, y) {
-  const room = Math.floor((plot.left - 10) / 7);
-  const text = id.length > room ? `${id.slice(0, room - 1)}…` : id;
-  return shape("text", { x: plot.left - 8, y, class: "name" }, text);
+// Return the caption of a lane that begins at `y`.
+function caption(plot, name, y, height) {
+  if (!plot.stacked) return shape("text", { x: plot.left - 8, y: y + height / 2 + 4, class: "name last" }, name);
+  return shape("text", { x: 0, y: y - 3, class: "name" }, shortened(name, Math.floor(plot.width / LETTER)));
 }
 
 // Mark node failures and shutdowns, as far as there is room for their labels.
 function drawMarks(plot, events) {
   const ends = [];
   for (const event of events.filter((one) => one.kind in AWAY && one.from)) {
-    const text = `${event.from} ${event.kind === "left" ? "left" : "is down"}`;
     const x = plot.x(event.time);
+    const verb = event.kind === "left" ? "left" : "is down";
+    const room = Math.floor((Math.max(x, plot.width - x) - 20) / 6.5) - verb.length - 1;
+    const text = `${shortened(event.from, room)} ${verb}`;
     const size = text.length * 6.5 + 20; // including the space before the next mark
     const isLast = x + size > plot.width; // if so, the label goes on the left
     const begin = isLast ? x - size : x;
@@ -109,13 +112,23 @@ function drawMarks(plot, events) {
   return ends.length * 16 + 4;
 }
 
-function drawGaps(plot, y) {
-  const spans = [...gaps(), ...serviceFailures(plot.begin, plot.now)].filter((span) => span.to >= plot.start);
-  plot.shapes.push(caption(plot, "outage", y + 11));
+// Draw the row of outages, and below it that of planned moves, if there are any.
+function drawInterruptions(plot, y) {
+  const { outages, planned } = interruptions(plot.begin, plot.now);
+  const visible = (spans) => spans.filter((span) => span.to >= plot.start);
+  y = drawRow(plot, "outage", visible(outages), "gap", y);
+  return visible(planned).length ? drawRow(plot, "planned", visible(planned), "planned", y) : y;
+}
+
+function drawRow(plot, name, spans, style, y) {
+  if (plot.stacked) y += CAPTION;
+  plot.shapes.push(caption(plot, name, y, 14));
   plot.shapes.push(bar(plot, { from: plot.begin, to: plot.now }, y, 14, "calm"));
   for (const span of unobserved(plot.begin, plot.now)) plot.shapes.push(bar(plot, span, y, 14, "vague"));
   for (const span of spans) {
-    plot.shapes.push(active(bar(plot, span, y, 14, "gap", 4), ["event", span.event.id], span.event.text));
+    const made = bar(plot, span, y, 14, span.measured ? style : `${style} unmeasured`, span.measured ? 4 : 7);
+    const about = span.event ? ["event", span.event.id, style] : ["trouble", span.trouble.subject];
+    plot.shapes.push(active(made, about, (span.event ?? span.trouble).text));
   }
   return y + 20;
 }
@@ -131,7 +144,8 @@ function drawLanes(plot, ids, away, events, y) {
   for (const id of ids) {
     const lanes = bars?.get(id) ?? [];
     const inside = bars ? Math.max(lanes.length, 1) * height : 18;
-    const label = active(caption(plot, id, y + inside / 2 + 4), ["server", id], `${id}: details`);
+    if (plot.stacked) y += CAPTION;
+    const label = active(caption(plot, id, y, inside), ["server", id], `${id}: details`);
     plot.shapes.push(label, bar(plot, { from: plot.begin, to: plot.now }, y, inside + 2, "calm"));
     for (const step of counts.get(id)) if (!step.exact) plot.shapes.push(bar(plot, step, y, inside + 2, "vague"));
     for (const span of away.get(id)) {
@@ -213,101 +227,12 @@ function drawAxis(plot, top, bottom) {
     const x = plot.x(time);
     lines.push(shape("line", { x1: x, x2: x, y1: top, y2: bottom, class: "grid" }));
     const text = new Date(time * 1000).toLocaleTimeString([], form);
-    if (x < plot.width - 30) plot.shapes.push(shape("text", { x, y: bottom + 13, class: "time" }, text));
+    if (36 < x && x < plot.width - 36) plot.shapes.push(shape("text", { x, y: bottom + 13, class: "time" }, text));
   }
   for (const line of plot.breaks) line.setAttribute("y2", bottom);
   plot.shapes.unshift(...lines);
   plot.shapes.push(...plot.breaks);
 }
 
-// The details panel.
-
-function explain() {
-  $("details").hidden = !chosen;
-  if (!chosen || !status) return;
-  const [kind, ...which] = chosen;
-  const [title, ...lines] = { event: aboutEvent, server: aboutServer, datum: aboutDatum }[kind](...which);
-  const made = [element("h3", title), ...lines.filter(Boolean).map((line) => element("p", line))];
-  // Leave unchanged text alone, so that screen readers do not repeat it and a selection survives.
-  const text = made.map((one) => one.textContent).join("");
-  if (text !== $("explained").textContent) $("explained").replaceChildren(...made);
-}
-
-function moment(event) {
-  return new Date(event.time * 1000).toLocaleString();
-}
-
-function aboutEvent(id) {
-  const event = known.find((one) => one.id === id);
-  if (!event) return ["This event is no longer in the loaded history"];
-  const data = event.data ?? [];
-  const named = data.slice(0, MOST_SHOWN).join(", ");
-  return [moment(event), event.text, data.length > 5 && `${number.format(data.length)} data points: ${named}`];
-}
-
-function aboutServer(id) {
-  const member = status.members[id];
-  if (!member) return [id, "This node is no longer in the cluster."];
-  const about = known.filter((event) => event.from === id || event.to === id).slice(-5).reverse();
-  const state = `${labelOf(member.state)}, holds ${quantity(held(id), "data point")}`;
-  return [id, state, ...about.map((event) => `${moment(event)}: ${event.text}`)];
-}
-
-// Fetch the next owner of the selected data point; only the node can compute it.
-async function loadNextOwner() {
-  if (chosen?.[0] !== "datum") return;
-  const [, system, datum] = chosen;
-  try {
-    const options = { signal: AbortSignal.timeout(PATIENCE) };
-    const answer = await fetch(`v1/where?what=${encodeURIComponent(datum)}`, options);
-    if (!answer.ok) throw new Error(answer.statusText);
-    const { points } = await answer.json();
-    const point = points.find((one) => one.system === system && one.datum === datum);
-    upcoming = { system, datum, id: point?.next };
-    explain();
-  } catch (error) {
-    console.warn("next owner request failed:", error);
-  }
-}
-
-function aboutDatum(system, datum) {
-  const owners = Object.entries(status.members)
-    .filter(([, member]) => member.state !== "down" && member.systems[system]?.held.includes(datum))
-    .map(([id]) => id);
-  const moves = known.filter((event) => event.system === system && event.data?.includes(datum)).reverse();
-  const last = moves.find(isTakeover);
-  const isKnown = last && owners.includes(last.to);
-  const since = isKnown ? ` since ${moment(last)}` : " since before the loaded history";
-  const holders = owners.map((id) => withCondition(id, conditions(id, system).get(datum)));
-  const has = `held by ${holders.join(" and ")}${hasHistory() ? since : ""}`;
-  const latest = moves.slice(0, 5).map((event) => `${moment(event)}: ${event.text}`);
-  const isNext = upcoming.system === system && upcoming.datum === datum && upcoming.id && !owners.includes(upcoming.id);
-  const next = isNext && (owners.length ? `next owner: ${upcoming.id}` : `assigned to ${upcoming.id}`);
-  const vacant = status.data[system]?.disabled ? "disabled" : "no owner";
-  return [`${system}: ${datum}`, owners.length ? has : vacant, next, ...latest];
-}
-
-function choose(event) {
-  const about = event.target.closest?.("[data-about]")?.dataset.about;
-  if (!about || (event.type === "keydown" && event.key !== "Enter" && event.key !== " ")) return;
-  event.preventDefault();
-  const what = JSON.parse(about);
-  if (what[0] === "lanes") allLanes = !allLanes;
-  else chosen = what;
-  explain();
-  loadNextOwner();
-  drawSoon();
-}
-
-function dismiss() {
-  chosen = null;
-  explain();
-}
-
-$("picture").addEventListener("click", choose);
-$("members").addEventListener("click", choose);
-$("picture").addEventListener("keydown", choose);
 $("range").addEventListener("change", drawSoon);
 new ResizeObserver(drawSoon).observe($("picture").parentElement);
-$("close").addEventListener("click", dismiss);
-document.addEventListener("keydown", (event) => event.key === "Escape" && dismiss());
