@@ -138,7 +138,6 @@ class AlertLedger:
 
     def doubt_critical_reports(self) -> None:
         """Let no report so far stand for a critical problem; its end may have been sent since."""
-        self.last_word.named = frozenset()
         for key, entry in self.entries.items():
             if key.is_critical and entry.sent is not None:
                 entry.is_told = False

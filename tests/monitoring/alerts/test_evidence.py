@@ -129,5 +129,6 @@ class RepeatedOutageTests(AlertCase):
         self.start()
         for _ in range(3):
             self.inject(f"fail-check {ALL}", 4, then=30)
+        self.inbox.messages.clear()
         self.inject("upgrade n0", then=120)
-        self.expect_repeated(VIP)
+        self.expect_severities()

@@ -5,6 +5,7 @@ import math
 from hamcrest import (
     assert_that,
     contains_string,
+    empty,
     equal_to,
     has_properties,
     less_than,
@@ -98,6 +99,8 @@ class LatestReportTests(AlertCase):
         for id in ("n1", "n0", "n2"):
             self.inject(f"upgrade {id}", then=45)
         self.expect_severities("critical")
+        self.inject("restart-empty n2", then=60)
+        assert_that([report for report in self.reports() if report.node == "n2"], empty())
 
 
 class CorrectionTests(SynchronousTestCase):

@@ -16,26 +16,39 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.faults.language import read
 from tests.monitoring.alerts.case import AFTERMATH, MAIL, AlertCase, codes, systems_with
 from tests.scenarios.case import CHECK, larger
-from tests.scenarios.service_case import VIP
+from tests.scenarios.service_case import PROVIDER, VIP, described
 
 OTHER_KEY = "jFUEHHT1l4aefNMrQuTSWpDcODF2QEwivrTxRHJ48Dk="
 
 
 class SwitchTests(AlertCase):
-    def lose_switch(self, seconds, delivery="fail-alert"):
-        self.start(larger(7, 1))
-        span = f"@{self.world.now + 0.1:.2f}-{self.world.now + seconds:.2f}"
-        faults = f"cut {'/'.join(self.world.machines)}", f"{delivery} {MAIL}"
-        schedule_faults(self.world, [read(fault + span) for fault in faults])
+    def lose_switch(self, seconds, **others):
+        """Cut all nodes off, and inject further faults, each for its own number of seconds."""
+        self.start(larger(7, 7) | {"cluster": described(**PROVIDER)["cluster"]})
+        ids = list(self.world.machines)
+        targets = {"fail_alert": MAIL, "hang_alert": MAIL, "link": ",".join(ids)}
+        faults = {f"{kind.replace('_', '-')} {targets[kind]}": end for kind, end in others.items()}
+        faults[f"cut {'/'.join(ids)}"] = seconds
+        now = self.world.now
+        spans = [f"{fault}@{now + 0.1:.2f}-{now + end:.2f}" for fault, end in faults.items()]
+        schedule_faults(self.world, map(read, spans))
         self.world.run(seconds + 80)
-        assert_that(self.reports(), has_length(less_than_or_equal_to(2)))
         assert_that(self.reports()[-1].severity, equal_to("ok"))
+        return [report.subject for report in self.reports()]
 
     def test_short_failure(self):
-        self.lose_switch(40)
+        assert_that(self.lose_switch(40, fail_alert=40), has_length(less_than_or_equal_to(2)))
 
     def test_long_failure_with_attempts_that_hang(self):
-        self.lose_switch(133, "hang-alert")
+        assert_that(self.lose_switch(133, hang_alert=133), has_length(less_than_or_equal_to(2)))
+
+    def test_hosts_that_lose_their_carrier(self):
+        subjects = self.lose_switch(40, fail_alert=40, link=40)
+        assert_that(subjects, has_length(less_than_or_equal_to(2)))
+
+    def test_mail_that_works_just_before_quorum_does(self):
+        subjects = self.lose_switch(59, fail_alert=56)
+        assert_that(subjects, has_length(less_than_or_equal_to(4)))
 
 
 class FullDiskTests(AlertCase):
@@ -77,7 +90,8 @@ class IncidentKeyTests(AlertCase):
         self.apply(self.file | {"key": OTHER_KEY}, "n0")
         self.world.run(40)
         self.inject("upgrade n1", then=40)
-        self.inject("reboot n2", 20, then=30)
+        self.inject("restart-empty n2", then=40)
+        self.inject("fail-check n2", 20)
         self.world["n1"].check_faults.fails.clear()
         self.world.run(AFTERMATH)
         assert_that(self.reports()[-1].severity, equal_to("ok"))
