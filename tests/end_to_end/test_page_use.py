@@ -5,7 +5,7 @@ from hamcrest import assert_that, contains_string, equal_to, has_items, is_, not
 from tests.end_to_end.page_case import HEADLINE, PageCase, each, resize
 
 FIRST, SECOND, THIRD = IDS = [f"prod-lb-frankfurt-0{number}" for number in (1, 2, 3)]
-LIST = 'document.querySelector("#members .data")'
+LIST = f'members.get("{FIRST}").element.querySelector(".data")'
 FOCUS = "document.activeElement.dataset.about"
 PANEL_COVERS_EVENTS = """
   scrollTo(0, document.documentElement.scrollHeight),
