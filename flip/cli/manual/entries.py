@@ -127,7 +127,7 @@ def look_up(name: str) -> list[Passage]:
 
 
 def similar(name: str) -> list[str]:
-    """Return the names that resemble an unknown one or contain it, the closest first."""
+    """Return the names that resemble an unknown one, contain it or have it as a value."""
     is_topic = "/" in name
     candidates = topics() if is_topic else names()
     known = {_folded(candidate): candidate for candidate in candidates}
@@ -135,6 +135,9 @@ def similar(name: str) -> list[str]:
     close = difflib.get_close_matches(wanted, known, cutoff=0.7)
     if len(wanted) > 2:
         close += [candidate for candidate in known if wanted in candidate]
+        with_value = (entry for entry in entries() if f'"{wanted}"' in entry.passage.text)
+        values = {_folded(found) for entry in with_value for found in entry.names}
+        close += sorted(values & known.keys())
     return [known[candidate] for candidate in dict.fromkeys(close)]
 
 

@@ -128,6 +128,7 @@ class ExplainTests(CommandCase):
             "cluster.system.web.check.intervall": "mean: interval",
             "cluster.system.web.check.lease": "mean: lease",
             "http.port": "mean: port",
+            "starttls": "mean: smtp_tls",
             "guides/hook": "mean: guides/hooks",
             "drain": "flip drain --help",
             "../README": "lists all names",
