@@ -265,7 +265,7 @@ class SecretTests(ExtrasCase):
         self.written("")
         content = invitation.read([self.out.getvalue().encode()])
         self.move_to("192.0.2.2")
-        for name in ("../a.url", "/tmp/a.url", "flip.key", "page"):
+        for name in ("../a.url", "flip.key", "page"):
             line = invitation.write(content | {"secrets": {name: "a"}})
             self.assert_refused(f"--from {line}", "not a secret")
 

@@ -1,6 +1,7 @@
 """The mail destination's messages and sessions. The courier's part runs in this process."""
 
 import socket
+import time
 from dataclasses import replace
 from email import message_from_bytes, policy
 
@@ -133,7 +134,9 @@ class SessionTests(MailCase):
     def test_answer_to_quit_does_not_matter(self):
         for answer in ("500 no", "221-never ends", None):
             relay = Relay(self, QUIT=answer)
+            began = time.monotonic()
             assert_that(self.send(relay), none())
+            assert_that(time.monotonic() - began, less_than(smtp.TIMEOUT))
             wait_until(lambda relay=relay: "QUIT" in relay.commands, "the client has quit")
 
 
