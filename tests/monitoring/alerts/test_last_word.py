@@ -5,7 +5,6 @@ import math
 from hamcrest import (
     assert_that,
     contains_string,
-    empty,
     equal_to,
     has_properties,
     less_than,
@@ -99,8 +98,14 @@ class LatestReportTests(AlertCase):
         for id in ("n1", "n0", "n2"):
             self.inject(f"upgrade {id}", then=45)
         self.expect_severities("critical")
-        self.inject("restart-empty n2", then=60)
-        assert_that([report for report in self.reports() if report.node == "n2"], empty())
+
+    def test_node_that_starts_during_an_outage_trusts_the_latest_report(self):
+        self.start()
+        self.inject("leave n2", then=5)
+        self.inject("fail-check n0,n1,n2", then=30)
+        self.world.start("n2")
+        self.world.run(35)
+        self.expect_severities("critical")
 
 
 class CorrectionTests(SynchronousTestCase):

@@ -24,9 +24,10 @@ OTHER_KEY = "jFUEHHT1l4aefNMrQuTSWpDcODF2QEwivrTxRHJ48Dk="
 class SwitchTests(AlertCase):
     def lose_switch(self, seconds, **others):
         """Cut all nodes off, and inject further faults, each for its own number of seconds."""
-        self.start(larger(7, 7) | {"cluster": described(**PROVIDER)["cluster"]})
+        self.start(larger(7, 7) | {"cluster": described(**PROVIDER, check=CHECK)["cluster"]})
         ids = list(self.world.machines)
-        targets = {"fail_alert": MAIL, "hang_alert": MAIL, "link": ",".join(ids)}
+        hosts = ",".join(ids)
+        targets = {"fail_alert": MAIL, "hang_alert": MAIL, "link": hosts, "fail_check": hosts}
         faults = {f"{kind.replace('_', '-')} {targets[kind]}": end for kind, end in others.items()}
         faults[f"cut {'/'.join(ids)}"] = seconds
         now = self.world.now
@@ -44,6 +45,10 @@ class SwitchTests(AlertCase):
 
     def test_hosts_that_lose_their_carrier(self):
         subjects = self.lose_switch(40, fail_alert=40, link=40)
+        assert_that(subjects, has_length(less_than_or_equal_to(2)))
+
+    def test_checks_that_need_the_switch(self):
+        subjects = self.lose_switch(40, fail_alert=40, fail_check=40)
         assert_that(subjects, has_length(less_than_or_equal_to(2)))
 
     def test_mail_that_works_just_before_quorum_does(self):
