@@ -23,59 +23,18 @@ from flip.monitoring.progress.drain_progress import drain_progress
 from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import status
 from flip.reconciler.candidacy import eligibility
-from flip.simulation.distributions import Uniform
-from flip.simulation.faults import read, schedule_faults
 from flip.simulation.schedules import play
 from flip.simulation.world import Violation
 from tests.campaign.generator import generate
 from tests.scenarios import witness_pair
 from tests.scenarios.case import ADDRESSES, ONE, larger
-from tests.scenarios.verdict_case import VerdictCase, codes, troubles
+from tests.scenarios.outage_case import CHECK, NODES, OutageCase, described
+from tests.scenarios.verdict_case import codes, troubles
 from tests.simulation.violations import violation_of
-
-CHECK = {"tcp": "127.0.0.1:80", "interval": 1000, "timeout": 500, "rise": 2, "fall": 3}
-NODES = ("n0", "n1", "n2")
 
 
 def between(low, high):
     return all_of(greater_than_or_equal_to(low), less_than(high))
-
-
-def described(**settings):
-    """Return a cluster in which n0 is the owner, n1 the standby, and n2 an arbiter."""
-    description = larger(3, 1)
-    description["servers"]["n2"]["systems"] = []
-    hooks = {} if "provider" in settings else {"alive": "ip_up", "down": "ip_down"}
-    description["cluster"]["system"]["ip"] = {"type": "failover", "data": [ONE]} | hooks | settings
-    return description
-
-
-class OutageCase(VerdictCase):
-    def start(self, description):
-        self.world = self.cluster(description)
-        self.world.start()
-        self.world.run(15)
-        self.began = self.world[min(self.world.machines)].wall()
-
-    def play(self, *faults, seconds, lasting=None):
-        now = self.world.now
-        end = "" if lasting is None else f"-{now + lasting:.2f}"
-        schedule_faults(self.world, [read(f"{one}@{now + 0.01:.2f}{end}") for one in faults])
-        self.world.run(seconds)
-
-    def events(self, id, kind, code=None):
-        return [
-            event
-            for event in self.world[id].running_node.journal.events(1000)
-            if event.kind == kind and event.time > self.began and code in (None, event.about.code)
-        ]
-
-    def figures(self, id):
-        moves = (event.about for event in self.events(id, "taken"))
-        return [move.unserved for move in moves if move.reason != "reannounced"]
-
-    def slow_hooks(self, id, seconds):
-        self.world[id].hook_time = Uniform(seconds, seconds)
 
 
 class SeverityTests(OutageCase):

@@ -6,7 +6,7 @@ from flip.monitoring.movement.handovers import PLANNED
 from tests.control.web.scripts import evaluate, view_of
 from tests.required import require
 from tests.scenarios.case import ADDRESSES
-from tests.scenarios.test_outage_reports import CHECK, NODES, OutageCase, described
+from tests.scenarios.outage_case import CHECK, NODES, OutageCase, described
 
 DRAWN = "interruptions(historyStart(status.time), status.time)"
 PEERS = ("n1", "n2")
