@@ -34,6 +34,7 @@ from flip.config.editor_schema import schema_text
 from flip.config.settings import TOP
 from tests.launcher import Process, node_command
 from tests.links import dead_links
+from tests.monitoring.alerts.destinations.servers import URLS
 from tests.ports import free_ports
 from tests.required import require
 from tests.shells import InteractiveShell
@@ -174,6 +175,14 @@ class ContentTests(SynchronousTestCase):
         run(self.python, "-IB", "-c", "import flip.control.web.tls")
         names = {path.name for path in self.site.rglob("*/")}
         assert_that(names & {"pip", "setuptools", "test", "tests"}, empty())
+
+    def test_each_chat_and_pager_is_bundled(self):
+        code = (
+            "import sys\n"
+            "from flip.monitoring.alerts.destinations.courier.services import url_problem\n"
+            "print(*map(url_problem, sys.argv[1:]))"
+        )
+        assert_that(run(self.python, "-IB", "-c", code, *URLS.values()).strip(), equal_to(""))
 
     def test_every_extension_module_exists_for_every_python(self):
         versions = defaultdict(set)
