@@ -76,8 +76,8 @@ def _unknown(path: JsonPath, section: Any, properties: Any) -> Iterator[Validati
     for name in section:
         if name in properties:
             continue
-        has_advice = path == ("alert",) and name in ADVICE
-        hint = f"; {ADVICE[name]}" if has_advice else _hint(name, properties)
+        advice = ADVICE.get(name.removeprefix("smtp_")) if path == ("alert",) else None
+        hint = f"; {advice}" if advice else _hint(name, properties)
         yield ValidationIssue((*path, name), f"unknown setting{hint}")
 
 

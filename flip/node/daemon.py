@@ -56,6 +56,7 @@ from flip.node.environment import NodeEnvironment
 from flip.node.node import Node
 from flip.node.reconfiguration.file_watch import summary
 from flip.node.reconfiguration.restart_command import ProcessRestart, encode_ticket, leave_state
+from flip.node.url_trial import tried_url_problem
 from flip.process import realtime, reexec
 from flip.process.heap import release_free_memory, size_collector
 from flip.process.host_shutdown import HostShutdownWatch, host_is_stopping
@@ -158,6 +159,7 @@ class Daemon(MultiService):
             unit_query=host_parts.make_unit_query(reactor),
             primary_passes=TmpfsRecord(config.state_dir / "primary"),
             route_lookup=host_route,
+            apprise=tried_url_problem,
             destinations=partial(host_parts.make_destinations, reactor, self._alert_runner),
         )
         self.node = node = Node(environment, loaded, stored, ticket)

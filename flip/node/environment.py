@@ -56,6 +56,7 @@ class NodeEnvironment:
     :ivar echo: makes the pinger for the witnesses.
     :ivar route_lookup: returns the host's route to a witness.
     :ivar destinations: makes the destinations of the setting `alert`.
+    :ivar apprise: returns why a URL of `send` is unusable, or ""; may block.
     """
 
     reactor: Any
@@ -82,3 +83,4 @@ class NodeEnvironment:
     write: Callable[..., Deferred[Any]] = maybeDeferred
     route_lookup: RouteLookup | None = None
     destinations: DestinationFactory = lambda config, addresses: ()
+    apprise: Callable[[str], str] = lambda url: ""

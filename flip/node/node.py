@@ -100,6 +100,7 @@ class Node(OrderedService):
             switch=self._switch,
             host=env.host,
             prober=self._try_out,
+            apprise=env.apprise,
         )
 
     @property

@@ -18,8 +18,8 @@ from flip.config.parsing.document import Document
 from flip.config.sections.keepalived_notify import programs_of
 from flip.config.unsafe import UnsafeSetup
 from flip.config.validation.insecure_keys import unsafe_keys
-from flip.config.values import UNITS_HOOK, Program
-from flip.errors import ConfigError
+from flip.config.values import UNITS_HOOK, Program, SecretFile
+from flip.errors import ConfigError, DeliveryFailed
 from flip.guard.fence import evident_problems, short_leases
 from flip.kernel.interface import AddAddress, Address, Assigned, Link
 from flip.kernel.subnets import Subnets
@@ -83,6 +83,11 @@ class SimulatedHost:
                     problem = Problem(f"cluster.system.{name}.{event}", f"no {lacking}")
                     missing[name] = (*missing.get(name, ()), problem)
         return Programs(hooks, {}), missing
+
+    def secret(self, file: SecretFile) -> str | None:
+        if file.path.name in self._machine.lacks:
+            raise DeliveryFailed(f"no {file.path.name}")
+        return None
 
     def has_address(self, ip: str) -> bool:
         return ip == self._machine.address

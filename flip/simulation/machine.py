@@ -143,7 +143,7 @@ class Machine:
         self.has_readable_key = False
         self.check_faults = FailingSystems()
         self.script_calls: list[str] = []  # the command lines of the notify scripts that have run
-        self.lacks: set[str] = set()  # the missing programs, units and interfaces
+        self.lacks: set[str] = set()  # the missing programs, secrets, units and interfaces
         self.overruns = 0.0  # the probability that a kernel notification overruns its socket
         self.blind = False  # the running node ignores its peers
         self.cannot_switch = False  # a running node fails to activate any other configuration

@@ -14,7 +14,15 @@ from typing import Any
 from flip.config import Config
 from flip.config.locations import ValidationIssue
 from flip.config.sections import alert
-from flip.config.sections.secret_files import PREFIX, read_secret, secret_files, urls_of
+from flip.config.sections.secret_files import (
+    PASSWORD_PLACE,
+    PREFIX,
+    is_quotable,
+    read_secret,
+    secret_files,
+    urls_of,
+)
+from flip.config.sections.webhook_formats import url_faults
 from flip.config.values import SecretFile
 from flip.errors import ConfigError, DeliveryFailed, UnusableOption
 
@@ -69,7 +77,8 @@ def invited(file: Mapping[str, Any], directory: Path) -> tuple[dict[str, Secrets
             if _CARRIED.fullmatch(name):
                 secrets[name] = read_secret(secret)
         if name not in secrets:
-            notes.append(f"the invitation lacks the secret in {name}; copy it to the new host")
+            shown = name if is_quotable(secret) else PASSWORD_PLACE
+            notes.append(f"the invitation lacks the secret in {shown}; copy it to the new host")
     return {MEMBER: secrets} if secrets else {}, notes
 
 
@@ -86,19 +95,12 @@ def _url_faults(config: Config) -> Iterator[ValidationIssue]:
     if config.alert is None:
         return
     for path, url in urls_of(config.alert).items():
-        try:
-            text = read_secret(url).strip() if isinstance(url, SecretFile) else url
-        except DeliveryFailed:
-            continue  # only a warning, because the node works without it
-        if problem := _problem(str(path[1]), text):
-            place = f"in {url.path}: " if isinstance(url, SecretFile) else ""
-            yield ValidationIssue(path, place + problem)
+        with suppress(DeliveryFailed):  # only a warning, because the node works without the file
+            text = read_secret(url) if isinstance(url, SecretFile) else url
+            yield from url_faults(path, url, text, _apprise_problem)
 
 
-def _problem(setting: str, url: str) -> str:
-    problem = alert.URL_RULES[setting](url)
-    if problem or setting != "send":
-        return problem
+def _apprise_problem(url: str) -> str:
     from flip.monitoring.alerts.destinations.courier.services import url_problem
 
     return url_problem(url)

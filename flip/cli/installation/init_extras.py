@@ -22,6 +22,7 @@ from flip.cli.arguments import duration
 from flip.cli.installation.alert_secrets import PASSWORD_FILE
 from flip.config.sections.checks import host_and_port
 from flip.config.sections.secret_files import PREFIX
+from flip.config.sections.webhook_formats import service_of
 from flip.config.settings import PORT
 from flip.errors import UnusableOption
 
@@ -256,10 +257,13 @@ def _destination(text: str) -> tuple[str, Any]:
         from flip.monitoring.alerts.destinations.courier.services import is_native
 
         is_http = text.lower().startswith(("http://", "https://"))
-        return "webhook" if is_http and not is_native(text) else "send", text
+        is_webhook = is_http and not service_of(text) and not is_native(text)
+        return "webhook" if is_webhook else "send", text
     if _MAIL.fullmatch(text) or _is_user(text):
         return "mail", [address.strip() for address in text.split(",")]
     has_arguments = len(text.split()) > 1
+    if text.endswith(".url") and not has_arguments:
+        raise UnusableOption(f"--alert: if the URL is in a file, write {PREFIX}PATH")
     if has_arguments or text.startswith(("/", "./", "../")):
         return "run", _program(text, "--alert")
     raise UnusableOption(

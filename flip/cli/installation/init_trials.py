@@ -16,6 +16,7 @@ from flip.config import Config, Problem, System
 from flip.config.changes.effective import endpoint_text
 from flip.config.hosts import is_address
 from flip.config.sections.addresses import normal
+from flip.config.sections.alert import lacks_tls
 from flip.config.sections.checks import host_of
 from flip.config.validation.data_warnings import tested_server
 from flip.config.values import Alert
@@ -153,8 +154,7 @@ def _about_alerts(alert: Alert) -> Iterator[str]:
         if problem := mail_problem(alert):
             yield (
                 f"warning: this host cannot send alerts through the mail server {server}:"
-                f" {problem}. It must relay for every node, and accept the sender. --smtp names a"
-                " different server, --smtp-user a login, and --mail-from a different sender"
+                f" {problem}. {_mail_advice(alert, problem)}"
             )
         else:
             yield f"  the mail server {server} accepts mail for {', '.join(alert.mail)}"
@@ -165,6 +165,21 @@ def _about_alerts(alert: Alert) -> Iterator[str]:
     }
     if untried := " and ".join(name for name, given in destinations.items() if given):
         yield f"  alerts go to {untried}; once the node runs, try that with 'flip test-notify'"
+
+
+def _mail_advice(alert: Alert, problem: str) -> str:
+    if problem.startswith("the mail server refused the login"):
+        return "Check --smtp-user and the password, and repeat this command"
+    if problem.startswith("the mail server refused"):
+        return (
+            "It must relay for every node, and accept the sender. --smtp names a different server,"
+            " --smtp-user a login, and --mail-from a different sender"
+        )
+    if "certificate" in problem:
+        return "It must have the name in --smtp, and come from an authority that this host trusts"
+    if lacks_tls(alert):
+        return "This port usually needs --smtp-tls tls"
+    return "--smtp names a different server or port, and --smtp-tls the kind of TLS"
 
 
 def mail_problem(alert: Alert) -> str:

@@ -13,9 +13,11 @@ from flip.config import Config, Problem, System
 from flip.config.identity import DISCARD, is_host_name, is_local
 from flip.config.loading import from_document, read_document, with_warnings
 from flip.config.parsing.document import Document
+from flip.config.sections.secret_files import read_secret
 from flip.config.unsafe import UnsafeSetup
 from flip.config.unvalidated import stated_id
 from flip.config.validation.insecure_keys import chmod_for_key, unsafe_keys
+from flip.config.values import SecretFile
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets, subnets_of
@@ -61,6 +63,12 @@ class HostAccess(Protocol):
 
     def search(self, config: Config) -> tuple[Programs, Mapping[str, tuple[Problem, ...]]]:
         """Find the executables that exist, and the problems of the others; see `search_hooks`."""
+
+    def secret(self, file: SecretFile) -> str | None:
+        """Return the line in a file of `alert`; None if the file exists, but its text is unknown.
+
+        :raises DeliveryFailed: the file is unusable.
+        """
 
     def has_address(self, ip: str) -> bool:
         """Return whether an address is assigned to this host."""
@@ -176,6 +184,9 @@ class LocalHost:
         places = os.environ.get("PATH", os.defpath)
         hooks, problems = search_hooks(config, places)
         return Programs(hooks, find_notified(config, places)), problems
+
+    def secret(self, file: SecretFile) -> str | None:
+        return read_secret(file)
 
     def has_address(self, ip: str) -> bool:
         return is_local(ip)

@@ -19,6 +19,7 @@ class ObjectionCode(enum.StrEnum):
     OTHER = "other"
     LEASES_PENDING = "leases-pending"  # it ends by itself, when earlier leases have ended
     UNSAFE = "unsafe"  # an unsafe set-up, which the node would run if the change were forced
+    ALERT = "alert"  # the node would serve, but could not deliver some alerts
 
 
 class PendingLease(ValidationIssue):
@@ -59,7 +60,7 @@ def with_objections(answer: ConsensusResponse, reasons: Iterable[str]) -> Consen
 
 def prevents_serving(reason: str) -> bool:
     """Return False for an objection despite which the node can serve, at once or after a wait."""
-    harmless = ObjectionCode.LEASES_PENDING, ObjectionCode.UNSAFE
+    harmless = ObjectionCode.LEASES_PENDING, ObjectionCode.UNSAFE, ObjectionCode.ALERT
     return not (isinstance(reason, Objection) and reason.code in harmless)
 
 

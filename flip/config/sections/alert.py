@@ -37,11 +37,12 @@ SERVICE_SCHEMES = (
     "slack", "workflow", "workflows", "discord", "gchat", "tgram", "telegram", "ntfy", "ntfys",
     "pagerduty",
 )  # fmt: skip
-# What an operator may try in `alert`, and what to do instead.
+# What an operator may try in `alert`, also after "smtp_", and what to do instead.
 ADVICE = {
+    **dict.fromkeys(("host", "server", "port"), 'write "smtp": "HOST:PORT"'),
     **dict.fromkeys(("user", "username", "login"), 'the mail server\'s login is "smtp_user"'),
     **dict.fromkeys(
-        ("password", "smtp_password", "password_file"),
+        ("password", "pass", "passwd", "password_file"),
         'put the password into a file on each host, and name that in "smtp_password_file"',
     ),
     **dict.fromkeys(("starttls", "tls", "ssl"), 'write "smtp_tls": "starttls", or "tls"'),
@@ -241,6 +242,11 @@ def relay_mailboxes(alert: Alert) -> list[str]:
     if re.fullmatch(r"localhost(\.localdomain)?\.?|127(\.\d+){3}|::1", server):
         return []
     return [name for name in alert.mail if name.partition("@")[2] in ("", "localhost")]
+
+
+def lacks_tls(alert: Alert) -> bool:
+    """Return whether flip would wait for a greeting on the port that expects TLS first."""
+    return alert.smtp[1] == TLS_PORT and alert.smtp_tls != "tls"
 
 
 def address_problem(address: str) -> str:

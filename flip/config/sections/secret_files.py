@@ -18,11 +18,13 @@ from flip.errors import DeliveryFailed
 
 PREFIX = "file:"  # begins the value of a setting whose URL is in a file
 MAX_SIZE = 8192  # bytes
+PASSWORD_PLACE = 'the file that "smtp_password_file" names'
 
 Rule = Callable[[str], str]  # returns why a value is invalid, without quoting it, or ""
 
 # Messages quote a path, so it has none of the punctuation of a URL.
 _PATH = re.compile(r"[\w./-][\w./@+ -]{0,1000}")
+_PASSWORD_NAME = re.compile(r"(.*[._-])?(password|passwd|pass|pw|secret)|.*\.(txt|key)")
 
 
 def secret_url(written: str, directory: Path) -> SecretUrl:
@@ -36,6 +38,8 @@ def written_problem(written: str, rule: Rule) -> str:
     """Return why a setting is neither a URL that follows `rule` nor names a file, or ""."""
     if written.startswith(PREFIX):
         return path_problem(written.removeprefix(PREFIX))
+    if _PATH.fullmatch(written) and (written.startswith(("/", ".")) or written.endswith(".url")):
+        return f'expected a URL; if it is in a file, write "{PREFIX}PATH"'
     return rule(written)
 
 
@@ -53,6 +57,11 @@ def urls_of(alert: Alert) -> dict[JsonPath, SecretUrl]:
         **{("alert", name): url for name, url in named.items() if url is not None},
         **{("alert", "send", at): url for at, url in enumerate(alert.send)},
     }
+
+
+def secrets_of(alert: Alert | None) -> dict[JsonPath, SecretUrl]:
+    """Return each setting that is a URL or a file with a secret, by its path."""
+    return {**urls_of(alert), **secret_files(alert)} if alert else {}
 
 
 def secret_files(alert: Alert) -> dict[JsonPath, SecretFile]:
@@ -73,6 +82,12 @@ def secret_file_warnings(alert: Alert, id: str) -> Iterator[ValidationIssue]:
             if file.path.stat().st_mode & stat.S_IROTH:
                 message = "this secret is readable by every user of this host; run chmod o-r"
                 yield ValidationIssue(path, f"{message} {file.path}")
+
+
+def is_quotable(file: SecretFile) -> bool:
+    """Return whether a message may have a file's path, which could be a misplaced password."""
+    is_evident = file.written.startswith(PREFIX) or _PASSWORD_NAME.fullmatch(file.path.name)
+    return bool(is_evident) or os.path.lexists(file.path)
 
 
 def read_url(url: SecretUrl, rule: Rule) -> str:
@@ -99,7 +114,8 @@ def read_secret(file: SecretFile) -> str:
             content = stream.read(MAX_SIZE + 1) or b""
         text = content.decode().removeprefix("\ufeff").rstrip("\r\n")
     except OSError as error:
-        raise DeliveryFailed(f"cannot read {file.path}: {error.strerror}") from None
+        shown = file.path if is_quotable(file) else PASSWORD_PLACE
+        raise DeliveryFailed(f"cannot read {shown}: {error.strerror}") from None
     except UnicodeDecodeError:
         raise DeliveryFailed(f"{file.path} is not UTF-8 text") from None
     if len(content) > MAX_SIZE or len(text.splitlines()) != 1:

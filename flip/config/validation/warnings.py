@@ -29,7 +29,7 @@ from flip.config.hosts import INVALID_HOST, is_address, is_host_name
 from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.packet_size import needed_packet_size
 from flip.config.sections.address_settings import sweep
-from flip.config.sections.alert import inline_secrets, relay_mailboxes
+from flip.config.sections.alert import inline_secrets, lacks_tls, relay_mailboxes
 from flip.config.sections.checks import host_of
 from flip.config.sections.exclusive import hook_timeout_advice
 from flip.config.sections.keepalived_notify import programs_of
@@ -194,6 +194,13 @@ def local_recipients(config: Config, host: Host) -> Iterator[ValidationIssue]:
             " ops@example.org"
         )
         yield ValidationIssue(("alert", "mail"), message)
+
+
+def mail_port(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn of port 465 without TLS. That is no default, because a tunnel may listen there."""
+    if config.alert and lacks_tls(config.alert):
+        message = 'a server on this port usually answers only with "smtp_tls": "tls"'
+        yield ValidationIssue(("alert", "smtp"), message)
 
 
 def interfaces(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -558,6 +565,7 @@ RULES: tuple[WarningRule, ...] = (
     exclusive_count,
     webhook,
     local_recipients,
+    mail_port,
     interfaces,
     routes,
     lasting_routes,

@@ -217,6 +217,8 @@ class FileEdits:
 
     async def _reload_locally(self, file: Values, error: NoFirstRevision) -> list[str]:
         """Activate a file on this node alone, because `error` prevents a first revision."""
+        if issues := await self._reloader.unusable_alerts(await self._reloader.parse(file)):
+            raise ConfigError(self._reloader.host.path, tuple(issue.problem for issue in issues))
         await self.review_local(shared(file))
         # The `config_version` with which this file outranks those that the peers still run.
         precedence = self._reloader.precedence_for(file)

@@ -18,10 +18,13 @@ from flip.cluster.consensus.unsafe_setups import introduced, is_shared, unsafe_s
 from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
 from flip.config.resources import system_origins
+from flip.config.sections.alert import URL_RULES
 from flip.config.sections.routes import unknown_sources, unknown_tables
+from flip.config.sections.secret_files import Rule, secrets_of
+from flip.config.sections.webhook_formats import format_problem, url_faults
 from flip.config.unsafe import without_repeats
 from flip.config.validation.unsafe_rules import issue_of
-from flip.errors import HookFailed, SystemdUnavailable
+from flip.errors import DeliveryFailed, HookFailed, SystemdUnavailable
 from flip.kernel.interface import AddAddress
 from flip.reconciler.local.acquisitions import as_json, outdated
 from flip.units.findings import Survey
@@ -115,6 +118,32 @@ def unusable_routes(host: HostAccess, before: Config, after: Config) -> list[str
     # An existing problem has its alarm, and must not block unrelated changes.
     existing = {issue.message for issue in issues(before)}
     return [str(issue.problem) for issue in issues(after) if issue.message not in existing]
+
+
+def unusable_alerts(
+    host: HostAccess, before: Config, after: Config, apprise: Rule
+) -> list[ValidationIssue]:
+    """Return why this host could not use the URLs and secrets that a change adds to `alert`."""
+    if before.joining:  # it is no change of the cluster's settings
+        return []
+    # An existing problem has its warning, and must not block unrelated changes.
+    existing = {(path[1], value) for path, value in secrets_of(before.alert).items()}
+    issues: list[ValidationIssue] = []
+    for path, value in secrets_of(after.alert).items():
+        if (path[1], value) in existing:
+            continue
+        try:
+            text = value if isinstance(value, str) else host.secret(value)
+        except DeliveryFailed as error:
+            issues.append(ValidationIssue(path, error.details))
+            continue
+        if text is None or path[1] not in URL_RULES:
+            continue
+        faults = [*url_faults(path, value, text, apprise)]
+        if not faults and path[1] == "webhook" and (problem := format_problem(text.strip())):
+            faults = [ValidationIssue(path, problem)]
+        issues += faults
+    return issues
 
 
 def with_units(config: Config) -> list[System]:

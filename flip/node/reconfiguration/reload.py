@@ -72,6 +72,7 @@ from flip.node.reconfiguration.inspection import (
     new_unsafe_setups,
     unreachable_bind,
     unsafe_fences,
+    unusable_alerts,
     unusable_routes,
     unusable_units,
 )
@@ -95,6 +96,7 @@ class Reload:
     :param parts: returns the node's parts, which include the consensus that calls this object.
     :param switch: activates a configuration, or raises and changes nothing.
     :param prober: makes the health checks of a configuration that is under review.
+    :param apprise: returns why a URL of `send` is unusable, or ""; may block.
     :ivar pending: the fingerprint of the file with which the node has started, while its edits are
         not in effect; otherwise empty. `FileWatch` maintains it.
     """
@@ -107,6 +109,7 @@ class Reload:
         switch: Callable[[ActiveConfig], Awaitable[None]],
         host: HostAccess | None = None,
         prober: Callable[[ActiveConfig], Prober] | None = None,
+        apprise: Callable[[str], str] = lambda url: "",
     ) -> None:
         self.loaded = loaded
         self.in_thread = in_thread
@@ -115,6 +118,7 @@ class Reload:
         self._find_parts = parts
         self._switch = switch
         self._prober = prober
+        self._apprise = apprise
         self._valid: Document | None = None  # the last one that `read` has validated
         self._staged: Values | None = None  # see `staging`
         self._fingerprinted: Values | None = None  # the settings that `_fingerprint` belongs to
@@ -232,6 +236,8 @@ class Reload:
                 for inspect in (connectivity, unusable_routes, unusable_units):
                     reasons += await self.in_thread(inspect, self.host, self.loaded.config, after)
                 reasons += map(Objection.of, await self._unsafe_fences(after))
+                for issue in await self.unusable_alerts(after):
+                    reasons.append(Objection(str(issue.problem), ObjectionCode.ALERT))
                 # No review precedes the join or exit of a server, so this one must foresee it.
                 before = await self.in_thread(self._once_complete, self.loaded.config, self.shared)
                 final = await self.in_thread(self._once_complete, after, revision.file)
@@ -245,6 +251,13 @@ class Reload:
         except ConfigError as error:
             return tuple(map(str, error.problems))
         return tuple(reasons)
+
+    async def unusable_alerts(self, after: Config) -> list[ValidationIssue]:
+        """Return why this host could not use the new destinations of a configuration."""
+        before = self.loaded.config
+        if after.alert == before.alert:
+            return []
+        return list(await self.in_thread(unusable_alerts, self.host, before, after, self._apprise))
 
     def _once_complete(self, config: Config, settings: Values) -> Config:
         """Return `config` once servers have joined and left as its `settings` say; may block."""

@@ -256,6 +256,41 @@ class SecretTests(ExtrasCase):
         for url in URLS.values():
             assert_that(_destination(url), equal_to(("send", url)))
 
+    def test_unusable_url_of_a_service_is_refused_with_its_form(self):
+        for url, form in (
+            (
+                "https://events.pagerduty.com/integration/a/enqueue",
+                "pagerduty://INTEGRATION_KEY@none",
+            ),
+            ("pagerduty://a", "pagerduty://INTEGRATION_KEY@none"),
+            (
+                "https://discord.com/api/v10/webhooks/1/a",
+                "https://discord.com/api/webhooks/ID/TOKEN",
+            ),
+            (
+                "https://ptb.discord.com/api/webhooks/1/a",
+                "https://discord.com/api/webhooks/ID/TOKEN",
+            ),
+            ("https://a.westus.logic.azure.com/workflows/a1", "sig="),
+            ("https://chat.googleapis.com/v1/spaces/A", "token="),
+            ("https://hooks.slack.com/services/T1", "/services/T"),
+            ("https://api.telegram.org/bot1:a", "tgram://"),
+            ("/etc/flip/pager.url", "file:"),
+        ):
+            self.assert_refused(f"{THREE} --alert {url}", form)
+
+    def test_advice_fits_the_failure_of_the_mail_server(self):
+        for port, self.mail_problem, advice in (
+            (25, "the mail server refused the login of ha: 535 5.7.8", "the password"),
+            (25, "cannot connect to a:25: the certificate is not trusted: x", "authority"),
+            (25, "the mail server refused the recipient a@b: 554 no certificate", "must relay"),
+            (465, "no answer within 10 s", "--smtp-tls tls"),
+            (25, "no answer within 10 s", "--smtp names"),
+        ):
+            *_, line = init_trials._about_alerts(Alert(mail=("a@b",), smtp=("a", port)))
+            assert_that(line, contains_string(advice))
+            assert_that("must relay" in line, equal_to(advice == "must relay"))
+
     def test_repeated_command_corrects_the_password(self):
         self.written(self.options("typo"))
         assert_that(self.init(f"{THREE} {self.options()}"), equal_to(0))

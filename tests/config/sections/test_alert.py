@@ -10,7 +10,7 @@ from hamcrest import (
     string_contains_in_order,
 )
 
-from flip.cli.installation.alert_secrets import validate_urls
+from flip.cli.installation.alert_secrets import invited, validate_urls
 from flip.cluster.consensus.host import LocalHost
 from flip.config.changes.additions import additions_in
 from flip.config.sections.alert import url_problem
@@ -181,6 +181,9 @@ class LoginTests(AlertCase):
             ("password", "smtp_password_file"),
             ("starttls", "smtp_tls"),
             ("slack", "send"),
+            ("smtp_port", "smtp"),
+            ("smtp_host", "smtp"),
+            ("smtp_pass", "smtp_password_file"),
         ):
             self.assert_refused({"mail": MAIL, name: "a"}, f"alert.{name}: ", f'"{setting}"')
 
@@ -223,6 +226,19 @@ class SecretFileTests(AlertCase):
         for content in (b"", b"Xq7", b"\xffXq7", f"{URL}\n{URL}".encode(), URL.encode() * 1000):
             error = self.assertRaises(DeliveryFailed, self.read, content)
             assert_that(error.details, not_(contains_string("Xq7")))
+
+    def test_path_in_place_of_the_url_gets_its_prefix(self):
+        for name in ("send", "webhook"):
+            for path in ("/etc/flip/pager", "pager.url"):
+                self.assert_refused({name: path}, f"alert.{name}: ", '"file:PATH"')
+
+    def test_password_in_place_of_its_path_is_not_quoted(self):
+        host = LocalHost(str(self.path))
+        for password in ("Xq7password", "Xq7/a+b", "a.Xq7"):
+            self.alert(**LOGIN | {"smtp_password_file": password})
+            (warning,) = host.configure(host.read(), "flip").warnings
+            _, (note,) = invited(self.description, self.path.parent)
+            assert_that(f"{warning} {note}", not_(contains_string("Xq7")))
 
     def test_url_in_place_of_the_path_is_refused(self):
         for written in (f"file:{URL}", "file:", "file:a\0", "file:~/webhook.url"):
@@ -276,6 +292,15 @@ class WarningTests(AlertCase):
             ("root", "[::1]:26", []),
         ):
             self.alert(mail=mail, smtp=server)
+            assert_that([warning.place for warning in self.load().warnings], equal_to(places))
+
+    def test_port_465_without_tls_from_the_first_byte(self):
+        for given, places in (
+            ({}, ["alert.smtp"]),
+            ({"smtp_tls": "starttls"}, ["alert.smtp"]),
+            ({"smtp_tls": "tls"}, []),
+        ):
+            self.alert(mail=MAIL, smtp="relay:465", **given)
             assert_that([warning.place for warning in self.load().warnings], equal_to(places))
 
     def test_node_only_warns_of_a_missing_or_public_secret(self):

@@ -40,6 +40,10 @@ class FormatTests(SynchronousTestCase):
     def test_url_of_apprise_is_an_error_that_names_its_setting(self):
         assert_that(url_problem("tgram://secret/1"), contains_string('"send"'))
 
+    def test_advice_has_the_form_that_send_takes(self):
+        problem = format_problem("https://canary.discord.com/api/v10/webhooks/1/secret")
+        assert_that(problem, contains_string("https://discord.com/api/webhooks/ID/TOKEN"))
+
     def test_urls_that_read_the_json(self):
         for url in (
             "https://hooks.slack.com/services/T/B/secret",
