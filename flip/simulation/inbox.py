@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import deferLater
 
 from flip.config import Config
@@ -30,12 +30,14 @@ class Inbox:
 
     :ivar refusing: the node IDs and destinations whose deliveries fail.
     :ivar hanging: those whose deliveries never end.
+    :ivar unusable: the destinations that a node finds unusable when it loads them.
     :ivar slow: the seconds that the deliveries of some nodes take.
     """
 
     messages: list[DeliveredReport] = field(default_factory=list)
     refusing: set[str] = field(default_factory=set)
     hanging: set[str] = field(default_factory=set)
+    unusable: set[str] = field(default_factory=set)
     slow: dict[str, float] = field(default_factory=dict)
 
 
@@ -55,6 +57,11 @@ class SimulatedDestination:
     @property
     def identity(self) -> str:
         return self.name
+
+    def prepare(self) -> Deferred[None]:
+        if self.name in self.inbox.unusable:
+            return fail(DeliveryFailed("its file is missing"))
+        return succeed(None)
 
     def send(self, report: Report) -> Deferred[None]:
         if self.inbox.hanging & {self.name, report.node}:

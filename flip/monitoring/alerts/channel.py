@@ -117,6 +117,19 @@ class AlertChannel:
         self._attempt = attempt = maybeDeferred(self.destination.send, report)
         return self._outcome(attempt, timeout).addCallback(ended)
 
+    def prepare(self) -> None:
+        """Count an unusable destination as a failed attempt, so that it is shown and retried."""
+
+        def failed(failure: Failure) -> None:
+            failure.trap(DeliveryFailed)
+            assert isinstance(failure.value, DeliveryFailed)
+            if destination is self.destination:
+                self.error = failure.value.details
+                self._changed()
+
+        destination = self.destination
+        destination.prepare().addErrback(failed)
+
     async def test(self, report: Report) -> str | None:
         """Send a report that changes no ledger, and return the error, if any."""
         error = await self._outcome(maybeDeferred(self.destination.send, report), TIMEOUT)

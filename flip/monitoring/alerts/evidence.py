@@ -26,10 +26,15 @@ def fails_checks(record: Record | None, system: System) -> bool:
     if has_failing_check(record, system.name):
         return True
     is_hung = silence_of(record, system.name) is Silence.HUNG
-    others = [check for check in system.checks if not (is_hung and check.awaits_reaction)]
-    # A record has only the sum of the penalties.
+    # A carrier says nothing of the service, so it is evidence only if nothing else is checked.
+    relevant = [check for check in system.checks if check.kind != "link"] or system.checks
+    others = [check for check in relevant if not (is_hung and check.awaits_reaction)]
+    # A record has only the sum of the penalties, to which a link can add.
     needed = sum(map(_least_penalty, others))
-    return bool(system.checks) and check_penalty(record, system.name) >= needed
+    links = sum(check.penalty for check in system.checks if check not in relevant)
+    penalty = check_penalty(record, system.name)
+    may_be_links = 0 < needed < penalty < needed + links
+    return bool(system.checks) and penalty >= needed and not may_be_links
 
 
 def _least_penalty(check: Check) -> float:

@@ -143,13 +143,13 @@ class AlertLedger:
                 entry.is_told = False
                 entry.sent -= RECENT
 
+    def open_problems(self) -> list[Finding]:
+        """Return the problems whose end has yet to be reported."""
+        return [entry.finding for entry in self.entries.values() if entry.is_open]
+
     def owes(self, key: Key) -> bool:
         """Return whether the first report of a problem is outstanding."""
         return key in self.entries and self.entries[key].owed is not None
-
-    @property
-    def has_open_problem(self) -> bool:
-        return any(entry.is_open for entry in self.entries.values())
 
     @property
     def has_open_critical_problem(self) -> bool:

@@ -1,10 +1,12 @@
 """Counts the outages that no failover has cured; a survey misses those that are short.
 
-An outage counts if the service has worked on no server, or if its owner has ended it by itself.
+An outage counts if the checks of an owner have failed, and so do those of the best server that
+could take over. It also counts if its owner has ended it by itself.
 """
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -13,7 +15,9 @@ from flip.base.abbreviation import few
 from flip.base.alarms import AlarmCode
 from flip.cluster.journal.store import Event
 from flip.cluster.membership.member import Change
-from flip.cluster.wire.eligibility import changed_systems
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import changed_systems, eligibility_state
+from flip.cluster.wire.messages import Status
 from flip.config import System
 from flip.monitoring.alerts.evidence import fails_checks
 from flip.monitoring.alerts.findings import Finding, repeated_outage
@@ -23,6 +27,7 @@ from flip.monitoring.parts import NodeParts
 TOO_MANY = 3  # outages within `WINDOW`
 WINDOW = 900.0  # seconds
 QUIET = 300.0  # seconds without a further outage that end the problem
+STAGGERED = 30.0  # seconds within which all servers notice the failure of a shared service
 SIMULTANEOUS = 3.0  # seconds within which signs of an outage belong to the same one
 
 
@@ -40,12 +45,15 @@ class RepeatedOutages:
     def __init__(self, node: NodeParts) -> None:
         self._node = node
         self._outages = defaultdict[str, list[_Outage]](list)
-        self._failing: set[str] = set()  # the systems whose service works on no server
+        self._owner_failed: dict[str, float] = {}  # when, by system
+        self._failing: set[str] = set()  # the systems that no server has been seen to recover
 
     def member_changed(self, change: Change) -> None:
-        """Count an outage if the last working server of a system has failed its checks."""
+        """Follow the checks of a server. A new run has no results yet, so it shows nothing."""
         before, after = change.record_before, change.record
-        if before is None or after is None:
+        if before is None or after is None or before.boot != after.boot:
+            return
+        if after.status != Status.ACTIVE:
             return
         systems = self._node.config.systems
         if before.silences != after.silences:
@@ -54,13 +62,25 @@ class RepeatedOutages:
             names = changed_systems(before, after)
         else:
             return
-        for name in names:
-            system = systems.get(name)
-            if system is None or not self._fails_everywhere(system):
-                self._failing.discard(name)
-            elif name not in self._failing and before.boot == after.boot:
-                self._failing.add(name)
-                self._count(name, tuple(system.data))
+        for system in (systems[name] for name in names if name in systems):
+            has_failed = fails_checks(after, system)
+            if has_failed == fails_checks(before, system):
+                continue
+            if has_failed:
+                claims = (change.claims_before or {}).get(system.name, {})
+                self._checks_failed(system, was_owner=Phase.HELD in claims.values())
+            elif not self._best_server_fails(system):
+                self._failing.discard(system.name)
+
+    def _checks_failed(self, system: System, *, was_owner: bool) -> None:
+        name = system.name
+        now = self._node.clock.seconds()
+        if was_owner:
+            self._owner_failed[name] = now
+        is_recent = now < self._owner_failed.get(name, -math.inf) + STAGGERED
+        if is_recent and name not in self._failing and self._best_server_fails(system):
+            self._failing.add(name)
+            self._count(name, tuple(system.data))
 
     def event_recorded(self, event: Event) -> None:
         """Count an outage that an owner ends by itself."""
@@ -94,10 +114,17 @@ class RepeatedOutages:
             remedy = "Find out why the service keeps failing; 'flip events' has each outage"
             yield Finding(repeated_outage(name), AlarmCode.SERVICE_DOWN, message, remedy, data=data)
 
-    def _fails_everywhere(self, system: System) -> bool:
+    def _best_server_fails(self, system: System) -> bool:
         roster = self._node.membership.roster
-        servers = list(filter(roster.present, self._node.config.servers_of(system.name)))
-        return bool(servers) and all(fails_checks(roster[id].record, system) for id in servers)
+        servers = filter(roster.present, self._node.config.servers_of(system.name))
+        ranks = [
+            (
+                eligibility_state(roster[id].record, system.name),
+                fails_checks(roster[id].record, system),
+            )
+            for id in servers
+        ]
+        return bool(ranks) and min(ranks)[1]
 
     def _count(
         self, name: str, data: tuple[str, ...], *, length: float = 0.0, is_repair: bool = False

@@ -81,6 +81,12 @@ class Destination(Protocol):
     def identity(self) -> str:
         """What is equal on all nodes exactly if they reach the same readers. It may be a secret."""
 
+    def prepare(self) -> Deferred[None]:
+        """Find out where reports go, so that its name is looked up in advance. It sends nothing.
+
+        :raises DeliveryFailed: no report can be delivered.
+        """
+
     def send(self, report: Report) -> Deferred[None]:
         """Make one attempt to deliver a report, without blocking.
 

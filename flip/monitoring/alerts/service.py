@@ -82,16 +82,20 @@ class AlertService:
         node = self._node
         wanted = {_digest(destination.identity): destination for destination in destinations}
         stored = storage.decode(node.journal.alerts)
+        unfinished: list[Finding] = []
         for id, channel in list(self._channels.items()):
             if id in wanted:
                 channel.replace(wanted[id])
             else:
                 self._channels.pop(id).cancel()
+                unfinished += channel.ledger.open_problems()
                 node.alarms.set(AlarmCode.ALERT_FAILED, None, channel.destination.name)
         for id in wanted.keys() - self._channels.keys():
             state = stored.get(id, storage.StoredChannel())
             self._incident = self._incident or state.incident
             ledger = state.ledger(self._now(), self._wall() - self._now())
+            for finding in unfinished:  # a new URL or file may lead to the same pager
+                ledger.note_failure(finding, self._now())
             self._channels[id] = AlertChannel(
                 node.clock, wanted[id], ledger, self._sent, state.error
             )
@@ -101,6 +105,8 @@ class AlertService:
         self._changed_at = None
         self._publish()
         self._changed()
+        for channel in self._channels.values():
+            channel.prepare()
 
     def note_downtime(self) -> None:
         """Report critical problems anew, because this node has not been running for a while."""
@@ -264,7 +270,7 @@ class AlertService:
         return document
 
     def _has_open_problem(self) -> bool:
-        return any(channel.ledger.has_open_problem for channel in self._channels.values())
+        return any(channel.ledger.open_problems() for channel in self._channels.values())
 
     def _send(
         self, channel: AlertChannel, situation: ClusterSituation, timeout: float = TIMEOUT

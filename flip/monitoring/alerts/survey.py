@@ -8,7 +8,7 @@ from flip.base.abbreviation import few
 from flip.base.alarm_traits import Category, News
 from flip.base.alarms import Alarm, AlarmCode, traits_of
 from flip.base.durations import PLANNED_WORK
-from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause
+from flip.cluster.wire.eligibility import ExclusionCause, check_penalty, exclusion_cause
 from flip.cluster.wire.impairments import reported
 from flip.cluster.wire.messages import Status
 from flip.monitoring.alerts.evidence import doubtful_outages
@@ -135,7 +135,7 @@ class ProblemSurvey:
         elif key.is_local and (code, subject, problem["text"]) in self._risks:
             yield self._of_peer(finding)
         elif code == AlarmCode.CHECK_FAILED:
-            yield self._failed_check(finding)
+            yield from self._failed_check(finding)
         elif traits.category is Category.SERVICE_FAILURE and subject in self._status["systems"]:
             yield self._failed_service(finding)
         elif code == AlarmCode.ALERT_FAILED:
@@ -210,7 +210,7 @@ class ProblemSurvey:
             patience = DOUBTFUL
         return finding._replace(key=absence(id), patience=patience, node=id)
 
-    def _failed_check(self, finding: Finding) -> Finding:
+    def _failed_check(self, finding: Finding) -> Iterator[Finding]:
         subject = finding.key.subject
         system, name = subject, ""
         if subject not in self._status["systems"]:
@@ -224,7 +224,17 @@ class ProblemSurvey:
                 finding = finding._replace(key=service_failure(self._me, system), node=self._me)
             elif outage(system) in self._doubts:
                 finding = finding._replace(patience=None, summed_up_by=outage(system))
-        return finding
+            elif self._all_servers_have(system, check.penalty):
+                shared = finding._replace(key=finding.key._replace(is_local=False))
+                yield shared
+                finding = finding._replace(patience=None, summed_up_by=shared.key)
+        yield finding
+
+    def _all_servers_have(self, system: str, penalty: int) -> bool:
+        """Return whether a check that fails here may do so on all peers too, for one cause."""
+        peers = self._peers.records.keys() & self._node.config.servers_of(system)
+        penalties = [check_penalty(self._peers.records[id], system) for id in peers]
+        return bool(penalties) and min(penalties) >= penalty
 
     def _failed_service(self, finding: Finding) -> Finding:
         system = finding.key.subject

@@ -181,3 +181,15 @@ class DeliveryTests(AlertCase):
         assert_that(self.successResultOf(test), equal_to(outcomes))
         assert_that(self.reports()[0].is_test)
         assert_that(self.health("n0"), empty())
+
+
+class UnusableDestinationTests(AlertCase):
+    def test_node_warns_at_once_and_retries(self):
+        self.start()
+        self.inbox.unusable.add(MAIL)
+        self.inbox.refusing.add("n2")
+        self.inject("upgrade n2", then=5)
+        assert_that(self.health("n2"), has_item("alert-failed"))
+        self.inbox.refusing.clear()
+        self.world.run(30)
+        assert_that("alert-failed" not in self.health("n2"))

@@ -1,7 +1,17 @@
 """No report calls a data point served while its checks fail, or its service keeps failing."""
 
-from hamcrest import assert_that, has_item, has_properties, is_not, less_than, starts_with
+from hamcrest import (
+    assert_that,
+    contains_string,
+    has_item,
+    has_properties,
+    is_not,
+    less_than,
+    starts_with,
+)
 
+from flip.simulation.faults.fault import schedule_faults
+from flip.simulation.faults.language import read
 from tests.monitoring.alerts.case import AFTERMATH, AlertCase, systems_with
 from tests.scenarios.case import CHECK
 from tests.scenarios.service_case import VIP
@@ -9,6 +19,7 @@ from tests.scenarios.service_case import VIP
 ALL = "n0,n1,n2"
 FIRST = "192.0.2.10"
 PROXY = CHECK | {"name": "proxy", "penalty": 2}
+LINK = {"name": "uplink", "link": "eth1"}
 CACHE = CHECK | {"name": "cache", "penalty": 5}
 
 
@@ -47,6 +58,21 @@ class PenaltyTests(AlertCase):
         self.start(systems_with([CHECK | {"name": "web"}, CACHE]))
         self.inject(f"fail-check {ALL}/s0/cache", then=45)
         assert_that(self.reports()[-1], has_properties(severity="warning", served="yes"))
+
+    def test_link_is_no_evidence(self):
+        self.start(systems_with([PROXY, LINK]))
+        self.inject(f"fail-check {ALL}/s0/proxy", then=45)
+        assert_that(self.reports()[-1], has_properties(severity="critical", unserved=(FIRST,)))
+
+    def test_penalty_of_a_link_is_not_taken_for_that_of_the_service(self):
+        self.start(systems_with([PROXY, LINK | {"penalty": 9}]))
+        self.inject(f"link {ALL}/eth1", then=45)
+        assert_that(self.reports()[-1], has_properties(severity="warning", served="yes"))
+
+    def test_shared_backend_is_one_cause(self):
+        self.start(systems_with([PROXY, CACHE]))
+        self.inject(f"fail-check {ALL}/s0/cache", 45, then=AFTERMATH)
+        self.expect_severities("warning", "ok")
 
     def test_last_working_server_fails_later(self):
         self.start(systems_with([PROXY]))
@@ -89,6 +115,54 @@ class RepeatedOutageTests(AlertCase):
         for _ in range(3):
             self.inject(f"fail-check {ALL}", 4, then=30)
         self.expect_repeated(FIRST)
+
+    def test_drained_standbys_cure_no_failure_with_a_penalty(self):
+        self.start(systems_with([PROXY]))
+        self.inject("drain n1,n2", then=5)
+        for _ in range(3):
+            self.inject("fail-check n0", 4, then=30)
+        self.expect_repeated(FIRST)
+
+    def test_disabled_system_has_no_outages(self):
+        self.start(systems_with([PROXY]))
+        now = self.world.now
+        schedule_faults(self.world, [read(f"disable s0@{now + 0.1:.1f}-{now + 70:.1f}")])
+        self.world.run(5)
+        for _ in range(3):
+            self.inject(f"fail-check {ALL}", 4, then=15)
+        self.world.run(40)
+        self.expect_nothing_critical()
+
+    def test_restarts_do_not_divide_one_outage(self):
+        self.start(systems_with([PROXY | {"interval": 4000, "fall": 3}]))
+        self.inject(f"fail-check {ALL}", then=45)
+        for id in ("n1", "n2", "n1"):
+            self.inject(f"leave {id}", 3, then=25)
+        assert_that(
+            [report.body for report in self.reports()], is_not(has_item(contains_string("outages")))
+        )
+
+    def test_standbys_that_fail_later_do_not_divide_one_outage(self):
+        self.start(systems_with([PROXY]))
+        self.inject("drain n1,n2", then=5)
+        for id in ("n0", "n1", "n2"):
+            self.inject(f"fail-check {id}", then=6)
+        self.world.run(30)
+        assert_that(self.reports()[-1].body, is_not(contains_string("outages")))
+
+    def test_checks_that_follow_planned_moves(self):
+        """As with a service that hooks start, the check passes only on the owner, and late."""
+        self.start(systems_with([PROXY]))
+        faults = {id: machine.check_faults.fails for id, machine in self.world.machines.items()}
+        self.inject("fail-check n1,n2", then=5)
+        for old, new in ("n0", "n1"), ("n1", "n0"), ("n0", "n1"):
+            now = self.world.now
+            schedule_faults(self.world, [read(f"drain {old},n2@{now + 0.1:.1f}-{now + 8:.1f}")])
+            self.world.run(1)
+            self.inject(f"fail-check {old}", then=3)
+            faults[new].clear()
+            self.world.run(24)
+        self.expect_nothing_critical()
 
     def test_outages_that_are_far_apart(self):
         self.start()

@@ -102,6 +102,14 @@ class IncidentKeyTests(AlertCase):
         assert_that(self.reports()[-1].severity, equal_to("ok"))
         assert_that(self.keys(), has_length(1))
 
+    def test_destination_that_replaces_another_gets_the_end(self):
+        self.start()
+        self.inject("fail-check n0,n1,n2", 20, then=3)
+        self.apply(self.file | {"alert": {"mail": "duty@example.org"}}, "n0")
+        self.world.run(AFTERMATH)
+        (end,) = self.expect_severities("ok", destination="duty@example.org")
+        assert_that({end.incident}, equal_to(self.keys()))
+
     def test_test_is_neither_a_recovery_nor_part_of_the_incident(self):
         self.start()
         self.inject("fail-check n0,n1,n2", then=20)

@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
-from twisted.python.failure import Failure
 
-from flip.base.log import Logger
-from flip.errors import DeliveryFailed
 from flip.monitoring.alerts.destinations.addresses import AddressBook
 from flip.monitoring.alerts.destinations.attempt import attempt, short_line
 from flip.monitoring.alerts.destinations.courier.job import Notification, ServiceJob
@@ -17,8 +14,6 @@ from flip.monitoring.alerts.report import Report
 
 LONGEST_TITLE = 250  # characters; the least that one of the services takes
 LONGEST_BODY = 8000  # characters; Apprise shortens it further for most services
-
-_log = Logger()
 
 
 class ChatDestination:
@@ -36,7 +31,10 @@ class ChatDestination:
         self._dispatcher = dispatcher
         self._book = book
         self._hosts: list[str] = []
-        attempt(self._run(job)).addErrback(self._unusable)
+
+    def prepare(self) -> Deferred[None]:
+        """Validate the URL, and find its host; see `Destination.prepare`."""
+        return attempt(self._run(self._job))
 
     def send(self, report: Report) -> Deferred[None]:
         """Notify the service; see `Destination.send`."""
@@ -47,6 +45,7 @@ class ChatDestination:
             node=report.node,
             incident=report.incident,
             severity=report.severity,
+            served=report.served,
             title=short_line(inert_text(f"flip {report.subject}"), LONGEST_TITLE),
             body=inert_text(report.body[:LONGEST_BODY]),
         )
@@ -59,8 +58,3 @@ class ChatDestination:
             self._book.watch(host)
         self._hosts = outcome.hosts or self._hosts
         outcome.require_success()
-
-    def _unusable(self, failure: Failure) -> None:
-        assert isinstance(failure.value, DeliveryFailed)
-        reason = failure.value.details
-        _log.warn("alerts will fail ({name}): {reason}", name=self.name, reason=reason)

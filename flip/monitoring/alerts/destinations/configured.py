@@ -121,5 +121,8 @@ class _Unusable:
     identity: str = field(repr=False)
     reason: str
 
+    def prepare(self) -> Deferred[None]:
+        return fail(DeliveryFailed(self.reason))
+
     def send(self, report: Report) -> Deferred[None]:
         return fail(DeliveryFailed(self.reason))

@@ -8,7 +8,7 @@ from email.header import Header
 from email.utils import formatdate, make_msgid
 
 from msgspec.structs import replace
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 
 from flip.base.escaping import escape_text
 from flip.config.sections.alert import address_problem
@@ -54,6 +54,10 @@ class MailDestination:
         self._dispatcher = dispatcher
         self._book = book
         book.watch(job.host)
+
+    def prepare(self) -> Deferred[None]:
+        """Do nothing, because the settings name the server."""
+        return succeed(None)
 
     def send(self, report: Report) -> Deferred[None]:
         """Submit a report; see `Destination.send`."""

@@ -6,7 +6,7 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.python.failure import Failure
 
 from flip.base.escaping import escape_text
@@ -46,6 +46,10 @@ class ProgramDestination:
         self._find = find
         self._is_searching = False
         self._waiting: list[Deferred[Hook]] = []
+
+    def prepare(self) -> Deferred[None]:
+        """Do nothing, because the program may be installed later."""
+        return succeed(None)
 
     def send(self, report: Report) -> Deferred[None]:
         """Run the program with a report; see `Destination.send`."""

@@ -122,9 +122,16 @@ class WebhookDestination:
             self._tls = tls
         if may_need_tls or isinstance(proxy, SecretFile):
             self._files = Authorities(reactor, self._read_in_thread, "the webhook's files")
-            self._files.start_read()  # the disk may hang by the time of the first report
         else:
             addresses.watch(self._read().first_hop.host)
+
+    def prepare(self) -> Deferred[None]:
+        """Read the files, because the disk may hang by the time of the first report."""
+        return attempt(self._prepare())
+
+    async def _prepare(self) -> None:
+        if self._files is not None:
+            await self._files.current(READ_TIMEOUT)
 
     def send(self, report: Report) -> Deferred[None]:
         """Post a report; see `Destination.send`."""

@@ -17,7 +17,6 @@ from hamcrest import (
     string_contains_in_order,
 )
 from twisted.internet.defer import succeed
-from twisted.logger import capturedLogs, eventAsText
 
 from flip.errors import DeliveryFailed
 from flip.monitoring.alerts.destinations.chat import ChatDestination
@@ -64,7 +63,10 @@ class ChatCase(ServersCase):
 
     def destination(self, url):
         job = ServiceJob(url=url, proxy=self.proxy, directory=str(self.folder))
-        return ChatDestination("chat", job, mock.Mock(run=self.run_job), self)
+        destination = ChatDestination("chat", job, mock.Mock(run=self.run_job), self)
+        self.faults = []
+        destination.prepare().addErrback(lambda failure: self.faults.append(failure.value.details))
+        return destination
 
     def send(self, url, **fields):
         """Return why the delivery has failed, or None."""
@@ -94,6 +96,10 @@ class FormatTests(ChatCase):
         for url in URLS.values():
             assert_that(self.text(url, body="a line.\n" * 200 + "end"), contains_string("end"))
 
+    def test_thread_of_discord_is_kept(self):
+        service = services._service(f"{URLS['discord.com']}?thread_id=123")
+        assert_that(service.thread_id, equal_to("123"))
+
     def test_mentions_and_links_are_inert(self):
         active = "@everyone <@1> <!channel> <at>ann</at> [a](http://b)"
         for url in URLS.values():
@@ -121,6 +127,13 @@ class PagerTests(ChatCase):
         assert_that(self.internet.alerts, equal_to({"flip-1-warning"}))
         self.report("critical")
         assert_that(self.internet.pages, equal_to(["critical", "warning", "critical"]))
+
+    def test_outage_pages_although_a_node_that_is_cut_off_has_paged(self):
+        self.report("critical", served="unknown")
+        self.report("critical", served="no")
+        assert_that(self.internet.pages, has_length(2))
+        self.report("ok")
+        assert_that(self.internet.alerts, empty())
 
     def test_test_neither_pages_nor_resolves(self):
         self.report("warning", "critical", "test")
@@ -168,9 +181,8 @@ class FailureTests(ChatCase):
         assert_that(self.internet.proxy_logins, equal_to(["Basic YTpiQA=="]))
 
     def test_file_works_once_it_is_installed(self):
-        with capturedLogs() as events:
-            destination = self.destination("file:chat.url")
-        assert_that(eventAsText(events[0]), contains_string("chat.url"))
+        destination = self.destination("file:chat.url")
+        assert_that(self.faults[0], contains_string("chat.url"))
         (self.folder / "chat.url").write_text(f"{NTFY}\n")
         self.successResultOf(destination.send(REPORT))
         assert_that(self.watched, equal_to(["127.0.0.1"]))

@@ -41,6 +41,7 @@ class Notification(Struct, frozen=True, kw_only=True):
     severity: str
     title: str
     body: str
+    served: str = "unknown"
 
 
 class ServiceJob(Struct, frozen=True, kw_only=True, tag="service"):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import ssl
 
-TIMEOUT = 20.0  # seconds for one answer of a server; the node ends an attempt after 25
+TIMEOUT = 25.0  # seconds for one answer of a server; the node gives the whole attempt as long
 
 
 def network_problem(error: BaseException) -> str:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import re
 from pathlib import Path
 from typing import Any
 
@@ -25,13 +26,16 @@ _TYPES = {
     "critical": NotifyType.FAILURE,
     "test": NotifyType.INFO,
 }
-# PagerDuty pages only when an alert opens, so each severity has its own. A report opens one before
-# it resolves any, so that a failure in between leaves the incident open.
+# PagerDuty pages only when an alert opens, so each severity has its own. So has a certain outage,
+# which the doubts of a node that is cut off must not hide. A report opens one alert before it
+# resolves any, so that a failure in between leaves the incident open.
+_OPEN, _RESOLVE = PagerDutyAction.TRIGGER, PagerDutyAction.RESOLVE
 _PAGER_EVENTS = {
-    "critical": ((PagerDutyAction.TRIGGER, "critical"),),
-    "warning": ((PagerDutyAction.TRIGGER, "warning"), (PagerDutyAction.RESOLVE, "critical")),
-    "ok": ((PagerDutyAction.RESOLVE, "critical"), (PagerDutyAction.RESOLVE, "warning")),
-    "test": ((PagerDutyAction.RESOLVE, "test"),),
+    "outage": ((_OPEN, "outage"),),
+    "critical": ((_OPEN, "critical"),),
+    "warning": ((_OPEN, "warning"), (_RESOLVE, "outage"), (_RESOLVE, "critical")),
+    "ok": ((_RESOLVE, "outage"), (_RESOLVE, "critical"), (_RESOLVE, "warning")),
+    "test": ((_RESOLVE, "test"),),
 }
 _REHEARSAL = Notification(node="flip", incident="flip", severity="test", title="flip", body="flip")
 
@@ -82,7 +86,8 @@ def _instantiated(url: str) -> Any:
         image_path_mask=False,
         allow_path="",  # a URL can name a local file as its template
     )
-    return Apprise.instantiate(url, asset=asset)
+    # Apprise would ignore the name that Discord itself gives this option.
+    return Apprise.instantiate(re.sub(r"(?<=[?&])thread_id=", "thread=", url), asset=asset)
 
 
 def _plugin(service: object) -> str:
@@ -121,7 +126,8 @@ def _page(service: Any, notification: Notification) -> bool:
         service.source = notification.node
     service.details["report"] = notification.body
     kind = _TYPES[notification.severity]
-    for action, alert in _PAGER_EVENTS[notification.severity]:
+    is_outage = notification.severity == "critical" and notification.served == "no"
+    for action, alert in _PAGER_EVENTS["outage" if is_outage else notification.severity]:
         service.action = action
         service.dedup = f"{notification.incident}-{alert}"
         if not Apprise(service).notify(notification.title, "", kind, NotifyFormat.TEXT):
