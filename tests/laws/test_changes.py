@@ -30,6 +30,7 @@ QUARANTINED = ExclusionCause.ALIVE_FAILED
 # The history names these, or a simulated host cannot start with a different value.
 FIXED = ("servers", "cluster", "systems", "system", "check", "name", "ip", "bind")
 LINK_USERS = ("parts", "addresses", "_links", "_users")
+PRESUMED = {"_unproven", "condition"}  # what records that a check counts as failed at first
 # Quarantine ends early if one of these changes, because the next attempt may then succeed.
 ATTEMPT = (
     "alive",
@@ -280,6 +281,8 @@ def play(seed):
         faults += forgotten(world, excluded, state.file, change.file)
         if world[watched].node is node:
             started, fresh = (at_start(one.file, seed, watched) for one in (state, change))
+            if change.setting == "check.rise_on_start":  # by design, only a start applies it
+                started = {path: started[path] for path in started if PRESUMED.isdisjoint(path)}
             faults += derived.stale(started, before, derived.snapshot(node), fresh)
         if change.setting == "cluster.lease" and in_hold_down:
             return faults  # it must outlast the longer of both leases (E4), unlike the twin's
