@@ -28,6 +28,7 @@ HISTORY = {
     "_is_starting_with_witness",  # until the node is first ready
     "_held_down",
     "_undecided",
+    "_fault_ages",
     "_abandoned",  # by the previous run, under its names
     "_hold_down_until",  # a voter without stored grants is silent after its start
     "hold_down",
@@ -93,6 +94,11 @@ def children(value):
     return sorted((attributes | getattr(value, "__dict__", {})).items())
 
 
+def below(values, path):
+    """Return the contents of a container; one whose contents have changed is not stale."""
+    return {child: value for child, value in values.items() if child[: len(path)] == path}
+
+
 def stale(started: Mapping, before: Mapping, after: Mapping, fresh: Mapping):
     """Return the paths whose value depends on the configuration, but has never changed.
 
@@ -110,6 +116,7 @@ def stale(started: Mapping, before: Mapping, after: Mapping, fresh: Mapping):
                 expected != value
                 and "object" not in (value, expected)
                 and HISTORY.isdisjoint(path)
+                and (expected != MISSING or below(started, path) == below(after, path))
                 and path[:3] != EVENTS
                 and path[-3:] != RANDOM
                 and not (expected == 0 and path in KEPT)

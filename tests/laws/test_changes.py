@@ -13,6 +13,7 @@ from contextlib import closing
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
+from flip.monitoring.alerts.problem_history import REMINDER
 from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
@@ -222,7 +223,8 @@ def outdated_timers(world, twin):
 
     latest = max((call.getTime() for call in timers(twin)), default=0)
     for call in timers(world):
-        if call.getTime() > latest + changes.HOUR / 2000:
+        is_reminder = world.inbox.messages and call.getTime() > REMINDER  # of an earlier fault
+        if call.getTime() > latest + changes.HOUR / 2000 and not is_reminder:
             yield f"{call.func} is due at {call.getTime():.0f} s"
 
 
