@@ -44,6 +44,8 @@ class Notice(msgspec.Struct, array_like=True, frozen=True):
         the first one.
     :ivar incident: the key of the incident, while one is open.
     :ivar is_forgetful: whether it cannot store what it has reported.
+    :ivar repair: how often this run has started a failed service again, and the `point_tag` of the
+        last one.
     """
 
     setting: bytes
@@ -55,6 +57,7 @@ class Notice(msgspec.Struct, array_like=True, frozen=True):
     deliveries: bytes = b""
     incident: bytes = b""
     is_forgetful: bool = False
+    repair: tuple[int, int] | None = None
 
     def delivers(self, place: int) -> bool:
         """Return whether the member can deliver to a destination, as far as it knows."""
@@ -80,6 +83,11 @@ def problem_tag(code: str, subjects: Iterable[str], *, is_critical: bool) -> int
     """Return the tag of one problem, or of several that differ only in their subject."""
     words = ["critical" if is_critical else "warning", code, *sorted(subjects)]
     return zlib.crc32("\0".join(words).encode(errors="replace")) & ~_MARK_BITS
+
+
+def point_tag(system: str, datum: str) -> int:
+    """Return the hash that stands for a data point."""
+    return zlib.crc32(f"{system}\0{datum}".encode(errors="replace"))
 
 
 def pack_marks(marks: Iterable[tuple[int, Mark]]) -> bytes:

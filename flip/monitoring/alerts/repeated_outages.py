@@ -15,9 +15,10 @@ from flip.base.abbreviation import few
 from flip.base.alarms import AlarmCode
 from flip.cluster.journal.store import Event
 from flip.cluster.membership.member import Change
+from flip.cluster.wire.alerts import decode_notice, point_tag
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import changed_systems, eligibility_state
-from flip.cluster.wire.messages import Status
+from flip.cluster.wire.messages import Record, Status
 from flip.config import System
 from flip.monitoring.alerts.evidence import fails_checks
 from flip.monitoring.alerts.findings import Finding, repeated_outage
@@ -32,17 +33,21 @@ SIMULTANEOUS = 3.0  # seconds within which signs of an outage belong to the same
 
 
 class _Outage(NamedTuple):
-    """:ivar is_repair: whether this node has begun to start the service again."""
+    """:ivar repairer: the owner that has begun to start the service again, if any."""
 
     time: float
     data: tuple[str, ...]
-    is_repair: bool
+    repairer: str | None
 
 
 class RepeatedOutages:
-    """The recent outages of each system."""
+    """The recent outages of each system.
+
+    :ivar repair: for this node's notice, so that its peers count its repairs too.
+    """
 
     def __init__(self, node: NodeParts) -> None:
+        self.repair: tuple[int, int] | None = None
         self._node = node
         self._outages = defaultdict[str, list[_Outage]](list)
         self._owner_failed: dict[str, float] = {}  # when, by system
@@ -53,6 +58,8 @@ class RepeatedOutages:
         before, after = change.record_before, change.record
         if before is None or after is None or before.boot != after.boot:
             return
+        if before.alerts != after.alerts and change.member != self._node.config.id:
+            self._note_peer_repair(change, _repair_of(before), _repair_of(after))
         if after.status != Status.ACTIVE:
             return
         systems = self._node.config.systems
@@ -72,6 +79,16 @@ class RepeatedOutages:
             elif not self._best_server_fails(system):
                 self._failing.discard(system.name)
 
+    def _note_peer_repair(
+        self, change: Change, before: tuple[int, int] | None, after: tuple[int, int] | None
+    ) -> None:
+        if after is None or after == before:
+            return
+        for name, claims in (change.claims or {}).items():
+            for datum in claims:
+                if point_tag(name, datum) == after[1]:
+                    self._count(name, (datum,), repairer=change.member)
+
     def _checks_failed(self, system: System, *, was_owner: bool) -> None:
         name = system.name
         now = self._node.clock.seconds()
@@ -88,12 +105,15 @@ class RepeatedOutages:
         if about.routine or about.system is None:
             return
         if event.kind == "drift" and about.data:
-            self._count(about.system, about.data, is_repair=True)
+            self._count(about.system, about.data, repairer=self._node.config.id)
+            repairs = self.repair[0] if self.repair else 0
+            self.repair = repairs + 1, point_tag(about.system, about.data[0])
         elif event.kind == "taken" and about.source == about.target and about.unserved:
             self._count(about.system, about.data, length=about.unserved)
-        elif event.kind == "taken" and about.source == self._node.config.id != about.target:
+        elif event.kind == "taken" and about.source not in (None, about.target):
             outages = self._outages[about.system]
-            if outages and outages[-1].is_repair:  # a failover has taken the place of that repair
+            is_recent = outages and self._node.clock.seconds() < outages[-1].time + STAGGERED
+            if is_recent and outages[-1].repairer == about.source:  # the failover has cured it
                 outages.pop()
 
     def findings(self) -> Iterator[Finding]:
@@ -127,7 +147,7 @@ class RepeatedOutages:
         return bool(ranks) and min(ranks)[1]
 
     def _count(
-        self, name: str, data: tuple[str, ...], *, length: float = 0.0, is_repair: bool = False
+        self, name: str, data: tuple[str, ...], *, length: float = 0.0, repairer: str | None = None
     ) -> None:
         if not self._node.membership.has_quorum:
             return  # the other side may serve
@@ -136,5 +156,10 @@ class RepeatedOutages:
         if outages and outages[-1].time > now - length - SIMULTANEOUS:
             outages[-1] = outages[-1]._replace(data=(*outages[-1].data, *data))
         else:
-            outages.append(_Outage(now, data, is_repair))
+            outages.append(_Outage(now, data, repairer))
         self._outages[name] = outages
+
+
+def _repair_of(record: Record) -> tuple[int, int] | None:
+    notice = decode_notice(record.alerts)
+    return None if notice is None else notice.repair

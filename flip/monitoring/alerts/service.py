@@ -173,6 +173,8 @@ class AlertService:
             for channel in self._channels.values():
                 channel.rejoined()
         self._repeated.event_recorded(event)
+        if event.kind == "drift" and self._channels:  # so that peers count it before a failover
+            self._timers.by(self._now(), self._publish)
         for failure in failures_of(event, self._node.config, self._node.membership.roster):
             self._note_failure(failure)
         self._changed()
@@ -294,7 +296,12 @@ class AlertService:
             message = channel.error and f"this node cannot deliver alerts ({name}): {channel.error}"
             node.alarms.set(AlarmCode.ALERT_FAILED, message, name)
         incident = self._incident if self._has_open_problem() else b""
-        basis = Notice(self._setting, incident=incident, is_forgetful=bool(node.journal.error))
+        basis = Notice(
+            self._setting,
+            incident=incident,
+            is_forgetful=bool(node.journal.error),
+            repair=self._repeated.repair,
+        )
         notice = own_notice(channels, basis, node.config.id, self._now())
         node.membership.own.amend(alerts=encode_notice(notice) if channels else b"")
         self._timers.by(next_change(channels, self._now()) + _LATENESS, self._publish)

@@ -21,8 +21,10 @@ NOTICE = Notice(b"abcd", 0b10, Severity.WARNING, marks=((0b01, pack_marks([(TAG,
 
 class NoticeTests(SynchronousTestCase):
     def test_format(self):
-        notice = msgspec.structs.replace(NOTICE, deliveries=b"\2", incident=b"k", is_forgetful=True)
-        expected = "99c40461626364020190919201c404ba4c7ef690c40102c4016bc3"
+        notice = msgspec.structs.replace(
+            NOTICE, deliveries=b"\2", incident=b"k", is_forgetful=True, repair=(3, 7)
+        )
+        expected = "9ac40461626364020190919201c404ba4c7ef690c40102c4016bc3920307"
         assert_that(encode_notice(notice).hex(), equal_to(expected))
 
     def test_notice_without_the_later_fields(self):
@@ -56,6 +58,10 @@ class NoticeTests(SynchronousTestCase):
         longest = max(AlarmCode, key=len)
         notice = Notice(b"abcd", 2**32 - 1, Severity.CRITICAL, ((longest, True),) * 2)
         notice = msgspec.structs.replace(
-            notice, healed=(longest,) * 2, deliveries=bytes(32), incident=bytes(6)
+            notice,
+            healed=(longest,) * 2,
+            deliveries=bytes(16),
+            incident=bytes(6),
+            repair=(2**31, 2**31),
         )
         assert_that(len(encode_notice(notice)), less_than_or_equal_to(ALERTS_SIZE))

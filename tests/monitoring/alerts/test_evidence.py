@@ -190,6 +190,22 @@ class RepeatedOutageTests(AlertCase):
         assert_that(self.reports()[-1].owners, has_item("n1"))
         self.expect_nothing_critical()
 
+    def test_service_that_crashes_after_its_failover_too(self):
+        self.start("units")
+        for id in ("n0", "n0", "n0", "n1"):
+            self.inject(f"crash-unit {id}/db.service", then=10)
+        self.world.run(20)
+        self.expect_repeated(VIP)
+
+    def test_peers_know_of_the_repairs_of_an_owner(self):
+        self.start("units")
+        for _ in range(3):
+            self.inject("crash-unit n0/db.service", then=200)
+        self.inbox.messages.clear()
+        self.inject("reboot n0", then=45)
+        self.expect_severities("critical")
+        self.expect_repeated(VIP)
+
     def test_only_server_that_keeps_rebooting(self):
         file = systems_with(CHECK)
         for id in ("n1", "n2"):
