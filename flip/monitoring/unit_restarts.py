@@ -33,11 +33,13 @@ class RestartHistory(msgspec.Struct, frozen=True):
     :ivar count: systemd's counter at the last survey.
     :ivar times: when the latest restarts within `WINDOW` were noticed.
     :ivar absences: the consecutive surveys in which it was not active.
+    :ivar is_ahead: whether `times` has a crash whose restart systemd has yet to count.
     """
 
     count: int
     times: tuple[float, ...] = ()
     absences: int = 0
+    is_ahead: bool = False
 
     def updated(self, unit: RestartingUnit, now: float, crashes: int) -> RestartHistory:
         """Return the history after a survey.
@@ -47,11 +49,13 @@ class RestartHistory(msgspec.Struct, frozen=True):
         """
         was_reset = unit.restarts < self.count  # by a stop and a start
         added = unit.restarts if was_reset else unit.restarts - self.count
+        added -= self.is_ahead
         times = [time for time in self.times if now - time < WINDOW]
         new_restarts = max(added, crashes)
         times += [now] * min(new_restarts, REPEATED)  # the alarm needs no more
         absences = 0 if unit.active else self.absences + 1
-        return RestartHistory(unit.restarts, tuple(times[-REPEATED:]), absences)
+        is_ahead = not unit.active and crashes > added
+        return RestartHistory(unit.restarts, tuple(times[-REPEATED:]), absences, is_ahead)
 
 
 class UnitRestarts:

@@ -4,10 +4,11 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is
 
 from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.reports.status import status
-from flip.monitoring.unit_restarts import WINDOW
+from flip.monitoring.unit_restarts import WINDOW, RestartHistory
 from flip.monitoring.unit_watch import PERIOD
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
+from flip.units.findings import RestartingUnit
 from tests.scenarios.unit_watch_case import UNIT, UnitWatchCase
 
 
@@ -76,6 +77,13 @@ class RestartTests(UnitWatchCase):
             self.assert_stays()
             self.end_runs("signal", 1, interval=70)
             self.assert_stays("unit-restarting")
+
+    def test_crash_and_its_restart_count_once_if_a_survey_lies_between_them(self):
+        history = RestartHistory(0)
+        for now, (active, restarts, crashes) in enumerate([(False, 0, 1), (True, 1, 0)]):
+            unit = RestartingUnit(id=UNIT, active=active, restarts=restarts)
+            history = history.updated(unit, now, crashes)
+        assert_that(history.times, equal_to((0,)))
 
     def test_repair_does_not_wait_for_an_earlier_unit_between_two_runs(self):
         self.serve(3600, units=[UNIT, "web.service"], check_interval=2000)
