@@ -196,6 +196,7 @@ class FailureTests(ChatCase):
             f"https://chat.example.org/{SECRET}",
             f"https://api.ciscospark.com/v1/webhooks/incoming/{SECRET * 10}",
             f"slack://{SECRET}",
+            f"slack://xoxb-1234-{SECRET}",
             f"pagerduty://{SECRET}",
             f"tgram://123:{SECRET}",
             f"ntfys://ntfy.test/{SECRET}!",

@@ -103,8 +103,10 @@ def _service(url: str) -> Any:
         )
     if not service.verify_certificate:
         raise DeliveryFailed("flip verifies every certificate; remove verify= from the URL")
-    if plugin == "Telegram" and not service.targets:  # Apprise would take whoever wrote to the bot
+    if plugin == "Telegram" and not service.targets:  # Apprise would pick the bot's last sender
         raise DeliveryFailed("the URL needs the ID of a chat: tgram://BOT_TOKEN/CHAT_ID")
+    if plugin == "Slack" and service.access_token and not service.parse_url(url)["targets"]:
+        raise DeliveryFailed("a URL with a bot's token needs a channel: slack://TOKEN/#CHANNEL")
     if plugin == "Workflows":
         type(service).body_maxlen = TEAMS_BODY
         type(service).maxlen_in_bytes = True
