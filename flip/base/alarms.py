@@ -261,6 +261,12 @@ class AlarmCode(enum.StrEnum):
         "Fix the service on its owner, or restore a standby",
         Traits(category=Category.OUTAGE, is_suspendable=True, health_rank=11),
     )
+    SERVICE_DOUBTFUL = (
+        "service-doubtful",
+        WARNING,
+        "Fix the service on its owner",
+        Traits(is_suspendable=True),
+    )
     SPLIT_BRAIN = (
         "split-brain",
         CRITICAL,

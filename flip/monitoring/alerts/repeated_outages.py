@@ -20,8 +20,8 @@ from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import changed_systems, eligibility_state
 from flip.cluster.wire.messages import Record, Status
 from flip.config import System
-from flip.monitoring.alerts.evidence import fails_checks
 from flip.monitoring.alerts.findings import Finding, repeated_outage
+from flip.monitoring.assessment.evidence import fails_checks
 from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.parts import NodeParts
 

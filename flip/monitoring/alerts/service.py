@@ -105,7 +105,9 @@ class AlertService:
         self._changed_at = None
         self._publish()
         self._changed()
+        servers = node.config.servers
         for channel in self._channels.values():
+            channel.phase = sum(id < node.config.id for id in servers) / len(servers)
             channel.prepare()
 
     def note_downtime(self) -> None:
@@ -277,8 +279,6 @@ class AlertService:
     def _send(
         self, channel: AlertChannel, situation: ClusterSituation, timeout: float = TIMEOUT
     ) -> Deferred[None]:
-        config = self._node.config
-        channel.phase = sum(id < config.id for id in config.servers) / len(config.servers)
         draft = channel.ledger.draft(self._now())
         report = compose(draft, situation, channel.error)
         return channel.send(draft, report, has_quorum=situation.status["in_touch"], timeout=timeout)

@@ -11,7 +11,6 @@ from flip.base.durations import PLANNED_WORK
 from flip.cluster.wire.eligibility import ExclusionCause, check_penalty, exclusion_cause
 from flip.cluster.wire.impairments import reported
 from flip.cluster.wire.messages import Status
-from flip.monitoring.alerts.evidence import doubtful_outages
 from flip.monitoring.alerts.findings import (
     DOUBTFUL,
     LASTING,
@@ -27,7 +26,7 @@ from flip.monitoring.alerts.findings import (
 )
 from flip.monitoring.alerts.peers import AlertPeers
 from flip.monitoring.alerts.repeated_outages import QUIET
-from flip.monitoring.assessment.problems import NAMED, failing_data
+from flip.monitoring.assessment.problems import NAMED, describe_doubt, doubtful_data, failing_data
 from flip.monitoring.assessment.status_types import NodeStatus, TroubleFields
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import is_removed_node
@@ -79,7 +78,7 @@ class ProblemSurvey:
         self._overdue = {
             id for code, id in self._alarms if traits_of(code).category is Category.ABSENCE
         }
-        self._doubts = {finding.key: finding for finding in doubtful_outages(node, status)}
+        self._doubts = {finding.key: finding for finding in _doubtful_outages(status)}
         self._risks = {(risk["code"], risk["subject"], risk["message"]) for risk in status["risks"]}
 
     def findings(self) -> list[Finding]:
@@ -134,6 +133,8 @@ class ProblemSurvey:
             yield from (self._absence(finding, id) for id in subject.split(","))
         elif key.is_local and (code, subject, problem["text"]) in self._risks:
             yield self._of_peer(finding)
+        elif code == AlarmCode.SERVICE_DOUBTFUL:
+            yield self._doubts[outage(subject)]
         elif code == AlarmCode.CHECK_FAILED:
             yield from self._failed_check(finding)
         elif traits.category is Category.SERVICE_FAILURE and subject in self._status["systems"]:
@@ -363,6 +364,16 @@ class ProblemSurvey:
         # Peers that have quorum report a short partition, and know whether clients are served.
         others_may_have_quorum = len(failed) >= membership.quorum_tracker.needed(witnessed=True)
         return LASTING if others_may_have_quorum else PROMPT
+
+
+def _doubtful_outages(status: NodeStatus) -> Iterator[Finding]:
+    """Yield the systems with data points whose owners all fail their checks."""
+    for name, system in status["data"].items():
+        if data := tuple(doubtful_data(system)):
+            alarm = describe_doubt(name, system)
+            yield Finding(
+                outage(name), alarm.code, alarm.message, alarm.action, TRANSITION, data=data
+            )
 
 
 def _add(found: dict[Key, Finding], finding: Finding) -> None:

@@ -183,7 +183,7 @@ def _served(problems: Sequence[Finding], status: NodeStatus) -> Served:
 
 def _is_certain_outage(finding: Finding) -> bool:
     is_outage = bool(finding.data) and finding.key == outage(finding.key.subject)
-    return is_outage and finding.code != AlarmCode.CHECK_FAILED
+    return is_outage and finding.code != AlarmCode.SERVICE_DOUBTFUL
 
 
 def _outages(problems: Sequence[Finding], unserved: Sequence[str], served: Served, me: str) -> str:

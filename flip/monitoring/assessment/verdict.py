@@ -34,6 +34,7 @@ from flip.cluster.wire.eligibility import (
 from flip.cluster.wire.impairments import Impairments
 from flip.config import Config, System
 from flip.config.build import Layout
+from flip.monitoring.assessment.evidence import fails_checks
 from flip.monitoring.assessment.failed_stops import failed_stops, peer_remedy
 from flip.monitoring.assessment.outlook import (
     NAMED,
@@ -271,6 +272,7 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         "blocked": _blocked(cluster, system, anywhere),
         "starting": _starting_by_node(cluster, system, startable),
         "failing": failing,
+        "doubtful": _doubtful(cluster, system, served),
         "shortages": _shortages(cluster, system, unserved, [*failing]),
         "behind_barrier": [datum for datum in unserved if datum in system.fenced],
         "disabled": False,
@@ -313,6 +315,7 @@ def _disabled(cluster: ClusterOutlook, system: System, transitions: Transitions)
         "blocked": {},
         "starting": {},
         "failing": {},
+        "doubtful": {},
         "shortages": [],
         "behind_barrier": [],
         "disabled": True,
@@ -359,6 +362,25 @@ def _failing(
             broken[id] = served[id]
         elif overdue and counts_starts:
             broken[id] = served[id] & data_in(system, overdue)
+    return _broken_everywhere(system, served, broken)
+
+
+def _doubtful(
+    cluster: ClusterOutlook, system: System, served: Mapping[str, set[str]]
+) -> dict[str, list[str]]:
+    """Return, by owner, the data points for which no owner's checks give evidence of service."""
+    broken = {
+        id: served[id]
+        for id, host in cluster.hosts.items()
+        if served[id] and fails_checks(host.record, system)
+    }
+    return _broken_everywhere(system, served, broken)
+
+
+def _broken_everywhere(
+    system: System, served: Mapping[str, set[str]], broken: Mapping[str, set[str]]
+) -> dict[str, list[str]]:
+    """Return, by owner, those of its `broken` data points that work on no other."""
     if not broken:
         return {}
     working = set[str]().union(

@@ -10,6 +10,8 @@ from hamcrest import (
     starts_with,
 )
 
+from flip.monitoring.assessment.problems import find_problems
+from flip.monitoring.reports.status import status
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.faults.language import read
 from tests.monitoring.alerts.case import AFTERMATH, AlertCase, systems_with
@@ -31,6 +33,13 @@ class PenaltyTests(AlertCase):
         assert_that(first.subject, starts_with(f"CRITICAL: {FIRST} MAY NOT BE SERVED;"))
         assert_that(first, has_properties(served="unknown", unserved=(FIRST,)))
         assert_that(self.delay(), less_than(45))
+
+    def test_every_node_shows_it_in_its_health(self):
+        self.start(systems_with([PROXY]))
+        self.inject(f"fail-check {ALL}", then=20)
+        for machine in self.world.machines.values():
+            problems = find_problems(status(machine.node.parts))
+            assert_that(problems, has_item(has_properties(code="service-doubtful", subject="s0")))
 
     def test_all_of_several_checks_fail(self):
         self.start(systems_with([PROXY, CACHE]))

@@ -35,6 +35,7 @@ function conditions(id, name) {
     ["moving", data.moving],
     ["unserved", data.unserved],
     ["missing", data.incomplete?.[id]],
+    ["no check passes", data.doubtful?.[id]],
     ["service fails", data.failing?.[id]],
     ["unreachable", reached(member) ? [] : [...found.keys()]],
   ]) {
@@ -48,6 +49,6 @@ function withCondition(text, condition) {
 }
 
 function styleOf(condition) {
-  if (["unserved", "missing", "service fails", "unreachable"].includes(condition)) return "bad";
+  if (["unserved", "missing", "no check passes", "service fails", "unreachable"].includes(condition)) return "bad";
   return condition ? "moving" : "";
 }
