@@ -29,6 +29,7 @@ BUILD = TemporaryDirectory(prefix="flip-build-")
 # Pinned, so that a new release of a checker cannot fail an unrelated change.
 TEST = [
     "PyHamcrest==2.1.0",
+    "hcloud==2.27.0",
     "hypothesis==6.175.0",
     "pyOpenSSL==26.5.1",
     "setuptools>=64",  # tests run setup.py; not in a new venv since Python 3.12
@@ -88,6 +89,9 @@ setup(
     ],
     extras_require={
         "https": [],  # the manual of 0.4.0 installs it; every installation has what it needs
+        "aws": ["boto3>=1.26"],
+        "hetzner": ["hcloud>=1.18"],
+        "openstack": ["openstacksdk>=0.101"],
         "test": TEST,
         "dev": TEST + CHECKERS,
     },

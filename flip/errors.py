@@ -101,6 +101,17 @@ class HookNotFound(FlipError):
     """A hook cannot be found or is not executable."""
 
 
+class CloudError(FlipError):
+    """A call of a cloud's API has failed.
+
+    :ivar is_lasting: whether the cause needs an operator, so that waiting will not help.
+    """
+
+    def __init__(self, details: str = "", *, is_lasting: bool = False) -> None:
+        super().__init__(details)
+        self.is_lasting = is_lasting
+
+
 class DeliveryFailed(FlipError):
     """An alert could not be delivered.
 

@@ -27,7 +27,7 @@ MAX_LINES = 700  # a module this long probably has more than one job
 # The entries of flip/, lowest first. Those that a plus joins may import each other.
 ORDER = (
     "base+errors config allocation kernel hooks process units guard cluster reconciler addresses"
-    " monitoring control node tap failed_start startup_check simulation migration cli"
+    " cloud monitoring control node tap failed_start startup_check simulation migration cli"
 )
 
 # The flip packages that each layer may import, besides itself. BASE lies below all layers.
@@ -48,7 +48,7 @@ HOST = {
 }
 LEASES = {"flip.cluster.leases", "flip.guard"}
 OWNERSHIP = LEASES | {"flip.addresses", "flip.reconciler", "flip.reconciler.checks"}
-CORE = CLUSTER | HOST | OWNERSHIP | {"flip.cluster.consensus"}
+CORE = CLUSTER | HOST | OWNERSHIP | {"flip.cloud", "flip.cloud.worker", "flip.cluster.consensus"}
 REPORTING = {"flip.control", "flip.monitoring", "flip.monitoring.alerts"}
 NODE = {"flip.node", "flip.node.reconfiguration"}
 LAYERS: dict[str, set[str]] = {
@@ -73,6 +73,8 @@ LAYERS: dict[str, set[str]] = {
     "flip.reconciler": CLUSTER | HOST | LEASES,
     "flip.reconciler.checks": CLUSTER | HOST | {"flip.reconciler"},
     "flip.addresses": CLUSTER | HOST | LEASES | {"flip.reconciler"},
+    "flip.cloud.worker": {"flip.kernel", "flip.process.programs"},
+    "flip.cloud": CLUSTER | HOST | OWNERSHIP | {"flip.cloud.worker"},
     "flip.monitoring": CORE,
     "flip.monitoring.alerts": CLUSTER | HOST | OWNERSHIP | {"flip.monitoring"},
     "flip.control": CORE | {"flip.monitoring"},

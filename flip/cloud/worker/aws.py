@@ -1,0 +1,267 @@
+"""The three kinds of address that move in an AWS VPC: secondary, Elastic and routed ones."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable
+from functools import cached_property, partial
+from ipaddress import ip_address, ip_network
+from typing import Any, NamedTuple
+
+import boto3
+import botocore.session
+from botocore.config import Config
+from botocore.exceptions import ClientError, NoCredentialsError, PartialCredentialsError
+from botocore.utils import IMDSRegionProvider
+
+from flip.cloud.worker.credentials import FILE
+from flip.cloud.worker.driver import CONNECT_TIMEOUT, DENIED
+from flip.cloud.worker.host import (
+    ROLE_FAULT,
+    host_network,
+    lacks_private_address,
+    own_entry,
+    private_addresses,
+)
+from flip.cloud.worker.messages import Access, CloudReply
+from flip.errors import CloudError
+
+LASTING = ("AuthFailure", "UnauthorizedOperation", "PrivateIpAddressLimitExceeded")
+
+
+class _Kinds(NamedTuple):
+    """The VIPs that the cloud knows.
+
+    :ivar secondary: those in the subnet of this host's interface.
+    :ivar elastic: the Elastic IPs, each with its allocation ID.
+    :ivar tables: for each routed one, the IDs of the route tables that have a route for it.
+    """
+
+    secondary: frozenset[str]
+    elastic: dict[str, str]
+    tables: dict[str, list[str]]
+
+    def knows(self, address: str) -> bool:
+        return (
+            address in self.secondary or address in self.elastic or bool(self.tables.get(address))
+        )
+
+
+class Aws:
+    """A `Driver`. The kind of each VIP follows from where the cloud has it."""
+
+    def __init__(self, access: Access) -> None:
+        self._access = access
+        self._known: _Kinds | None = None
+        core = botocore.session.get_session()
+        self._session = boto3.Session(botocore_session=core)
+        region = os.environ.get("AWS_REGION") or self._session.region_name
+        region = region or IMDSRegionProvider(core).provide()
+        if not region:
+            raise self._missing("no region is known; put AWS_REGION=...")
+        self._credentials = self._session.get_credentials()
+        if self._credentials is None:
+            raise self._missing(
+                "there are no credentials; give the instance a role, or put AWS_ACCESS_KEY_ID=..."
+                " and AWS_SECRET_ACCESS_KEY=..."
+            )
+        # Debian 12's SDK ignores these variables.
+        endpoint = os.environ.get("AWS_ENDPOINT_URL_EC2") or os.environ.get("AWS_ENDPOINT_URL")
+        config = Config(
+            connect_timeout=CONNECT_TIMEOUT,
+            read_timeout=access.timeout,
+            retries={"total_max_attempts": 1},
+        )
+        self._ec2 = self._session.client("ec2", region, endpoint_url=endpoint, config=config)
+
+    def read(self) -> CloudReply:
+        """Describe this host's interface, and the route tables if any VIP is routed."""
+        addresses = self._access.addresses
+        kinds = self._kinds(addresses)
+        interface = self._describe_interface()
+        attached = _attached(interface)
+        chosen = private_addresses(kinds.elastic, attached, host_network(self._access))
+        routes = self._routes(list(kinds.tables))
+        kinds.tables.update({address: list(by_table) for address, by_table in routes.items()})
+        found = {address: self._fault(address, kinds, interface, chosen) for address in addresses}
+        faults = {address: fault for address, fault in found.items() if fault}
+        here = {
+            *attached,
+            *(address for address, private in chosen.items() if attached[private] == address),
+            *(address for address in routes if {*routes[address].values()} == {self._id}),
+        }
+        routed = [address for address in addresses if address in here and address not in faults]
+        return CloudReply(routed=routed, faults=faults, calls=2 if routes else 1)
+
+    def assign(self, address: str, confirm: Callable[[], None]) -> None:
+        """See `Driver.assign`."""
+        kinds = self._kinds([address])
+        if address in kinds.secondary:
+            writes = [partial(self._assign_secondary, address, AllowReassignment=True)]
+        else:
+            writes = self._writes(address, kinds)
+        for write in writes:
+            confirm()
+            write()
+
+    def rehearse(self, address: str) -> None:
+        """Make a dry run. The call for secondary addresses has none, so it names the primary."""
+        kinds = self._kinds([address])
+        if address in kinds.secondary:
+            writes = [partial(self._assign_secondary, self._interface["PrivateIpAddress"])]
+            expected = "InvalidParameterValue"
+        else:
+            writes = self._writes(address, kinds, is_dry=True)
+            expected = "DryRunOperation"
+        for write in writes:
+            try:
+                write()
+            except ClientError as error:
+                if error.response["Error"]["Code"] != expected:
+                    raise
+
+    def explain(self, error: Exception) -> CloudError | None:
+        """See `Driver.explain`."""
+        if isinstance(error, NoCredentialsError | PartialCredentialsError):
+            return CloudError(str(error), is_lasting=True)
+        if not isinstance(error, ClientError):
+            return None
+        code = error.response["Error"].get("Code", "")
+        if code.endswith(".NotFound"):  # it may have been created again, with a new ID
+            self._known = None
+        status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode")
+        message = error.response["Error"].get("Message", "").partition(" Encoded authorization")[0]
+        text = f"ec2:{error.operation_name}: {message} ({code})"
+        return CloudError(text, is_lasting=code in LASTING or status in DENIED)
+
+    def secrets(self) -> Iterable[str]:
+        """See `Driver.secrets`; this does not refresh those of a role."""
+        names = ("access_key", "secret_key", "token")
+        fields = vars(self._credentials).items()
+        return [value for name, value in fields if name.lstrip("_") in names and value]
+
+    def _missing(self, advice: str) -> CloudError:
+        place = os.path.join(self._access.directory, FILE)
+        return CloudError(f"{advice} in {place}", is_lasting=True)
+
+    def _fault(
+        self, address: str, kinds: _Kinds, interface: Any, chosen: dict[str, str]
+    ) -> str | None:
+        if address in kinds.secondary:
+            return None
+        if address in kinds.elastic:
+            if address in self._access.role_addresses:
+                return ROLE_FAULT
+            return None if address in chosen else lacks_private_address(self._id)
+        if not kinds.knows(address):
+            return (
+                f"it is not in the subnet of {self._id}, is no Elastic IP of this region, and no"
+                f" route table of the VPC has a route for {ip_network(address)}"
+            )
+        if interface.get("SourceDestCheck"):
+            return f"its route needs the source/destination check of {self._id} turned off"
+        return None
+
+    def _assign_secondary(self, address: str, **options: bool) -> None:
+        self._ec2.assign_private_ip_addresses(
+            NetworkInterfaceId=self._id, PrivateIpAddresses=[address], **options
+        )
+
+    def _writes(self, address: str, kinds: _Kinds, *, is_dry: bool = False) -> list[partial[None]]:
+        """Return the calls that move an Elastic IP or a route."""
+        target = {"NetworkInterfaceId": self._id, **({"DryRun": True} if is_dry else {})}
+        if tables := kinds.tables.get(address):
+            route = {_destination_field(address): str(ip_network(address)), **target}
+            return [partial(self._ec2.replace_route, RouteTableId=id, **route) for id in tables]
+        # Read afresh, because the call displaces any address that it finds, and may be billed.
+        interface = self._describe_interface()
+        attached = _attached(interface)
+        chosen = private_addresses(kinds.elastic, attached, host_network(self._access))
+        if fault := self._fault(address, kinds, interface, chosen):
+            raise CloudError(fault, is_lasting=True)
+        if attached[chosen[address]] == address and not is_dry:
+            return []
+        association = {
+            "AllocationId": kinds.elastic[address],
+            "PrivateIpAddress": chosen[address],
+            "AllowReassociation": True,
+        }
+        return [partial(self._ec2.associate_address, **association, **target)]
+
+    @cached_property
+    def _interface(self) -> Any:
+        host = host_network(self._access)
+        ipv4 = sorted(ip for ip in host.ips if ":" not in ip)
+        found = self._ec2.describe_network_interfaces(
+            Filters=_filter("addresses.private-ip-address", ipv4)
+        )
+        entries = (
+            (interface, _attached(interface), [interface.get("MacAddress")])
+            for interface in found["NetworkInterfaces"]
+        )
+        return own_entry(host, entries, "network interface")
+
+    @property
+    def _id(self) -> str:
+        return str(self._interface["NetworkInterfaceId"])
+
+    def _describe_interface(self) -> Any:
+        found = self._ec2.describe_network_interfaces(NetworkInterfaceIds=[self._id])
+        return found["NetworkInterfaces"][0]
+
+    def _kinds(self, needed: Iterable[str]) -> _Kinds:
+        """Return the kinds of all VIPs; look them up unless that of each `needed` one is known."""
+        known = self._known
+        if known is None or not all(map(known.knows, needed)):
+            known = self._known = self._look_up()
+        return known
+
+    def _look_up(self) -> _Kinds:
+        subnets = self._ec2.describe_subnets(SubnetIds=[self._interface["SubnetId"]])["Subnets"]
+        subnet = ip_network(subnets[0]["CidrBlock"])
+        addresses = self._access.addresses
+        secondary = frozenset(address for address in addresses if ip_address(address) in subnet)
+        others = [address for address in addresses if address not in secondary]
+        elastic = {}
+        if ipv4 := [address for address in others if ":" not in address]:
+            found = self._ec2.describe_addresses(Filters=_filter("public-ip", ipv4))["Addresses"]
+            elastic = {entry["PublicIp"]: entry["AllocationId"] for entry in found}
+        routes = self._routes([address for address in others if address not in elastic])
+        tables = {address: list(by_table) for address, by_table in routes.items() if by_table}
+        return _Kinds(secondary, elastic, tables)
+
+    def _routes(self, addresses: list[str]) -> dict[str, dict[str, str | None]]:
+        """Return the interface to which each route table of the VPC sends each address."""
+        if not addresses:
+            return {}
+        found = self._ec2.describe_route_tables(
+            Filters=_filter("vpc-id", [self._interface["VpcId"]])
+        )
+        return {
+            address: {
+                table["RouteTableId"]: route.get("NetworkInterfaceId")
+                for table in found["RouteTables"]
+                for route in table["Routes"]
+                if route.get(_destination_field(address)) == str(ip_network(address))
+            }
+            for address in addresses
+        }
+
+
+def _filter(name: str, values: list[str]) -> list[dict[str, object]]:
+    return [{"Name": name, "Values": values}]
+
+
+def _destination_field(address: str) -> str:
+    return "DestinationIpv6CidrBlock" if ":" in address else "DestinationCidrBlock"
+
+
+def _attached(interface: Any) -> dict[str, str | None]:
+    """Return the private addresses of an interface, the primary last, each with its public one."""
+    entries = sorted(
+        interface["PrivateIpAddresses"],
+        key=lambda entry: (bool(entry.get("Primary")), entry["PrivateIpAddress"]),
+    )
+    return {
+        entry["PrivateIpAddress"]: entry.get("Association", {}).get("PublicIp") for entry in entries
+    }

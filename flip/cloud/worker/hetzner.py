@@ -1,0 +1,124 @@
+"""The floating IPs of Hetzner Cloud.
+
+The SDK's models differ between the versions that distributions ship, so this uses its plain calls.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Iterator
+from functools import cached_property
+from ipaddress import ip_address, ip_network
+from itertools import count
+from typing import Any
+
+import hcloud
+
+from flip.cloud.worker.credentials import FILE
+from flip.cloud.worker.driver import CONNECT_TIMEOUT, DENIED
+from flip.cloud.worker.host import HostNetwork, host_network, own_entry
+from flip.cloud.worker.messages import Access, CloudReply
+from flip.errors import CloudError
+
+PAGE = 50  # the most entries that the API returns at once
+LASTING = (*DENIED, "unauthorized", "forbidden", "token_readonly", "invalid_input", "not_found")
+
+
+class Hetzner:
+    """A `Driver`. An IPv6 VIP stands for the floating /64 that contains it."""
+
+    def __init__(self, access: Access) -> None:
+        token = os.environ.get("HCLOUD_TOKEN", "").strip()
+        if not token:
+            place = os.path.join(access.directory, FILE)
+            raise CloudError(f"there is no token; put HCLOUD_TOKEN=... in {place}", is_lasting=True)
+        endpoint = os.environ.get("HCLOUD_ENDPOINT")
+        self._access = access
+        self._ids: dict[str, int] = {}  # of the floating IPs, by VIP
+        self._client: Any = hcloud.Client(token, *([endpoint] if endpoint else []))
+        # A repeated write could arrive after a later owner's. There is no public setting for this.
+        getattr(self._client, "_client", self._client)._retry_max_retries = 0
+
+    def read(self) -> CloudReply:
+        """See `Driver.read`."""
+        server = self._server
+        pages = list(self._pages("floating_ips"))
+        networks = {ip_network(entry["ip"]): entry for page in pages for entry in page}
+        routed = []
+        faults = {}
+        for address in self._access.addresses:
+            entry = next((networks[net] for net in networks if ip_address(address) in net), None)
+            if entry is None:
+                faults[address] = "the project has no such floating IP"
+                continue
+            self._ids[address] = entry["id"]
+            if fault := _fault(entry, server):
+                faults[address] = fault
+            elif entry["server"] == server["id"]:
+                routed.append(address)
+        return CloudReply(routed=routed, faults=faults, calls=len(pages))
+
+    def assign(self, address: str, confirm: Callable[[], None]) -> None:
+        """See `Driver.assign`."""
+        path = f"{self._path(address)}/actions/assign"
+        body = {"server": self._server["id"]}
+        confirm()
+        action = self._request("POST", path, json=body)["action"]
+        if action["status"] == "error":
+            raise CloudError(action["error"]["message"])
+
+    def rehearse(self, address: str) -> None:
+        """Send an update that changes nothing."""
+        self._request("PUT", self._path(address), json={})
+
+    def explain(self, error: Exception) -> CloudError | None:
+        """See `Driver.explain`."""
+        if not isinstance(error, hcloud.APIException):
+            return None
+        return CloudError(f"{error.message} ({error.code})", is_lasting=error.code in LASTING)
+
+    def secrets(self) -> Iterable[str]:
+        """Return nothing, because the token is in the environment."""
+        return ()
+
+    @cached_property
+    def _server(self) -> Any:
+        host = host_network(self._access)
+        servers = (server for page in self._pages("servers") for server in page)
+        entries = (
+            (server, _ips(server, host), [net["mac_address"] for net in server["private_net"]])
+            for server in servers
+        )
+        return own_entry(host, entries, "server")
+
+    def _path(self, address: str) -> str:
+        if address not in self._ids and (fault := self.read().faults.get(address)):
+            raise CloudError(fault, is_lasting=True)
+        return f"/floating_ips/{self._ids[address]}"
+
+    def _pages(self, kind: str) -> Iterator[list[Any]]:
+        for page in count(1):
+            answer = self._request("GET", f"/{kind}", params={"page": page, "per_page": PAGE})
+            yield answer[kind]
+            if not answer.get("meta", {}).get("pagination", {}).get("next_page"):
+                return
+
+    def _request(self, method: str, path: str, **options: object) -> Any:
+        timeout = CONNECT_TIMEOUT, self._access.timeout
+        return self._client.request(method, path, timeout=timeout, **options)
+
+
+def _ips(server: Any, host: HostNetwork) -> list[str]:
+    """Return a server's private addresses, and those of this host that are its public ones."""
+    public = (server["public_net"].get(version) for version in ("ipv4", "ipv6"))
+    networks = [ip_network(entry["ip"]) for entry in public if entry]
+    own = [ip for ip in host.ips if any(ip_address(ip) in network for network in networks)]
+    return [*own, *(net["ip"] for net in server["private_net"])]
+
+
+def _fault(floating_ip: Any, server: Any) -> str | None:
+    location = server.get("location") or server["datacenter"]["location"]
+    zone = floating_ip["home_location"]["network_zone"]
+    if zone != location["network_zone"]:
+        return f"it is in the network zone {zone}, but this server in {location['network_zone']}"
+    return "Hetzner has blocked it" if floating_ip["blocked"] else None

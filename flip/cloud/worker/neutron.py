@@ -1,0 +1,140 @@
+"""The floating IPs of OpenStack's network service."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable
+from functools import cached_property
+from typing import Any, NamedTuple
+
+import openstack
+from keystoneauth1.exceptions import AuthPluginException, HttpError
+from openstack.exceptions import ConfigException, HttpException
+
+from flip.cloud.worker.credentials import FILE
+from flip.cloud.worker.driver import DENIED
+from flip.cloud.worker.host import (
+    ROLE_FAULT,
+    host_network,
+    lacks_private_address,
+    own_entry,
+    private_addresses,
+)
+from flip.cloud.worker.messages import Access, CloudReply
+from flip.errors import CloudError
+
+LASTING = (*DENIED, 400, 404)  # Neutron also answers 404 if no router leads to a port
+
+
+class _Survey(NamedTuple):
+    """The project's floating IPs, and the private address on this host for each VIP; by address."""
+
+    floating_ips: dict[str, Any]
+    chosen: dict[str, str]
+
+
+class Neutron:
+    """A `Driver`."""
+
+    def __init__(self, access: Access) -> None:
+        self._access = access
+        self._last: _Survey | None = None
+        try:
+            self._connection: Any = openstack.connect(api_timeout=access.timeout)
+        except (AuthPluginException, ConfigException) as error:
+            place = os.path.join(access.directory, FILE)
+            text = f"{error}; put the OS_ variables of an application credential in {place}"
+            raise CloudError(text, is_lasting=True) from None
+
+    def read(self) -> CloudReply:
+        """See `Driver.read`."""
+        survey = self._survey()
+        found = {address: self._fault(address, survey) for address in self._access.addresses}
+        routed = [
+            address
+            for address, fault in found.items()
+            if fault is None and self._is_here(survey.floating_ips[address], survey.chosen[address])
+        ]
+        faults = {address: fault for address, fault in found.items() if fault}
+        return CloudReply(routed=routed, faults=faults)
+
+    def assign(self, address: str, confirm: Callable[[], None]) -> None:
+        """See `Driver.assign`. Neutron refuses to displace an address, so no read comes first."""
+        survey = self._usable(address)
+        target = {"port_id": self._port.id, "fixed_ip_address": survey.chosen[address]}
+        confirm()
+        # By ID: given the object, the SDK would send only what differs from its stale copy.
+        self._connection.network.update_ip(survey.floating_ips[address].id, **target)
+
+    def rehearse(self, address: str) -> None:
+        """Write the description again; an empty update would detach the address."""
+        known = self._usable(address).floating_ips[address]
+        self._connection.network.update_ip(known.id, description=known.description or "")
+
+    def explain(self, error: Exception) -> CloudError | None:
+        """See `Driver.explain`."""
+        if isinstance(error, HttpException):
+            status, text = error.status_code, error.details or error.message
+        elif isinstance(error, HttpError):
+            status, text = error.http_status, error.message
+        else:
+            return None
+        return CloudError(f"{text} ({status})", is_lasting=status in LASTING)
+
+    def secrets(self) -> Iterable[str]:
+        """Return those of clouds.yaml."""
+        given = self._connection.config.get_auth_args()
+        names = ("password", "token", "application_credential_secret")
+        return [str(given[name]) for name in names if given.get(name)]
+
+    @cached_property
+    def _port(self) -> Any:
+        host = host_network(self._access)
+        wanted = [f"ip_address={ip}" for ip in sorted(host.ips)]
+        ports = self._connection.network.ports(fixed_ips=wanted)
+        entries = ((port, _fixed_ips(port), [port.mac_address]) for port in ports)
+        return own_entry(host, entries, "port")
+
+    def _survey(self) -> _Survey:
+        host = host_network(self._access)
+        if self._last is not None and self._has_fault(self._last):
+            self._port = self._connection.network.get_port(self._port.id)  # for a new fixed IP
+        port = self._port
+        floating_ips = {ip.floating_ip_address: ip for ip in self._connection.network.ips()}
+        public = {
+            ip.fixed_ip_address: address
+            for address, ip in floating_ips.items()
+            if ip.port_id == port.id
+        }
+        # The node's own address comes last, because a floating IP changes its outgoing traffic.
+        private = sorted(_fixed_ips(port), key=lambda ip: (ip == self._access.ip, ip))
+        existing = floating_ips.keys() & self._access.addresses
+        chosen = private_addresses(existing, {ip: public.get(ip) for ip in private}, host)
+        self._last = survey = _Survey(floating_ips, chosen)
+        return survey
+
+    def _has_fault(self, survey: _Survey) -> bool:
+        return any(self._fault(address, survey) for address in self._access.addresses)
+
+    def _fault(self, address: str, survey: _Survey) -> str | None:
+        if address not in survey.floating_ips:
+            return "the project has no such floating IP"
+        if address in self._access.role_addresses:
+            return ROLE_FAULT
+        return None if address in survey.chosen else lacks_private_address(f"port {self._port.id}")
+
+    def _usable(self, address: str) -> _Survey:
+        """Return the last survey, or raise the fault of an address."""
+        survey = self._last or self._survey()
+        if fault := self._fault(address, survey):
+            raise CloudError(fault, is_lasting=True)
+        return survey
+
+    def _is_here(self, floating_ip: Any, private: str) -> bool:
+        # Not every backend sets the status ACTIVE.
+        target = floating_ip.port_id, floating_ip.fixed_ip_address
+        return target == (self._port.id, private) and floating_ip.status != "ERROR"
+
+
+def _fixed_ips(port: Any) -> list[str]:
+    return [entry["ip_address"] for entry in port.fixed_ips]

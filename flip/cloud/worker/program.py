@@ -1,0 +1,76 @@
+"""Any other cloud, through the operator's program; docs/reference/cloud.md has its interface."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Callable, Iterable, Sequence
+from ipaddress import ip_address
+from pathlib import Path
+
+from flip.base.subprocesses import run_command
+from flip.cloud.worker.messages import Access, CloudReply, Verb
+from flip.errors import CloudError, HookNotFound, NoExitStatus
+from flip.process.programs.hooks import find_hook
+
+QUOTE = "' "  # ends the command in the message of `NoExitStatus`
+
+
+class CloudProgram:
+    """A `Driver`. No message has the program's arguments, which may be secret."""
+
+    def __init__(self, access: Access) -> None:
+        self._access = access
+
+    def read(self) -> CloudReply:
+        """See `Driver.read`."""
+        words = self._run("read", self._access.addresses).split()
+        try:
+            printed = {str(ip_address(word.partition("/")[0])) for word in words}
+        except ValueError:
+            raise CloudError(
+                "read: the program may print only addresses", is_lasting=True
+            ) from None
+        return CloudReply(routed=sorted(printed.intersection(self._access.addresses)))
+
+    def assign(self, address: str, confirm: Callable[[], None]) -> None:
+        """See `Driver.assign`."""
+        confirm()
+        self._run("assign", [address])
+
+    def rehearse(self, address: str) -> None:
+        """See `Driver.rehearse`."""
+        self._run("rehearse", [address])
+
+    def explain(self, error: Exception) -> CloudError | None:
+        """See `Driver.explain`."""
+        if isinstance(error, HookNotFound):
+            return CloudError(f"cannot run {error.details}", is_lasting=True)
+        return None
+
+    def secrets(self) -> Iterable[str]:
+        """Return the program's arguments."""
+        return self._access.run[1:]
+
+    def _run(self, verb: Verb, addresses: Sequence[str]) -> str:
+        access = self._access
+        name, *arguments = access.run
+        found = find_hook(
+            name,
+            base=Path(access.directory),
+            hook_dir=None if access.hook_dir is None else Path(access.hook_dir),
+            path=os.environ.get("PATH", os.defpath),
+        )
+        try:
+            ended = run_command(
+                [*found.argv, *arguments, verb, *addresses],
+                timeout=access.timeout,
+                env=os.environ | {"FLIP_NODE": access.node, "FLIP_NODE_IP": access.ip},
+                own_session=True,
+            )
+        except NoExitStatus as error:
+            raise CloudError(f"{verb}: {name} {error.details.rpartition(QUOTE)[2]}") from None
+        if ended.returncode:
+            last_line = ended.stderr.strip().rpartition("\n")[2]
+            details = f": {last_line}" if last_line else ""
+            raise CloudError(f"{verb}: {name} exited with {ended.returncode}{details}")
+        return ended.stdout
