@@ -64,6 +64,7 @@ def rehearse_release(reactor: Any, id: str) -> None:
 def _node(reactor: Any, state_dir: Path, id: str) -> Node:
     """Build a node without systems and peers on an existing state directory."""
     # Imported late, so that an error in a broken installation reaches the handler at the end.
+    from flip.cloud.environment import WithheldCredentials
     from flip.cluster.consensus.active_config import ActiveConfig
     from flip.cluster.consensus.host import LocalHost
     from flip.cluster.journal.disk import StateDirectory
@@ -102,6 +103,7 @@ def _node(reactor: Any, state_dir: Path, id: str) -> Node:
         guard=partial(host_parts.make_guard, reactor, runner),
         prober=lambda active: Probes(active.config, reactor, runner, active.hooks),
         echo=partial(host_parts.make_echo, reactor),
+        cloud=partial(host_parts.make_cloud_link, reactor, WithheldCredentials(os.environ)),
         failed=lambda: None,
     )
     keys = (secrets.token_bytes(32),)

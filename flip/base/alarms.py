@@ -443,6 +443,23 @@ class AlarmCode(enum.StrEnum):
         "Check the owner's firewall and ARP settings, and the switch, or drain the owner",
         Traits(health_rank=12, doubts_service=True),
     )
+    CLOUD_API_FAILED = (
+        "cloud-api-failed",
+        WARNING,
+        "Check the credentials and the cloud's status; 'flip check' tries the API",
+        Traits(is_cluster_wide=True, is_cause=True),
+    )
+    CLOUD_ROUTE_UNKNOWN = (
+        "cloud-route-unknown",
+        WARNING,
+        "Restore the owner's access to the cloud's API",
+        Traits(is_cluster_wide=True, doubts_service=True),
+    )
+    CLOUD_REPAIR_WITHHELD = (
+        "cloud-repair-withheld",
+        CRITICAL,
+        "Stop whatever else assigns the address, then run 'flip retry'",
+    )
     ADDRESS_YIELDED = (
         "address-yielded",
         WARNING,

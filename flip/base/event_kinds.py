@@ -74,6 +74,8 @@ EventKind = Literal[
     "route-removed",
     "connections-drained",
     "draining-failed",
+    "routed",
+    "unrouted",
     # Leases
     "lapsed",
     "guarded",

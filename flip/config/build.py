@@ -24,6 +24,7 @@ from flip.config.sections import (
     address_provider,
     alert,
     checks,
+    cloud,
     exclusive,
     http,
     keepalived_notify,
@@ -179,6 +180,7 @@ def _system(
         disabled=value("disabled"),
         vip_first=value("vip_first"),
         accept_unsafe=tuple(sorted(system.get("accept_unsafe", ()))),
+        cloud=cloud.cloud(system),
     )
 
 
@@ -217,10 +219,10 @@ def _overridden(system: System, server: Server) -> System:
     overrides = server.overrides(system.name) if system.name in server.systems else {}
     config = {**system.common_config, **overrides}
     # Data points and routes depend on `config`, so parse them again. The parsers take JSON, of
-    # which `addressing` reads only these two settings.
+    # which `addressing` reads only these settings.
     data = [points.as_written(system.special.get(datum, datum)) for datum in system.data]
     lease = system.addressing.kernel_lease if system.addressing else 0  # the same on all servers
-    written = {"provider": system.provider, "data": data}
+    written = {"provider": system.provider, "data": data, "cloud": system.cloud}
     addressing = address_provider.addressing(written, config, lease)
     return replace(
         system, config=config, special=points.special(data, config), addressing=addressing

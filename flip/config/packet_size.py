@@ -17,6 +17,7 @@ DRAINING_SIZE = 400  # bytes for the VIPs whose connections drain; further ones 
 ALERTS_SIZE = 140  # bytes for what a node has reported; further problems may be reported twice
 _IDS_PER_PACKET = 5  # server IDs in such a packet
 _IMPAIRMENTS_SIZE = 66  # bytes for four kinds of defect at once
+_ROUTE_SIZE = 4  # bytes per data point in a cloud, for the state of its route
 _ENTRY_SIZE = 4  # bytes per ineligible system besides its name: the length, state and cause
 _AGE_SIZE = 3  # bytes per system with a check, for the age of a fault of up to a minute
 _ROLE_SIZE = 18  # bytes per system with a role check, besides its name and its owner's ID
@@ -39,6 +40,8 @@ def needed_packet_size(config: Config) -> int:
             size += _AGE_SIZE
         if any(check.can_demote for check in system.checks):
             size += penalty_size(name)
+        if system.cloud is not None:
+            size += _ROUTE_SIZE * len(system.data)
         if system.role_check is not None:
             size += len(name.encode()) + _ROLE_SIZE + longest_id
     if any(system.drains_connections for system in config.systems.values()):

@@ -16,6 +16,7 @@ from flip.config.editor_schema import schema_text
 from flip.config.sections.address_settings import CONFIG
 from flip.config.sections.alert import ALERT
 from flip.config.sections.checks import CHECK
+from flip.config.sections.cloud import CLOUD
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY
 from flip.config.settings import SERVER, TOP, WITNESS
@@ -93,6 +94,12 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
         "Each [health check](../guides/health-checks.md) has exactly one of `run`, `tcp`, `http`"
         " and `link`.",
         CHECK,
+    ),
+    (
+        "cloud",
+        "The long form of a system's `cloud`, with exactly one of `api` and `run`. The name of a"
+        ' cloud, such as `"aws"`, is short for `{"api": "aws"}`.',
+        CLOUD,
     ),
     (
         "data",

@@ -24,6 +24,7 @@ from flip.config.declarations import (
     structure,
     whole,
 )
+from flip.config.sections import cloud
 from flip.config.sections.address_settings import PROVIDERS
 from flip.config.sections.checks import CHECKS, FAILBACK, VERIFY, VERIFY_INTERVAL
 from flip.config.sections.keepalived_notify import ENTRIES
@@ -112,6 +113,14 @@ SYSTEM = (
         "With `address`, the data points are [VIPs](#addresses), which flip adds and removes"
         " itself. If the system also has `units` or an `alive` hook, flip starts those first,"
         " unless `vip_first` is set.",
+        "none",
+    ),
+    Setting(
+        "cloud",
+        cloud.SCHEMA,
+        None,
+        "The [cloud](../guides/cloud.md) whose API routes the VIPs to their owner: `aws`, `hetzner`"
+        " or `openstack`, or [an object](#cloud). It needs `provider`, and the type `failover`.",
         "none",
     ),
     Setting(

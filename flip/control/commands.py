@@ -78,6 +78,8 @@ class _NodeCommands:
         parts = self._running.parts
         parts.incidents.retry(system)
         parts.reconciler.retry(system)
+        if parts.cloud is not None:
+            parts.cloud.retry(system)
 
     def drain(self, request: Mapping[str, Any]) -> Deferred[bool]:
         """Drain the node; the result says whether the drain will survive a restart."""

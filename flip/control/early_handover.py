@@ -173,8 +173,9 @@ def _progress(node: NodeParts, names: list[str], waited: float) -> EarlyHandover
 
 
 def _remaining_steps(node: NodeParts, name: str) -> int:
-    """Return how many data points this node has yet to release, and peers to acquire."""
+    """Return how many data points have yet to be released, acquired by peers, and routed."""
     view = node.reconciler.cluster_view
     data = node.config.systems[name].data
     vacant = sum(Phase.HELD not in view.claims(name, datum).values() for datum in data)
-    return len(node.reconciler.systems[name].claims()) + vacant
+    switching = sum(system == name for system, _ in node.cloud.lingering) if node.cloud else 0
+    return len(node.reconciler.systems[name].claims()) + vacant + switching

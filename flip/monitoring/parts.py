@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from flip.addresses.diagnosis.witness_routes import WitnessRoutes
     from flip.addresses.neighbours.hooked import HookedAddresses
     from flip.addresses.service import AddressService
+    from flip.cloud.service import CloudRouting
 
 
 @dataclass
@@ -58,6 +59,7 @@ class NodeParts:
     :ivar witness_routes: in a daemon, finds the witnesses that are behind a VIP or a peer.
     :ivar incidents: marks the events that a lasting failure repeats.
     :ivar invited: whether this run began with only the file of an invitation.
+    :ivar cloud: has a cloud route this node's VIPs; None until a system needs that.
     :ivar paused_outages: the systems whose `service-down` is due to a pause on this node.
     """
 
@@ -90,6 +92,7 @@ class NodeParts:
     invited: bool
     notifiers: list[ProgramControl] = field(default_factory=list)
     hooked_addresses: list[HookedAddresses] = field(default_factory=list)
+    cloud: CloudRouting | None = None
     paused_outages: frozenset[str] = frozenset()
 
 

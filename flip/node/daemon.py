@@ -18,6 +18,7 @@ import random
 import signal
 import sys
 import time
+from collections import ChainMap
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -37,6 +38,7 @@ from flip.base import log, volatile
 from flip.base.alarms import AlarmCode
 from flip.base.boot_records import TmpfsRecord
 from flip.base.service_files import make_directory, open_file
+from flip.cloud.environment import WithheldCredentials
 from flip.cluster.consensus.acceptor_store import AcceptorState
 from flip.cluster.consensus.active_config import ActiveConfig
 from flip.cluster.consensus.history import REVISIONS, RevisionHistory
@@ -130,7 +132,9 @@ class Daemon(MultiService):
         self._hooked = HookedAddresses(
             reactor, random.Random(), config, partial(host_parts.make_kernel, reactor), muted
         )
-        environ = os.environ | {"FLIP_GATE": self._hooked.name}
+        self._credentials = WithheldCredentials(os.environ)
+        self._credentials.switch(config)
+        environ = ChainMap({"FLIP_GATE": self._hooked.name}, os.environ)
         self._runner = runner = HookRunner(reactor, environ, running_hooks=running_hooks)
         self._alert_runner = HookRunner(reactor, os.environ, running_hooks=running_hooks)
         disk = StateDirectory(config.state_dir)
@@ -151,6 +155,7 @@ class Daemon(MultiService):
             left_armed=host_parts.left_armed,
             prober=lambda active: Probes(active.config, reactor, runner, active.hooks),
             echo=partial(host_parts.make_echo, reactor),
+            cloud=partial(host_parts.make_cloud_link, reactor, self._credentials),
             failed=self._fail,
             history=history,
             switching=self._switching,
@@ -346,8 +351,12 @@ class Daemon(MultiService):
         """Bind the new addresses before the node switches, and follow it if it succeeds."""
         config = loaded.config
         before = self.node.config
-        with self.control.moving(config.control), self.web.moving(config.http):
-            yield
+        self._credentials.switch(config)
+        try:
+            with self.control.moving(config.control), self.web.moving(config.http):
+                yield
+        finally:
+            self._credentials.switch(self.node.config)
         self.notifier.switch(loaded.notified, ResourceListing.of(config))
         self._hooked.switch(config)
         host_parts.import_unit_parts(config)

@@ -26,6 +26,7 @@ from flip.reconciler.per_system.active_units import UnitQuery
 from flip.units.findings import CrashSourceFactory
 
 if TYPE_CHECKING:
+    from flip.cloud.access import CloudLinkFactory
     from flip.guard.remote import RemoteGuard
 
 
@@ -54,6 +55,7 @@ class NodeEnvironment:
     :ivar before_switch: waits until `switching` would not block.
     :ivar prober: makes the object that runs the health checks of a configuration.
     :ivar echo: makes the pinger for the witnesses.
+    :ivar cloud: makes the link to a cloud's API.
     :ivar route_lookup: returns the host's route to a witness.
     :ivar destinations: makes the destinations of the setting `alert`.
     :ivar apprise: returns why a URL of `send` is unusable, or ""; may block.
@@ -71,6 +73,7 @@ class NodeEnvironment:
     guard: Callable[[Config, float], RemoteGuard]
     prober: Callable[[ActiveConfig], Prober]
     echo: Callable[[], Echo]
+    cloud: CloudLinkFactory
     failed: Callable[[], None]
     ciphers: Ciphers = Cipher
     history: RevisionHistory | None = None

@@ -12,6 +12,7 @@ from flip.addresses.on_demand import import_provider
 from flip.addresses.vips.managed import with_addresses
 from flip.cluster.consensus.active_config import ActiveConfig
 from flip.config import Config, ConfigHolder
+from flip.node.cloud_part import uses_cloud
 from flip.node.environment import NodeEnvironment
 from flip.reconciler.checks.prober import Prober
 
@@ -74,6 +75,9 @@ class Equipment:
             env.guard(config, 0.0)  # discarded, so its hook timeout does not matter
         if config.witness:
             env.echo()
+        if uses_cloud(config):
+            import_module("flip.cloud.link")
+            import_module("flip.cloud.service")
         if config.alert is not None:
             import_module("flip.monitoring.alerts.destinations.addresses")
             import_module("flip.monitoring.alerts.service")

@@ -19,6 +19,9 @@ from flip.reconciler.per_system.active_units import UnitQuery
 from flip.units.findings import CrashObserver, CrashSource
 
 if TYPE_CHECKING:
+    from flip.cloud.access import CloudLink
+    from flip.cloud.environment import WithheldCredentials
+    from flip.cloud.worker.messages import Access
     from flip.guard.remote import RemoteGuard
     from flip.monitoring.alerts.destinations.addresses import AddressBook
     from flip.monitoring.alerts.report import Destination
@@ -87,6 +90,13 @@ def make_destinations(
     from flip.monitoring.alerts.destinations.configured import destinations_of
 
     return destinations_of(config, reactor, runner, os.environ, addresses)
+
+
+def make_cloud_link(reactor: Any, credentials: WithheldCredentials, access: Access) -> CloudLink:
+    """Return a link to a cloud's worker, imported lazily."""
+    from flip.cloud.link import WorkerLink
+
+    return WorkerLink(reactor, credentials.complete, access)
 
 
 def make_echo(reactor: Any) -> Echo:

@@ -24,6 +24,7 @@ from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.draining_status import awaited_connections
 from flip.monitoring.reports.impairments import ImpairmentReporter
 from flip.node.assembly import Assembly
+from flip.node.cloud_part import OnDemandCloud
 from flip.node.environment import NodeEnvironment
 from flip.node.equipment import Equipment
 from flip.node.node_exit import NodeExit
@@ -230,6 +231,7 @@ class Node(OrderedService):
         maintenance = repeating(self.reactor, self._maintain, "periodic maintenance")
         local_moves = LocalMoves(config.id, self.reactor, self.journal, reconciler, parts.moves)
         reporter = ImpairmentReporter(parts)
+        cloud = OnDemandCloud(parts, self._env.cloud, reporter.update)
         assembly = self._assembly
         equipment = self._equipment
         assembly.addresses.conflicts_changed = reporter.soon
@@ -348,6 +350,13 @@ class Node(OrderedService):
                 stop=unsafe.stop,
                 switch=unsafe.switch,
                 remembers={"unsafe set-ups": unsafe}.copy,
+            ),
+            Component(
+                "cloud",
+                start=cloud.switch,
+                stop=cloud.stop,
+                switch=cloud.switch,
+                remembers={"cloud": cloud}.copy,
             ),
             *self._consensus_components(),
             Component(

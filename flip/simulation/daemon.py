@@ -25,6 +25,7 @@ from flip.errors import ConfigError
 from flip.node.environment import NodeEnvironment
 from flip.node.node import Node
 from flip.process.programs.call import HookCall, HookResult
+from flip.simulation.cloud import SimulatedCloudLink
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.guard import simulated_guard
 from flip.simulation.health import SimulatedProber
@@ -90,6 +91,7 @@ class SimulatedNode(Node):
             guard=lambda config, longest: simulated_guard(machine, reactor, runner, longest),
             prober=lambda active: SimulatedProber(machine, reactor, active.config),
             echo=lambda: SimulatedEcho(reactor, world.network, random.Random(f"{seed} echo")),
+            cloud=partial(SimulatedCloudLink, world.cloud, reactor),
             failed=machine.stop,
             ciphers=world.ciphers,
             switching=partial(_switching, machine),

@@ -15,6 +15,7 @@ from flip.cluster.wire.seal import Cipher
 from flip.node.node import Node
 from flip.process.programs.call import HookCall
 from flip.simulation.clock import Agenda
+from flip.simulation.cloud import SimulatedCloud
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.inbox import Inbox
 from flip.simulation.network import Network
@@ -74,6 +75,7 @@ class Environment(Generic[M]):
         self.agenda = Agenda()
         self.schedule = self.agenda.after
         self.network = Network(self.schedule, random.Random(f"{seed} network"))
+        self.cloud = SimulatedCloud(lambda: self.now, self.schedule)
         self.ciphers = cache(Cipher)  # one per run of a node, not one per pair of nodes
 
     @property

@@ -26,6 +26,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from flip.addresses.assignment.lingering import LingeringVips
 from flip.addresses.assignment.maintainer import EARLY, has_run_out, roll_back
 from flip.addresses.assignment.provenance import AddressProvenance
 from flip.addresses.vips.jobs import (
@@ -140,6 +141,7 @@ class AddressProvider:
         `flip.addresses.service` sets it.
     :ivar draining: sees the jobs before the kernel does. That module sets it too, if a system has
         `connection_draining`.
+    :ivar lingering: the released VIPs that stay for a while.
     """
 
     def __init__(
@@ -159,6 +161,7 @@ class AddressProvider:
         self.ready = False
         self.cohosts: Callable[[str, str], Mapping[str, object]] = lambda system, datum: {}
         self.draining: _Draining | None = None
+        self.lingering = LingeringVips(clock, kernel, managed)
         self._acquired = acquired
         self._released = released
         self._config_of = config_of
@@ -322,6 +325,7 @@ class AddressProvider:
         terms_of = self._lifetimes.terms(now)
         prepared = []
         for job in jobs:
+            self.lingering.forget(job.point)
             try:
                 job.assignment = self._assignment(job.call)  # the interface may have been detected
                 if job.call.event == "alive":
@@ -371,6 +375,9 @@ class AddressProvider:
         self._managed.forget(job.point)  # otherwise the removed addresses would be restored
         if was_held:
             self._released(job.point)
+            if last_renewal := self.lingering.begin(job, present):
+                job.changes = last_renewal
+                return
         ours = [
             RemoveAddress(address, resets)
             for address in addresses

@@ -464,7 +464,8 @@ class ConflictDetector:
 
     def _probe(self, point: Point, attempt: int = 1) -> None:
         """Probe all addresses of a data point, unless a probe is in flight; see `_conclude`."""
-        if point in self._probes:
+        system = self._systems.get(point[0])
+        if point in self._probes or (system and system.cloud):  # a cloud's network answers itself
             return
         try:
             addresses = assignment(*self._wanted.configured(*point)).probed

@@ -130,6 +130,7 @@ class ExclusionCause(enum.IntEnum):
     NO_VOTERS = 22, _State.EXCLUDED, "lapsed", "no answer from a majority of the lease voters"
     STOPPING = 23, _State.DRAINED, "stopped", "handing over before it stops"
     UNSAFE = 24, _State.EXCLUDED, "unfit", "a new node does not start with an unsafe set-up"
+    CLOUD = 25, _State.UNFIT, "unfit", "cannot use the cloud's API"
 
     def describe(self, parts: Sequence[str]) -> str:
         """Return the `message`, naming what the system starts (`System.started_parts`)."""

@@ -2,7 +2,7 @@
 
 Members gossip these *impairments* in their records, so that every node gives the same health
 verdict. Only `no_grants` and `no_voters` affect decisions, about handovers and eligibility in
-exclusive systems, and `paused`, which keeps peers from stopping stray units.
+exclusive systems, `paused`, which keeps peers from stopping stray units, and those about a cloud.
 
 The field has a byte of flags, a byte with the number of entries, the entries, and a bitmap of
 `indirect` over the sorted server IDs. An entry is the index of a field of `Defects` in one byte,
@@ -26,6 +26,7 @@ _NO_WITNESS = 1
 _NO_GRANTS = 2
 _FAILED_PROGRAM = 4
 _PAUSED = 8
+_NO_CLOUD = 16
 _NO_VOTERS = 255  # the kind of an entry that is no defect
 _HEADER = 2  # bytes
 _ENTRY = 4  # bytes
@@ -47,6 +48,11 @@ class Defects(NamedTuple):
     :ivar unconfirmed: held, but no verification has passed since it was started.
     :ivar overdue: unconfirmed, although it has been verified repeatedly.
     :ivar unreachable: held, but a peer no longer gets any answer from the host on that link.
+    :ivar unfinished: held, but `on_acquire` has yet to succeed.
+    :ivar unrouted: claimed, but its cloud routes it elsewhere.
+    :ivar routing: the same, during a takeover that is on schedule.
+    :ivar route_unknown: claimed, but its cloud has never said where it routes it.
+    :ivar lingering: released, but the host still answers, and its cloud routed it there last.
     """
 
     missing: frozenset[Point] = frozenset()
@@ -60,6 +66,20 @@ class Defects(NamedTuple):
     unconfirmed: frozenset[Point] = frozenset()
     overdue: frozenset[Point] = frozenset()
     unreachable: frozenset[Point] = frozenset()
+    unfinished: frozenset[Point] = frozenset()
+    unrouted: frozenset[Point] = frozenset()
+    routing: frozenset[Point] = frozenset()
+    route_unknown: frozenset[Point] = frozenset()
+    lingering: frozenset[Point] = frozenset()
+
+    @property
+    def without_route(self) -> frozenset[Point]:
+        """The claimed data points that their cloud is not known to route to the member."""
+        return self.unrouted | self.routing | self.route_unknown
+
+
+# The kinds from here on name all their data points, because a cluster has few in a cloud.
+_FIRST_COMPLETE = Defects._fields.index("unrouted")
 
 
 class Impairments(NamedTuple):
@@ -72,6 +92,7 @@ class Impairments(NamedTuple):
     :ivar paused: an operator has paused one of its systems.
     :ivar no_voters: the lists of lease voters of which no majority answers it. `reported` leaves
         this empty; see `lacks_voters`.
+    :ivar no_cloud: it cannot use the API of a cloud.
     """
 
     no_witness: bool = False
@@ -81,6 +102,7 @@ class Impairments(NamedTuple):
     defects: Defects = Defects()
     paused: bool = False
     no_voters: frozenset[Voters] = frozenset()
+    no_cloud: bool = False
 
     def encode(self, servers: Iterable[str]) -> bytes:
         """Return the field as docs/internals/protocol.md defines it; empty if nothing is wrong."""
@@ -91,12 +113,13 @@ class Impairments(NamedTuple):
             _NO_GRANTS: self.no_grants,
             _FAILED_PROGRAM: self.failed_program,
             _PAUSED: self.paused,
+            _NO_CLOUD: self.no_cloud,
         }
         flags = sum(flag for flag, applies in conditions.items() if applies)
         entries = [
             bytes([kind]) + _tag(point)
             for kind, points in enumerate(self.defects)
-            for point in sorted(points)[:NAMED]
+            for point in sorted(points)[: NAMED if kind < _FIRST_COMPLETE else None]
         ]
         entries += map(_voters_entry, sorted(self.no_voters)[:NAMED])
         bits = sum(1 << place for place, id in enumerate(sorted(servers)) if id in self.indirect)
@@ -125,6 +148,7 @@ def reported(
         failed_program=bool(flags & _FAILED_PROGRAM),
         defects=defects,
         paused=bool(flags & _PAUSED),
+        no_cloud=bool(flags & _NO_CLOUD),
     )
 
 
@@ -172,3 +196,8 @@ def lacks_voters(record: Record | None, voters: Voters) -> bool:
 def withholds_grants(record: Record | None) -> bool:
     """Return `Impairments.no_grants`, without decoding the rest."""
     return bool(record and record.impairments and record.impairments[0] & _NO_GRANTS)
+
+
+def fails_cloud(record: Record | None) -> bool:
+    """Return `Impairments.no_cloud`, without decoding the rest."""
+    return bool(record and record.impairments and record.impairments[0] & _NO_CLOUD)

@@ -18,6 +18,7 @@ ADDITIONS = (
     "alert.smtp_user",
     "cluster.accept_unsafe",
     "cluster.system.*.accept_unsafe",
+    "cluster.system.*.cloud",
 )
 
 

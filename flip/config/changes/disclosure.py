@@ -26,6 +26,7 @@ from flip.config.locations import JsonPath, closest, printable, shown
 from flip.config.sections.address_settings import ANNOUNCE, CONFIG
 from flip.config.sections.alert import ALERT, address_problem
 from flip.config.sections.checks import CHECK, DELAYED_FAILBACK, VERIFY
+from flip.config.sections.cloud import CLOUD
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY
 from flip.config.sections.route_syntax import unsupported
@@ -68,6 +69,7 @@ _SECTIONS: dict[str, Iterable[Setting]] = {
     "cluster.system": (),
     "cluster.system.*": SYSTEM,
     "cluster.system.*.check": CHECK,
+    "cluster.system.*.cloud": CLOUD,
     "cluster.system.*.verify": CHECK,
     "cluster.system.*.failback": DELAYED_FAILBACK,
     "cluster.system.*.keepalived_notify": ENTRY,

@@ -15,6 +15,7 @@ from typing import Any
 from flip.config.declarations import Setting
 from flip.config.sections.alert import ALERT
 from flip.config.sections.checks import CHECK
+from flip.config.sections.cloud import CLOUD
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY
 from flip.config.settings import SERVER, TOP, WITNESS
@@ -136,6 +137,9 @@ def _system(system: System, other: System | None) -> dict[str, Any]:
     if system.verify_check:
         values["verify"] = _check(system.verify_check)
         values["verify"].pop("name", None)  # it is internal
+    if system.cloud:
+        cloud = _section(CLOUD, _fields(system.cloud))
+        values["cloud"] = cloud["api"] if cloud.keys() == {"api"} else cloud
     return _section(SYSTEM, values)
 
 

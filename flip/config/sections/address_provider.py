@@ -70,7 +70,8 @@ def addressing(system: Section, config: Mapping[str, Any], default_lease: int) -
         repeat=repeat / 1000,
         routes_and_rules=routes.routes_and_rules(system, config),
         shared_lease=bool(config.get("shared_lease")),
-        peer_probes=bool(value_of(SHARED, config, "peer_probes")),
+        # A cloud's network answers probes itself.
+        peer_probes=bool(value_of(SHARED, config, "peer_probes")) and not system.get("cloud"),
         connection_draining=value_of(SHARED, config, "connection_draining") / 1000,
     )
 

@@ -44,7 +44,8 @@ def _owners(status: NodeStatus) -> Iterator[tuple[tuple[str, str, str], bool]]:
             claimed = member["systems"].get(name)
             if claimed is None:
                 continue
-            broken = {*data["failing"].get(id, ()), *data["incomplete"].get(id, ())}
+            defects = data["failing"], data["incomplete"], data.get("unrouted", {})
+            broken = {datum for by_owner in defects for datum in by_owner.get(id, ())}
             answers = claimed["role"] != "unknown"
             for datum in claimed["held"]:
                 works = answers and datum not in gaps and datum not in broken

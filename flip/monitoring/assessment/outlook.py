@@ -68,7 +68,7 @@ def data_in(system: System, points: frozenset[Point]) -> set[str]:
     """Return the data points among `points` that belong to a system."""
     if not points:
         return set()
-    if len(points) <= impairments.NAMED:  # only the defects of this node can have more
+    if len(points) <= impairments.NAMED:  # most defects have no more
         return {datum for name, datum in points if name == system.name}
     return set(_by_system(points).get(system.name, ()))
 
@@ -183,11 +183,12 @@ class ClusterOutlook:
         cause = exclusion_of(host, system)
         if not host.responds or (cause is ExclusionCause.LINK and system.provider):
             return set()
+        defects = host.impairments.defects
         return {
             datum
             for datum, phase in host.claims.get(system.name, {}).items()
             if phase is Phase.HELD or (phase is Phase.RELEASING and releasing.get(datum) == id)
-        } - data_in(system, host.impairments.defects.missing)
+        } - data_in(system, defects.missing | defects.unrouted | defects.routing)
 
     def placement(self, system: System) -> dict[str, list[str]]:
         """Return the data points that each server would be assigned."""

@@ -34,6 +34,7 @@ from flip.cluster.wire.eligibility import (
 from flip.cluster.wire.impairments import Impairments
 from flip.config import Config, System
 from flip.config.build import Layout
+from flip.monitoring.assessment.cloud_routes import api_failures, switching, unrouted
 from flip.monitoring.assessment.evidence import fails_checks
 from flip.monitoring.assessment.failed_stops import failed_stops, peer_remedy
 from flip.monitoring.assessment.outlook import (
@@ -118,7 +119,11 @@ def verdict(
             for system in redundant:
                 if (risk := after.obstacle(system)) is not None:
                     risks.setdefault((risk.code, risk.subject), risk)
-    failures = [*_overdue_starts(config, hosts), *_peer_failures(config, hosts, transitions)]
+    failures = [
+        *_overdue_starts(config, hosts),
+        *_peer_failures(config, hosts, transitions),
+        *api_failures(config, hosts),
+    ]
     return Assessment(data, [*failures, *risks.values()])
 
 
@@ -250,6 +255,8 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         moving = set(gaps if is_changing and replicas else ())
         incomplete = _incomplete(cluster, system, transitions, replicas, served)
     moving |= _initial(cluster, system, gaps, transitions)
+    if system.cloud:
+        moving |= switching(cluster.hosts, system, gaps, is_planned=transitions.warming)
     unserved = [datum for datum in gaps if datum not in moving]
     # Without `verify`, an unconfirmed start may be a unit between two successful runs.
     failing = _failing(cluster, system, served, counts_starts=system.has_verify)
@@ -273,6 +280,8 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         "starting": _starting_by_node(cluster, system, startable),
         "failing": failing,
         "doubtful": _doubtful(cluster, system, served),
+        "doubt": _doubt(cluster, system, served),
+        "unrouted": unrouted(cluster.hosts, system),
         "shortages": _shortages(cluster, system, unserved, [*failing]),
         "behind_barrier": [datum for datum in unserved if datum in system.fenced],
         "disabled": False,
@@ -316,6 +325,8 @@ def _disabled(cluster: ClusterOutlook, system: System, transitions: Transitions)
         "starting": {},
         "failing": {},
         "doubtful": {},
+        "doubt": "",
+        "unrouted": {},
         "shortages": [],
         "behind_barrier": [],
         "disabled": True,
@@ -368,13 +379,27 @@ def _failing(
 def _doubtful(
     cluster: ClusterOutlook, system: System, served: Mapping[str, set[str]]
 ) -> dict[str, list[str]]:
-    """Return, by owner, the data points for which no owner's checks give evidence of service."""
+    """Return, by owner, the data points for which no owner gives evidence of service."""
     broken = {
-        id: served[id]
+        id: served[id] if fails_checks(host.record, system) else _unannounced(host, system)
         for id, host in cluster.hosts.items()
-        if served[id] and fails_checks(host.record, system)
+        if served[id]
     }
-    return _broken_everywhere(system, served, broken)
+    return _broken_everywhere(system, served, {id: data for id, data in broken.items() if data})
+
+
+def _doubt(cluster: ClusterOutlook, system: System, served: Mapping[str, set[str]]) -> str:
+    """Return why data points are `_doubtful`, if any may be."""
+    owners = [host for id, host in cluster.hosts.items() if served[id]]
+    if any(fails_checks(host.record, system) for host in owners):
+        return "no health check passes"
+    return "on_acquire fails" if any(_unannounced(host, system) for host in owners) else ""
+
+
+def _unannounced(host: ServerView, system: System) -> set[str]:
+    """Return the data points whose `on_acquire` fails on a host; clients may depend on it."""
+    reported = host.impairments
+    return data_in(system, reported.defects.unfinished) if reported.failed_program else set()
 
 
 def _broken_everywhere(

@@ -43,7 +43,9 @@ class Arrivals(NamedTuple):
 def step_allowance(system: System) -> float:
     """Return the seconds that one release, acquisition or verification may take."""
     check = system.verify_check
-    return max(allowance(system), 0.0 if check is None else check.timeout)
+    # An assignment and the read that confirms it may each take the whole timeout.
+    routing = 0.0 if system.cloud is None else 2 * system.cloud.timeout
+    return max(allowance(system), 0.0 if check is None else check.timeout) + routing
 
 
 def arrivals(
@@ -74,6 +76,7 @@ def arrivals(
         elif owner.absence is None:  # it is active, and neither restarting nor shutting down
             defects = owner.impairments.defects
             held -= defects.unanswered | defects.missing | defects.failing
+            held -= defects.without_route | defects.unfinished
             unconfirmed = _unconfirmed(node, held, defects.unconfirmed)
             started |= dict.fromkeys(unconfirmed, id)
             served |= held - unconfirmed

@@ -17,7 +17,7 @@ from flip.base.abbreviation import few
 from flip.base.alarm_traits import Category
 from flip.base.points import Point
 from flip.cluster.wire.claims import Phase
-from flip.cluster.wire.eligibility import ExclusionCause, is_drained
+from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause, is_drained
 from flip.config.declarations import ONE_OWNER
 from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.monitoring.assessment.problems import NAMED, describe_drained
@@ -220,6 +220,11 @@ def _last_resort(node: NodeParts, name: str) -> Iterator[str]:
             f"no other node is eligible for {name}, because {describe_drained(drained)} too, so a"
             " drained node serves it (run 'flip undrain' on a node that should serve)"
         )
+    elif keeps_serving and (peers := _peers_without_cloud(node, name)):
+        yield (
+            f"no other node is eligible for {name}, because {few(peers, NAMED)} cannot use the"
+            " cloud's API, so this node keeps it"
+        )
     elif keeps_serving:
         yield f"no other node is eligible for {name}, so this node keeps it"
 
@@ -241,6 +246,15 @@ def _drained_peers(node: NodeParts, name: str) -> list[str]:
     roster = node.membership.roster
     running = node.reconciler.cluster_view.eligibility_states(name).keys() - {node.config.id}
     return [id for id in sorted(running) if is_drained(roster[id].record, name)]
+
+
+def _peers_without_cloud(node: NodeParts, name: str) -> list[str]:
+    roster = node.membership.roster
+    records = {id: roster[id].record for id in node.reconciler.cluster_view.contenders(name)}
+    cause = ExclusionCause.CLOUD
+    return [
+        id for id, record in records.items() if record and exclusion_cause(record, name) is cause
+    ]
 
 
 def _outdated(node: NodeParts, name: str) -> Iterator[str]:
@@ -315,6 +329,8 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
     if handover.stage is not HandoverStage.SERVED:
         yield _awaited_step(node, handover)
     yield from _drained_owners(node, names)
+    if node.cloud and (data := [datum for name, datum in node.cloud.lingering if name in names]):
+        yield f"the cloud's network to stop sending {few(data, NAMED)} here"
     # State hooks and notify scripts count: they often stop the service that belongs to a VIP.
     for alarm in node.alarms.active():
         if alarm.code.traits.category is Category.PROGRAM_FAILURE and alarm.subject in names:
@@ -344,6 +360,8 @@ def _awaited_step(node: NodeParts, handover: HandoverProgress) -> str:
     """Describe the stage of an unfinished handover; an address conflict may end by itself."""
     if handover.stage in (HandoverStage.RELEASE_FAILING, HandoverStage.RELEASING):
         return f"this node to release {few(data_of(handover.unreleased[node.config.id]), NAMED)}"
+    if handover.stage in (HandoverStage.UNROUTED, HandoverStage.UNFINISHED):
+        return handover.awaited_announcement
     if handover.stage is HandoverStage.CONFIRMING:
         return handover.pending.awaited_confirmation
     text = f"other nodes to serve {few(data_of(handover.pending.vacant), NAMED)}"

@@ -9,6 +9,7 @@ import enum
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
+from flip.base.abbreviation import few
 from flip.base.points import Point
 from flip.cluster.wire.claims import Phase
 from flip.monitoring.parts import NodeParts
@@ -26,6 +27,8 @@ class HandoverStage(enum.Enum):
     CONFLICT = enum.auto()  # a different host answers for a VIP
     START_FAILING = enum.auto()
     UNANSWERED = enum.auto()  # a VIP is held, but peers get no answer for it
+    UNROUTED = enum.auto()  # a VIP is held, but its cloud is not known to route it there
+    UNFINISHED = enum.auto()  # `on_acquire` has yet to succeed
     ACQUIRING = enum.auto()
     CONFIRMING = enum.auto()
     SERVED = enum.auto()
@@ -40,6 +43,8 @@ class HandoverProgress(NamedTuple):
     :ivar conflicts: the vacant ones that an address conflict keeps an owner from acquiring.
     :ivar failing_starts: the vacant ones that an owner has failed to start, or has lost.
     :ivar unanswered: the vacant ones that an owner holds without answering for them.
+    :ivar unrouted: the vacant ones that an owner holds, and its cloud may route elsewhere.
+    :ivar unfinished: the vacant ones whose `on_acquire` has yet to succeed on their owner.
     """
 
     unreleased: PointsByNode
@@ -48,6 +53,8 @@ class HandoverProgress(NamedTuple):
     conflicts: PointsByNode
     failing_starts: PointsByNode
     unanswered: PointsByNode
+    unrouted: PointsByNode
+    unfinished: PointsByNode
 
     @property
     def stage(self) -> HandoverStage:
@@ -58,10 +65,21 @@ class HandoverProgress(NamedTuple):
             HandoverStage.CONFLICT: self.conflicts,
             HandoverStage.START_FAILING: self.failing_starts,
             HandoverStage.UNANSWERED: self.unanswered,
+            HandoverStage.UNROUTED: self.unrouted,
+            HandoverStage.UNFINISHED: self.unfinished,
             HandoverStage.ACQUIRING: self.pending.vacant,
             HandoverStage.CONFIRMING: self.pending.unconfirmed,
         }
         return next((stage for stage, points in awaited.items() if points), HandoverStage.SERVED)
+
+    @property
+    def awaited_announcement(self) -> str:
+        """The description of `unrouted` or else `unfinished`, to follow "waiting for"."""
+        id, points = next(iter((self.unrouted or self.unfinished).items()))
+        data = few(data_of(points))
+        if self.unrouted:
+            return f"the cloud to route {data} to {id}"
+        return f"on_acquire to succeed for {data} on {id}"
 
     @property
     def steps(self) -> int:
@@ -94,6 +112,8 @@ def judge_handover(
         conflicts={},
         failing_starts={},
         unanswered={},
+        unrouted={},
+        unfinished={},
     )
     for id in former_owners:
         view = server_view(node, node.membership.roster[id])
@@ -108,10 +128,18 @@ def judge_handover(
         _add(progress.failing_releases, id, sorted(releasing & view.impairments.defects.failing))
     vacant = set(pending.vacant)
     for id in owners:
-        defects = server_view(node, node.membership.roster[id]).impairments.defects
+        view = server_view(node, node.membership.roster[id])
+        defects = view.impairments.defects
+        held = {
+            (name, datum)
+            for name, datum in vacant
+            if view.claims.get(name, {}).get(datum) is Phase.HELD
+        }
         _add(progress.conflicts, id, sorted(vacant & defects.blocked))
         _add(progress.failing_starts, id, sorted(vacant & (defects.failing | defects.missing)))
         _add(progress.unanswered, id, sorted(vacant & defects.unanswered))
+        _add(progress.unrouted, id, sorted(held & defects.without_route))
+        _add(progress.unfinished, id, sorted(held & defects.unfinished))
     return progress
 
 

@@ -53,6 +53,7 @@ def impairments(node: NodeParts) -> Impairments:
         paused=bool(node.reconciler.pauses),
         indirect=indirect,
         no_voters=node.voter_watch.lacking,
+        no_cloud=node.cloud is not None and node.cloud.is_failing,
     )
 
 
@@ -94,7 +95,13 @@ def _defects(node: NodeParts) -> Defects:
             if may_be_leftover and Phase.HELD in claimants(name, datum).values():
                 leftover.add((name, datum))
     starts = _unconfirmed_starts(node)
+    routes = Defects() if node.cloud is None else node.cloud.defects()
     return addresses._replace(
+        unfinished=node.state_hooks.unfinished(),
+        unrouted=routes.unrouted,
+        routing=routes.routing,
+        route_unknown=routes.route_unknown,
+        lingering=routes.lingering,
         missing=frozenset(missing),
         failing=frozenset(failing),
         leftover=frozenset(leftover),
@@ -121,6 +128,12 @@ def _unconfirmed_starts(node: NodeParts) -> dict[Point, UnconfirmedStart]:
     }
 
 
+def _may_be_unconfirmed(node: NodeParts) -> bool:
+    return node.cloud is not None or bool(
+        node.state_hooks.unfinished() or _unconfirmed_starts(node)
+    )
+
+
 def _blocked(node: NodeParts) -> Iterator[Point]:
     """Yield the data points that only an address conflict keeps this node from acquiring."""
     systems = node.reconciler.systems
@@ -143,7 +156,7 @@ class ImpairmentReporter:
         """Publish the impairments, and keep them up to date."""
         self._node.membership.roster.subscribe(self._changed)
         self._node.reconciler.pauses.on_change(self.soon)
-        self._node.voter_watch.lacking_changed = self._run_if_started
+        self._node.voter_watch.lacking_changed = self.update
         self.run()
 
     def run(self) -> None:
@@ -166,7 +179,8 @@ class ImpairmentReporter:
         if self._timers.pending(self.run):  # so it has started, and is not stopped or within `run`
             self._timers.by(self._node.clock.seconds() + RECHECK, self.run)
 
-    def _run_if_started(self) -> None:
+    def update(self) -> None:
+        """Publish at once, unless this reporter is not running."""
         if self._timers.pending(self.run):
             self.run()
 
@@ -175,7 +189,7 @@ class ImpairmentReporter:
         own_claims_changed = (
             change.member == node.config.id and change.claims is not change.claims_before
         )
-        if own_claims_changed and self._timers.pending(self.run) and _unconfirmed_starts(node):
-            self.run()  # a peer would take the claim alone for a confirmed start
+        if own_claims_changed and _may_be_unconfirmed(node):
+            self.update()  # a peer would take the claim alone for a confirmed start
         elif own_claims_changed:
             self.soon()

@@ -379,6 +379,8 @@ def _describe_stage(
             return MOVING, f"{target} has failed to start it, and is retrying"
         case HandoverStage.UNANSWERED:
             return MOVING, f"{target} holds it, but peers get no ARP or neighbour reply"
+        case HandoverStage.UNROUTED | HandoverStage.UNFINISHED:
+            return MOVING, f"waiting for {handover.awaited_announcement}"
         case HandoverStage.ACQUIRING:
             claimed = _claims(node, selection, target)
             text = f"{target} is acquiring it" if claimed else f"waiting for {target} to claim it"

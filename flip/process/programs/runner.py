@@ -83,7 +83,7 @@ class HookRunner:
     """Starts hook processes and supervises them until they exit.
 
     :param reactor: provides IReactorTime and IReactorFDSet.
-    :param environ: the daemon's environment, which hooks inherit.
+    :param environ: the daemon's environment, which each hook inherits as it is at its start.
     :param spawn: starts a process; see `Child`.
     :param running_hooks: records running hooks so that the next run can kill them; optional.
     """
@@ -96,7 +96,7 @@ class HookRunner:
         running_hooks: RunningHooks | None = None,
     ) -> None:
         self._reactor = reactor
-        self._environ = {os.fsencode(name): os.fsencode(value) for name, value in environ.items()}
+        self._environ = environ
         self._spawn = spawn
         self._running_hooks = running_hooks
         self._runs: set[_Run] = set()
@@ -143,7 +143,10 @@ class HookRunner:
             return fail(HookFailed(message, clean=True))
         started = self._reactor.seconds()
         try:
-            environ = environment(call, self._environ)
+            inherited = {
+                os.fsencode(name): os.fsencode(text) for name, text in self._environ.items()
+            }
+            environ = environment(call, inherited)
             process = self._spawn(self._reactor, arguments(call), environ, call.given)
         except (OSError, ValueError) as error:
             return fail(HookFailed(not_started(call, error), clean=True))

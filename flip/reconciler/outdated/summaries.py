@@ -79,6 +79,7 @@ def _shared_settings(system: System) -> dict[str, Any]:
         "keepalived_notify": [dict(scripts.programs) for scripts in system.keepalived_notify],
         "role": _role_probe(system),
         **({"vip_first": True} if system.vip_first else {}),
+        **({"cloud": [system.cloud.api, system.cloud.run]} if system.cloud else {}),
     }
 
 

@@ -23,6 +23,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.base.abbreviation import few
 from flip.base.alarms import AlarmCode, ReportAlarm
 from flip.base.log import Logger
+from flip.base.points import Point
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import ProgramFailure, ReleaseDuty
 from flip.config import Config
@@ -99,6 +100,15 @@ class StateHooks:
     def pending_in(self, systems: Collection[str]) -> list[str]:
         """Return those of `pending` that belong to these systems."""
         return self._queue.pending_about(systems)
+
+    def unfinished(self) -> frozenset[Point]:
+        """Return the held data points whose `on_acquire` has yet to succeed."""
+        jobs = (*self._queue.running, *self._queue.waiting)
+        return frozenset(
+            (job.subject, self._held[resource])
+            for job in jobs
+            if (resource := _resource(job)) in self._held and self._program(resource)
+        )
 
     def memory(self) -> StateHooksMemory:
         """Return the current state."""

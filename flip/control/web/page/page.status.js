@@ -32,10 +32,11 @@ function conditions(id, name) {
     found.set(datum, phase === "held" ? "" : phase);
   }
   for (const [condition, names] of [
+    ["route unknown", data.unrouted?.[id]],
     ["moving", data.moving],
     ["unserved", data.unserved],
     ["missing", data.incomplete?.[id]],
-    ["no check passes", data.doubtful?.[id]],
+    ["may not work", data.doubtful?.[id]],
     ["service fails", data.failing?.[id]],
     ["unreachable", reached(member) ? [] : [...found.keys()]],
   ]) {
@@ -49,6 +50,6 @@ function withCondition(text, condition) {
 }
 
 function styleOf(condition) {
-  if (["unserved", "missing", "no check passes", "service fails", "unreachable"].includes(condition)) return "bad";
+  if (["unserved", "missing", "may not work", "service fails", "unreachable"].includes(condition)) return "bad";
   return condition ? "moving" : "";
 }

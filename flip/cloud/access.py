@@ -1,0 +1,80 @@
+"""The interface through which a node reaches a cloud, and what it follows from in its file."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from ipaddress import ip_address
+from typing import NamedTuple, Protocol
+
+from twisted.internet.defer import Deferred
+
+from flip.cloud.worker.messages import Access, CloudReply, Verb
+from flip.config import Config, System
+from flip.config.hosts import host
+from flip.config.values import Program
+
+
+class CloudLink(Protocol):
+    """Makes the calls of a `flip.cloud.worker.driver.Driver`."""
+
+    def call(self, verb: Verb, address: str = "") -> Deferred[CloudReply]:
+        """Fire later with the reply, also after an error.
+
+        A cancellation withdraws the call, which the cloud may have received already.
+        """
+
+    def close(self) -> None:
+        """Abandon all calls, whose Deferreds never fire."""
+
+
+CloudLinkFactory = Callable[[Access], CloudLink]
+
+
+class CloudKey(NamedTuple):
+    """What the systems that share a worker have in common."""
+
+    api: str | None
+    run: Program | None
+    interface: str | None
+
+
+def systems_by_cloud(config: Config) -> dict[CloudKey, list[System]]:
+    """Return this node's enabled systems that have the setting `cloud`."""
+    found: dict[CloudKey, list[System]] = {}
+    for name in sorted(config.me.systems):
+        system = config.systems[name]
+        if system.cloud is not None and not system.disabled:
+            key = CloudKey(system.cloud.api, system.cloud.run, system.config.get("interface"))
+            found.setdefault(key, []).append(system)
+    return found
+
+
+def addresses_of(system: System) -> Iterator[tuple[str, str, str]]:
+    """Yield each VIP of a system in canonical form, with its data point and as it is written."""
+    for datum, point in system.points.items():
+        for member in point.members:
+            if (parsed := host(member)) is not None:
+                yield str(ip_address(parsed.packed)), datum, member
+
+
+def access_for(config: Config, key: CloudKey, systems: Sequence[System]) -> Access:
+    """Return what the worker of an entry of `systems_by_cloud` has to know."""
+    provided = [system for system in config.systems.values() if system.provider]
+    without_service = [system for system in systems if not system.runs_programs]
+    return Access(
+        api=key.api,
+        run=[key.run] if isinstance(key.run, str) else list(key.run or ()),
+        timeout=max(system.cloud.timeout for system in systems if system.cloud),
+        node=config.id,
+        ip=config.me.ip,
+        interface=key.interface,
+        directory=str(config.path.parent),
+        hook_dir=None if config.hook_dir is None else str(config.hook_dir),
+        addresses=_sorted_addresses(systems),
+        role_addresses=_sorted_addresses([one for one in without_service if one.role_check]),
+        vips=_sorted_addresses(provided),
+    )
+
+
+def _sorted_addresses(systems: Sequence[System]) -> list[str]:
+    return sorted({address for system in systems for address, _, _ in addresses_of(system)})

@@ -1,0 +1,81 @@
+"""Decides for how long the old owner of a VIP keeps answering while the cloud switches (C5)."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from flip.addresses.assignment.lingering import LingeringVips
+from flip.base.points import Point
+from flip.cloud.system import CloudSystem, NodeAccess
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
+
+# Both in seconds.
+LINGER = 30  # the most; the kernel enforces it, also after the daemon has exited
+SETTLING = 3.0  # after a peer's confirmation, because a cloud's network lags behind its API
+
+
+class OldOwner:
+    """Chooses the released VIPs that linger, and ends that.
+
+    :param systems: a live view of the cloud systems, by name.
+    """
+
+    def __init__(
+        self, node: NodeAccess, systems: Mapping[str, CloudSystem], vips: LingeringVips
+    ) -> None:
+        self._node = node
+        self._systems = systems
+        self._vips = vips
+        self._switched_at: dict[Point, float] = {}
+        vips.seconds = self._seconds
+
+    @property
+    def points(self) -> list[Point]:
+        """The data points that linger."""
+        return self._vips.points()
+
+    def still_routed(self) -> frozenset[Point]:
+        """Return those of `points` that the cloud routes here, by its last answer."""
+        return frozenset(
+            (name, datum)
+            for name, datum in self.points
+            if name in self._systems
+            and all(route.is_here for route in self._systems[name].routes_of(datum))
+        )
+
+    def review(self) -> None:
+        """Remove the VIPs that no client needs any more, or that must not answer."""
+        now = self._node.clock.seconds()
+        points = self.points
+        self._switched_at = {
+            point: self._switched_at.get(point, now)
+            for point in points
+            if self._may_answer(point) and self._node.peers.servers(point)
+        }
+        for point in points:
+            if not self._may_answer(point) or now >= self._switched_at.get(point, now) + SETTLING:
+                self._vips.remove(point)
+
+    def _seconds(self, point: Point) -> int:
+        """Return for how long a data point that is being released lingers; 0 if it does not."""
+        name, datum = point
+        node = self._node
+        if not self._may_answer(point) or not node.reconciler.readiness.check_quorum():
+            return 0
+        holding = node.reconciler.systems[name].holdings.get(datum)
+        if holding is None or holding.outdated is not None:  # its addresses have changed
+            return 0
+        may_be_routed = any(r.is_here is not False for r in self._systems[name].routes_of(datum))
+        has_successor = bool(node.reconciler.cluster_view.contenders(name))
+        return LINGER if may_be_routed and has_successor and not node.peers.holders(point) else 0
+
+    def _may_answer(self, point: Point) -> bool:
+        """Return whether a data point is an ordinary VIP whose service works on this host."""
+        name, datum = point
+        if name not in self._systems or datum not in self._systems[name].system.points:
+            return False
+        system = self._systems[name].system
+        if system.exclusive or system.runs_programs or system.role_check:
+            return False
+        state = self._node.reconciler.eligibility.state_without(name, ExclusionCause.CLOUD)
+        return state <= EligibilityState.DRAINED

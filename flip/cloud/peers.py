@@ -1,0 +1,76 @@
+"""What the peers' records and answers say about the addresses in a cloud."""
+
+from __future__ import annotations
+
+import math
+
+from flip.base.points import Point
+from flip.cluster.leases.lease import majority
+from flip.cluster.membership.service import Membership
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState
+from flip.cluster.wire.impairments import fails_cloud, reported
+from flip.reconciler.cluster.cluster_view import ClusterView
+
+
+class CloudPeers:
+    """Reads the cluster's state, and changes none of it."""
+
+    def __init__(self, membership: Membership, view: ClusterView) -> None:
+        self._membership = membership
+        self._view = view
+
+    def holders(self, point: Point) -> list[str]:
+        """Return the present peers that hold a data point."""
+        claims = self._view.present_claimants(*point)
+        return [id for id, phase in claims.items() if phase is Phase.HELD]
+
+    def servers(self, point: Point) -> set[str]:
+        """Return those of the `holders` to which the cloud routes it, as far as they know."""
+        roster = self._membership.roster
+        return {
+            id
+            for id in self.holders(point)
+            if point not in reported(roster[id].record, points=[point]).defects.without_route
+        }
+
+    def best_state(self, system: str) -> EligibilityState:
+        """Return the best eligibility among the peers that have not failed to use the API."""
+        roster = self._membership.roster
+        states = self._view.eligibility_states(system)
+        able = [
+            state
+            for id, state in states.items()
+            if id != roster.me and not fails_cloud(roster[id].record)
+        ]
+        can_serve = [state for state in able if state <= EligibilityState.DRAINED]
+        if not can_serve and EligibilityState.UNKNOWN in able:
+            return EligibilityState.UNKNOWN
+        return min(able, default=EligibilityState.EXCLUDED)
+
+    def failing(self) -> set[str]:
+        """Return the present peers that cannot use the API."""
+        roster = self._membership.roster
+        return {id for id in roster.others if roster.present(id) and fails_cloud(roster[id].record)}
+
+    def has_majority(self, since: float) -> bool:
+        """Return whether a majority is known not to serve elsewhere; if not, probe the others.
+
+        A witness does not count, because it answers both sides of a partition. A peer counts if it
+        has answered since a given time, has stopped, or was confirmed down.
+        """
+        membership = self._membership
+        roster = membership.roster
+        answers = membership.quorum_tracker.last_any_ack
+        doubtful = [
+            id
+            for id in roster.others
+            if answers.get(id, -math.inf) < since
+            and id not in roster.left
+            and id not in roster.confirmed
+        ]
+        total = len(membership.config.servers)
+        if total - len(doubtful) >= majority(total):
+            return True
+        membership.detector.probe_soon(filter(roster.present, doubtful))
+        return False

@@ -1,0 +1,192 @@
+"""What a node knows about one address in a cloud, and when it wants to assign it; no I/O.
+
+An assignment is a *takeover* until a read has found the address on its new holder, and a *repair*
+from then on. Times are those of the reactor, and survive ``flip restart``.
+"""
+
+from __future__ import annotations
+
+import msgspec
+
+from flip.base.durations import backoff
+from flip.cloud.worker.messages import CloudReply
+
+NEVER = -1e9  # the time of something that has not happened; JSON has no infinity
+MOST_REPAIRS = 5  # of one address within `REPAIR_WINDOW`
+INEFFECTIVE = 2  # accepted assignments without effect, after which a different node should try
+
+# All in seconds.
+REPAIR_WINDOW = 3600.0
+GRACE = 3.0  # for which calls may fail before the node counts as unable to use the API
+FIRST_RETRY = 0.25  # after a failed call; it doubles
+FIRST_EFFECT = 5.0  # for an accepted assignment to show; it doubles
+FIRST_BAR = 60.0  # for which a failed assignment counts after the release; it doubles
+LONGEST_BAR = 86400.0
+
+
+class CallFailure(msgspec.Struct, frozen=True):
+    """Consecutive failures of one kind of call.
+
+    :ivar since: when the first call began.
+    :ivar last: when the latest one ended.
+    """
+
+    error: str
+    is_lasting: bool
+    since: float
+    last: float
+    count: int = 1
+
+    @property
+    def counts(self) -> bool:
+        """Whether this is more than a passing error."""
+        return self.is_lasting or self.last - self.since >= GRACE
+
+    def retry_at(self, longest: float) -> float:
+        """Return the time of the next attempt, given the longest pause."""
+        return self.last + backoff(self.count - 1, FIRST_RETRY, longest)
+
+
+def failure_after(
+    before: CallFailure | None, reply: CloudReply, began: float, now: float
+) -> CallFailure | None:
+    """Return the failures that a reply leaves; a success ends them."""
+    if not reply.error:
+        return None
+    if before is None:
+        return CallFailure(reply.error, reply.is_lasting, began, now)
+    return CallFailure(reply.error, reply.is_lasting, before.since, now, before.count + 1)
+
+
+class Route(msgspec.Struct):
+    """The state of one address.
+
+    :ivar is_here: whether the cloud routes it to this host, by the last answer of the API or of a
+        peer that serves it; None if there was none.
+    :ivar fault: why the cloud could not route it here, by the last answer.
+    :ivar held_since: None unless this node holds it.
+    :ivar stale_before: a read that began earlier says nothing about it.
+    :ivar missed_since: when a read first found it elsewhere, since the last assignment.
+    :ivar is_confirmed: whether a read has found it here since this node acquired it.
+    :ivar is_excused: whether the next assignment is no fight, because a peer may have had the
+        address, or the last call has failed.
+    :ivar accepted: the assignments that the cloud has accepted since a read last found it here.
+    :ivar is_effect_due: whether the last of those may still take effect.
+    :ivar repairs: the times of the repairs and repeated takeovers that count towards the limit.
+    :ivar failure: of its assignments.
+    :ivar bars: how often this node has released it after a failure, since it last served it.
+    """
+
+    is_here: bool | None = None
+    fault: str | None = None
+    held_since: float | None = None
+    released_at: float = NEVER
+    stale_before: float = NEVER
+    missed_since: float | None = None
+    is_confirmed: bool = False
+    is_excused: bool = False
+    accepted: int = 0
+    accepted_at: float = NEVER
+    is_effect_due: bool = False
+    repairs: list[float] = []
+    failure: CallFailure | None = None
+    bars: int = 0
+
+    @property
+    def is_held(self) -> bool:
+        return self.held_since is not None
+
+    @property
+    def wants_assignment(self) -> bool:
+        """Whether its holder should ask for it, if the cluster's state allows that."""
+        return self.is_held and not (self.is_here or self.fault or self.is_effect_due)
+
+    @property
+    def error(self) -> str | None:
+        """Why this node cannot be relied on to get the address."""
+        failure = self.failure
+        return self.fault or (failure.error if failure and failure.counts else None)
+
+    @property
+    def barred_until(self) -> float:
+        """Until when a failed assignment counts, once the address was released.
+
+        No rehearsal has shown that failure, so the next attempt may interrupt clients again.
+        """
+        return self.released_at + backoff(self.bars - 1, FIRST_BAR, LONGEST_BAR)
+
+    def acquire(self, now: float) -> None:
+        self.held_since = now
+        self.stale_before = now
+        self.missed_since = None
+        self.is_confirmed = self.is_excused = self.is_effect_due = False
+        self.accepted = 0
+        self.failure = None
+
+    def release(self, now: float) -> None:
+        self.held_since = None
+        self.released_at = now
+        self.is_effect_due = False
+        if self.failure is not None and self.failure.counts:
+            self.bars += 1
+        else:
+            self.failure = None
+
+    def lose_to_peer(self, now: float) -> None:
+        """Record that a peer serves it, which is a later answer than this node's."""
+        self.is_here = False
+        self.is_excused = True
+        self.stale_before = now
+        # A holder reads again before it repairs, because the peer's record may be the older news.
+        self.missed_since = None
+
+    def observe(self, is_here: bool, fault: str | None, began: float, now: float) -> None:
+        """Record the result of a read that began at `began`."""
+        self.fault = fault
+        if began < self.stale_before:
+            return
+        self.is_here = is_here
+        if is_here and self.is_held:
+            self.is_confirmed = True
+            self.is_effect_due = self.is_excused = False
+            self.missed_since = self.failure = None
+            self.accepted = self.bars = 0
+        elif self.is_held:
+            self._miss(began, now)
+
+    def _miss(self, began: float, now: float) -> None:
+        if self.is_effect_due:
+            if began < self.accepted_at + backoff(self.accepted - 1, FIRST_EFFECT, REPAIR_WINDOW):
+                return
+            self.is_effect_due = False
+            if self.accepted >= INEFFECTIVE:
+                error = "the cloud accepts the assignment, but does not carry it out"
+                self.failure = CallFailure(error, True, now, now)
+        if self.missed_since is None:
+            self.missed_since = now
+
+    def is_capped(self, now: float) -> bool:
+        """Return whether a further assignment would exceed the limit."""
+        recent = sum(now - time < REPAIR_WINDOW for time in self.repairs)
+        return self._is_repetition and recent >= MOST_REPAIRS
+
+    @property
+    def _is_repetition(self) -> bool:
+        """Whether the next assignment counts; the retry of a failed call does not."""
+        return (self.is_confirmed or self.accepted > 0) and not self.is_excused
+
+    def begin_assignment(self, now: float) -> None:
+        if self._is_repetition:
+            self.repairs = [*self.repairs[1 - MOST_REPAIRS :], now]
+        self.is_excused = True  # until the cloud has accepted it or carried it out
+
+    def end_assignment(self, reply: CloudReply, began: float, now: float) -> None:
+        was_ineffective = self.failure is not None and self.accepted >= INEFFECTIVE
+        if reply.error or not was_ineffective:
+            self.failure = failure_after(self.failure, reply, began, now)
+        if not reply.error:
+            self.accepted += 1
+            self.accepted_at = self.stale_before = now
+            self.is_effect_due = True
+            self.is_excused = False
+            self.missed_since = None

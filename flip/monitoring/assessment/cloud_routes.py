@@ -1,0 +1,70 @@
+"""What the nodes report about their clouds, for the health verdict."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Set
+
+from flip.base.abbreviation import few
+from flip.base.alarms import Alarm, AlarmCode
+from flip.cluster.wire.claims import Phase
+from flip.config import Config, System
+from flip.monitoring.assessment.outlook import NAMED, ServerView, data_in
+from flip.monitoring.assessment.status_types import DataStatus
+
+Hosts = Mapping[str, ServerView]
+
+
+def switching(hosts: Hosts, system: System, gaps: list[str], *, is_planned: bool) -> set[str]:
+    """Return the gaps that an old owner still covers, or that a planned takeover is closing.
+
+    :param is_planned: whether the system's latest acquisition was.
+    """
+    found: set[str] = set()
+    for host in hosts.values():
+        defects = host.impairments.defects
+        found |= data_in(system, defects.lingering)
+        if is_planned:
+            found |= _held(host, system, data_in(system, defects.routing))
+    return found.intersection(gaps)
+
+
+def unrouted(hosts: Hosts, system: System) -> dict[str, list[str]]:
+    """Return, by owner, the data points that their cloud is not known to route there."""
+    found = {
+        id: _held(host, system, data_in(system, host.impairments.defects.without_route))
+        for id, host in hosts.items()
+    }
+    return {id: sorted(data) for id, data in found.items() if data}
+
+
+def api_failures(config: Config, hosts: Hosts) -> Iterator[Alarm]:
+    """Yield an alarm for each system with peers that cannot use the API of its cloud."""
+    failing = [id for id, host in hosts.items() if host.impairments.no_cloud and id != config.id]
+    for name, system in config.systems.items() if failing else ():
+        peers = few([id for id in failing if id in config.servers_of(name)], NAMED)
+        if system.cloud and not system.disabled and peers:
+            text = f"{name}: {peers} cannot use the cloud's API"
+            yield Alarm(
+                AlarmCode.CLOUD_API_FAILED, text, name, name, f"See 'flip health' on {peers}"
+            )
+
+
+def misrouted(system: DataStatus) -> dict[str, list[str]]:
+    """Return, by owner, the data points that are unserved because they are routed elsewhere."""
+    found = {
+        id: [datum for datum in data if datum in system["unserved"]]
+        for id, data in system.get("unrouted", {}).items()
+    }
+    return {id: data for id, data in found.items() if data}
+
+
+def unknown_routes(system: DataStatus) -> list[str]:
+    """Return the held data points of which nobody knows where their cloud routes them."""
+    known = {*system["unserved"], *system["moving"], *system["twice"]}
+    held = (datum for data in system.get("unrouted", {}).values() for datum in data)
+    return [datum for datum in held if datum not in known]
+
+
+def _held(host: ServerView, system: System, data: Set[str]) -> set[str]:
+    claims = host.claims.get(system.name, {})
+    return {datum for datum in data if claims.get(datum) is Phase.HELD}

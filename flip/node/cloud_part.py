@@ -1,0 +1,82 @@
+"""Builds the routing of VIPs in a cloud only for a node that needs it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, ClassVar
+
+import msgspec
+
+from flip.config import Config
+from flip.monitoring.parts import NodeParts
+from flip.process.memories import Memory
+
+if TYPE_CHECKING:
+    from flip.cloud.access import CloudLinkFactory
+
+
+class CloudMemory(Memory, frozen=True):
+    """The last answers of the clouds, as `CloudRouting.states` in JSON."""
+
+    lasting: ClassVar[bool] = True
+
+    states: str = "{}"
+
+
+def uses_cloud(config: Config) -> bool:
+    """Return whether a system of this node has the setting `cloud`."""
+    return any(config.systems[name].cloud for name in config.me.systems)
+
+
+class OnDemandCloud:
+    """Sets `NodeParts.cloud`, from the first configuration that needs it.
+
+    :param changed: publishes this node's impairments.
+    """
+
+    def __init__(
+        self, parts: NodeParts, connect: CloudLinkFactory, changed: Callable[[], None]
+    ) -> None:
+        self._parts = parts
+        self._connect = connect
+        self._changed = changed
+        self._memory = CloudMemory()
+
+    def switch(self) -> None:
+        """Follow the active configuration."""
+        parts = self._parts
+        if parts.cloud is None and uses_cloud(parts.config):
+            self._load()
+        if parts.cloud is not None:
+            vips = None if parts.addresses is None else parts.addresses.provider.lingering
+            parts.cloud.switch(parts.config, vips)
+
+    def stop(self) -> None:
+        """End the workers, if there are any."""
+        if self._parts.cloud is not None:
+            self._parts.cloud.stop()
+
+    def memory(self) -> CloudMemory:
+        """Return the state for the next run."""
+        cloud = self._parts.cloud
+        return (
+            self._memory
+            if cloud is None
+            else CloudMemory(msgspec.json.encode(cloud.states).decode())
+        )
+
+    def resume(self, memory: CloudMemory) -> None:
+        """Keep the previous run's answers."""
+        self._memory = memory
+
+    def _load(self) -> None:
+        from flip.cloud.peers import CloudPeers
+        from flip.cloud.service import CloudRouting
+        from flip.cloud.session import SessionState
+        from flip.cloud.system import NodeAccess
+
+        parts = self._parts
+        peers = CloudPeers(parts.membership, parts.reconciler.cluster_view)
+        node = NodeAccess(parts.clock, parts.membership, parts.reconciler, peers, parts.alarms.set)
+        states = msgspec.json.decode(self._memory.states, type=dict[str, SessionState])
+        parts.cloud = CloudRouting(node, parts.journal, self._connect, states, self._changed)
