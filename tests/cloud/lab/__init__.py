@@ -1,0 +1,1 @@
+"""Stand-ins for clouds: their APIs, faults of those, and a network that follows them."""
