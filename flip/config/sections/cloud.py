@@ -53,9 +53,10 @@ CLOUD = (
         "How long a call of the API or of the program may take.",
     ),
 )
-SCHEMA: dict[str, object] = {
-    "anyOf": [one_of(*APIS), structure('an object with "api" or "run"', CLOUD)],
-    "description": f'one of {", ".join(APIS)}, or an object with "api" or "run"',
+_FORMS = f'one of {", ".join(APIS)}, or an object with "api" or "run"'
+SCHEMA = {
+    "anyOf": [{"type": "string", "enum": [*APIS], "description": _FORMS}, structure(_FORMS, CLOUD)],
+    "description": _FORMS,
 }
 # The settings of VIPs that do not work in a cloud, with the reason.
 _CONFLICTS = {

@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.wire.impairments import NAMED, Defects, Impairments, lacks_voters, reported
 from flip.cluster.wire.messages import Record, Status
+from flip.config.sections.cloud import MOST_VIPS
 
 KINDS = len(Defects._fields)
 SERVERS = [f"n{number}" for number in range(20)]
@@ -49,13 +50,20 @@ class ImpairmentTests(SynchronousTestCase):
         assert_that(reported(lacking, "ab", POINTS), equal_to(Impairments()))
 
     def test_size_is_bounded(self):
-        encoded = Impairments(defects=Defects(*[frozenset(POINTS)] * KINDS)).encode(SERVERS)
-        assert_that(len(encoded), equal_to(178))
+        capped = Defects._fields.index("unrouted")
+        encoded = Impairments(defects=Defects(*[frozenset(POINTS)] * capped)).encode(SERVERS)
+        assert_that(len(encoded), equal_to(194))
         assert_that(len(reported(record(encoded), (), POINTS).defects.missing), equal_to(NAMED))
+
+    def test_every_data_point_in_a_cloud_is_named(self):
+        points = frozenset(("ip", f"d{number}") for number in range(MOST_VIPS))
+        given = Impairments(defects=Defects(*[points] * KINDS)._replace(routing=(), unrouted=()))
+        decoded = reported(record(given.encode(SERVERS)), (), points).defects
+        assert_that([decoded.route_unknown, decoded.lingering], equal_to([points, points]))
 
     def test_unknown_parts_are_ignored(self):
         assert_that(
-            reported(record(b"\xf0\x01\x7fabc\xf0"), "abc", POINTS), equal_to(Impairments())
+            reported(record(b"\xe0\x01\x7fabc\xf0"), "abc", POINTS), equal_to(Impairments())
         )
 
     @given(st.binary(max_size=20))
