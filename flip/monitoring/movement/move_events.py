@@ -237,7 +237,7 @@ class MoveEvents:
         members = () if about.members == about.data else about.members
         about = structs.replace(about, reason=cause.reason, members=members)
         system = self._config.systems.get(about.system or "")
-        text = message(kind, about, cause.text, verifies=bool(system and system.confirms_starts))
+        text = message(kind, about, cause.text, system)
         if release >= SLOW_RELEASE:
             text += f"; the release took {release:.0f} s"
         level = log_level(kind, about, is_demotion=self._causes.is_demotion(cause))

@@ -8,6 +8,7 @@ from twisted.logger import LogLevel
 from flip.base.abbreviation import few
 from flip.base.event_kinds import EventKind
 from flip.cluster.journal.store import Event, EventDetails
+from flip.config import System
 from flip.monitoring.movement.handovers import PLANNED, REQUESTED
 from flip.monitoring.movement.move_causes import REANNOUNCED, VACANT
 
@@ -37,19 +38,24 @@ def log_level(kind: EventKind, about: EventDetails, *, is_demotion: bool) -> Nam
     return LogLevel.info
 
 
-def message(kind: EventKind, about: EventDetails, cause: str, *, verifies: bool = False) -> str:
+def message(kind: EventKind, about: EventDetails, cause: str, system: System | None = None) -> str:
     """Describe a move event.
 
-    :param verifies: whether the system verifies each start, which a `taken` event does not await.
+    :param system: has the steps that follow a `taken` event, if it is still configured.
     """
-    gap = _gap(about, verifies=verifies) if kind == TAKEN else ""
+    gap = _gap(about, system) if kind == TAKEN else ""
     return f"{about.system}: {_TEXTS[kind](about)}{gap}: {cause}"
 
 
-def _gap(about: EventDetails, *, verifies: bool) -> str:
+def _gap(about: EventDetails, system: System | None) -> str:
     if about.unserved is None or about.unserved < SHORTEST:
         return ""
-    rest = ", plus any time until it passes verification" if verifies else ""
+    steps = []
+    if system and system.confirms_starts:
+        steps.append("it passes verification")
+    if system and system.cloud:
+        steps.append("the cloud has switched")
+    rest = f", plus any time until {' and '.join(steps)}" if steps else ""
     return f" after up to {about.unserved:.1f} s without service{rest}"
 
 

@@ -1,0 +1,86 @@
+"""The base class of tests of VIPs that a simulated cloud routes."""
+
+from hamcrest import assert_that, equal_to
+
+from flip.monitoring.reports.status import status
+from flip.simulation.observer import WorldObserver
+from tests.control.requests import ask
+from tests.monitoring.alerts.case import MAIL, AlertCase
+from tests.scenarios.service_case import PROVIDER, VIP, described
+
+NODES = frozenset({"n0", "n1", "n2"})
+INTERVAL = 35  # seconds between reads, by default
+STRANGER = "a server outside the cluster"
+
+
+def in_cloud(**settings):
+    """Return three nodes with a VIP in a cloud; n0 is its default owner."""
+    return described(**{**PROVIDER, "cloud": "hetzner", **settings}) | {"alert": {"mail": MAIL}}
+
+
+def pair_in_cloud(**settings):
+    file = in_cloud(**settings)
+    del file["servers"]["n2"]
+    return file | {"witness": {"ping": ["10.0.0.254"]}}
+
+
+def has_address(machine, ip=VIP):
+    return any(address.ip == ip for address in machine.stack.dump())
+
+
+class CloudClient(WorldObserver):
+    """Adds up the seconds for which the cloud routes the VIP to a host that does not have it."""
+
+    def __init__(self, world):
+        self.outage = 0.0
+        self._world = world
+        self._last = world.now
+        self._was_served = True
+        world.observe(self)
+
+    @property
+    def server(self):
+        """The host that answers; None during an outage."""
+        machine = self._world.machines.get(self._world.cloud.routes.get(VIP))
+        return machine.id if machine is not None and has_address(machine) else None
+
+    def stepped(self, now):
+        if not self._was_served:
+            self.outage += now - self._last
+        self._last = now
+        self._was_served = self.server is not None
+
+
+class CloudCase(AlertCase):
+    def cluster(self, description, seed=1):
+        return self.unchecked(description)
+
+    def routed(self, file=None, **settings):
+        """Start a cluster, and wait until it is at rest, with the VIP on n0."""
+        self.start(file or in_cloud(**settings))
+        self.cloud = self.world.cloud
+        self.client = CloudClient(self.world)
+        self.expect_server("n0")
+        self.cloud.calls.clear()
+
+    def expect_server(self, id):
+        assert_that(self.client.server, equal_to(id), "\n".join(self.world.history))
+
+    def await_server(self, id, limit):
+        return self.world.run_until(lambda: self.client.server == id, limit)
+
+    def assigners(self):
+        """Return the node of each assignment that was requested."""
+        return [call.node for call in self.cloud.calls if call.verb == "assign"]
+
+    def problems(self, id):
+        troubles = status(self.node(id).parts)["troubles"]
+        return {problem["code"]: problem["severity"] for problem in troubles}
+
+    def drain_progress(self, id="n0", waited=10):
+        return ask(self.world, id, "drain-progress", waited=waited)
+
+    def lose_api(self, *ids):
+        """Make the calls of some nodes fail, by default of all, and wait until they know."""
+        self.cloud.failing.update(ids or self.world.machines)
+        self.world.run(INTERVAL + 10)
