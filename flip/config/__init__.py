@@ -8,23 +8,22 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from flip.config.loading import load, load_cluster
-    from flip.config.values import (
-        Check,
-        Config,
-        ConfigHolder,
-        ConfigSource,
-        Problem,
-        Server,
-        System,
-    )
+    from flip.config.source import ConfigHolder, ConfigSource
+    from flip.config.values import Check, Config, Problem, Server, System
 else:  # so that mypy still reports an unknown name
 
     def __getattr__(name: str) -> object:
         if name not in __all__:
             raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-        module = "loading" if name in ("load", "load_cluster") else "values"
-        return getattr(import_module(f"{__name__}.{module}"), name)
+        return getattr(import_module(f"{__name__}.{_MODULES.get(name, 'values')}"), name)
 
+
+_MODULES = {
+    "ConfigHolder": "source",
+    "ConfigSource": "source",
+    "load": "loading",
+    "load_cluster": "loading",
+}
 
 __all__ = [
     "Check",

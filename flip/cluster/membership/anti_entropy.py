@@ -26,7 +26,7 @@ from flip.cluster.membership.health import Health
 from flip.cluster.membership.member import Change, Member
 from flip.cluster.membership.quorum import QuorumTracker
 from flip.cluster.membership.roster import Roster
-from flip.config.values import ConfigSource
+from flip.config.source import ConfigSource
 
 FOLLOW_UPS = 2  # peers probed after each matching digest, until the initial sync is complete
 RECHECK = 30.0  # seconds between retries with a peer whose last exchange failed

@@ -15,7 +15,7 @@ from collections.abc import Callable
 from ipaddress import ip_address
 
 from flip.base.alarms import Alarm, AlarmCode
-from flip.config.values import ConfigSource
+from flip.config.source import ConfigSource
 
 
 class OwnAddress:

@@ -53,7 +53,7 @@ from flip.cluster.wire.messages import (
 from flip.cluster.wire.seal import PROTOCOL_VERSION, Seal
 from flip.config import Config
 from flip.config.quorum import OPERATOR
-from flip.config.values import ConfigHolder
+from flip.config.source import ConfigHolder
 from flip.process.memories import Memory, Parts
 
 DEPARTURE_POLL = 0.02  # seconds
