@@ -11,6 +11,8 @@ their state decides:
 - A subnet is *contested* if it is part of an overlap between a dead interface and a different one.
   It is *diverted* if Linux does route it through a dead interface, which is then detected.
 - A subnet is *shared* if several usable interfaces have it. The one that already has VIPs wins.
+
+A *routed* VIP, as in a cloud, may be in no subnet. It then goes where its replies leave.
 """
 
 from __future__ import annotations
@@ -57,12 +59,14 @@ def subnets_of(
     vips: Container[str],
     outgoing: Callable[[str], int | None],
     relied_on: Container[str] = (),
+    routed: Iterable[str] = (),
 ) -> Subnets:
     """Return a snapshot of a host's subnets.
 
     :param outgoing: returns the index of the interface through which Linux routes a destination.
     :param relied_on: interfaces that were detected while they were up. Without carrier, they still
         count: Linux keeps routing through them, so replies from a different one would be lost.
+    :param routed: the routed ones among `vips`.
     """
     own = attachments(addresses, links, vips)
     attached = [links[name] for name in {address.interface for address in own}]
@@ -75,7 +79,33 @@ def subnets_of(
         if address.ip in vips
     )
     diverted = _diverted(own, dead, addresses, outgoing) if dead else {}
-    return Subnets(own, unusable, stuck, vips=present_vips, diverted=diverted)
+    exits = {
+        ip: _exit(ip, addresses, links, outgoing)
+        for ip in routed
+        if not any(ip_address(ip) in _network(address) for address in own)
+    }
+    return Subnets(own, unusable, stuck, vips=present_vips, diverted=diverted, exits=exits)
+
+
+def _exit(
+    ip: str,
+    addresses: Collection[Address],
+    links: Mapping[str, Link],
+    outgoing: Callable[[str], int | None],
+) -> str | None:
+    """Return the interface that has a routed VIP, or else that of the route to its neighbours.
+
+    It works on any interface, so a change of the routes is no reason to interrupt it.
+    """
+    for address in addresses:
+        link = links.get(address.interface)
+        if address.ip == ip and link is not None and link.announces:
+            return link.name
+    vip = ip_address(ip)
+    local_ips = {address.ip for address in addresses}
+    nearby = (str(type(vip)(int(vip) ^ low_bits)) for low_bits in range(1, SEARCHED))
+    number = outgoing(next((other for other in nearby if other not in local_ips), ip))
+    return next((link.name for link in links.values() if link.number == number), None)
 
 
 def _diverted(
@@ -137,6 +167,7 @@ class Subnets:
     :param vips: the VIPs that are present, each on its configured or detected interface.
     :ivar diverted: by contested subnet, the dead interface through which Linux routes it, or None
         if Linux routes it differently.
+    :ivar exits: the interface of each routed VIP that is in no subnet; None without a route.
     :ivar shared: the subnets that several usable interfaces have, except link-local ones.
     """
 
@@ -147,7 +178,9 @@ class Subnets:
         stuck: Iterable[str] = (),
         vips: Iterable[Address] = (),
         diverted: Mapping[Network, str | None] | None = None,
+        exits: Mapping[str, str | None] | None = None,
     ) -> None:
+        self.exits = exits or {}
         self.diverted = diverted or {}
         self.addresses = frozenset(addresses)
         self._unusable = frozenset(unusable)
@@ -193,6 +226,10 @@ class Subnets:
 
     def _interface(self, member: str) -> str:
         ip = ip_address(member.partition("/")[0])
+        if str(ip) in self.exits:
+            if (name := self.exits[str(ip)]) is None:
+                raise InterfaceUndetected(f"this host has no route for replies from {ip}")
+            return name
         matches = {(name, network) for name, network in self._networks if ip in network}
         if not matches:
             raise InterfaceUndetected(f"no interface has a subnet that contains {ip}")

@@ -114,7 +114,7 @@ class SimulatedHost:
         planned = dict.fromkeys(self._named - machine.interfaces - machine.lacks)
         return planned | present
 
-    def subnets(self, vips: Container[str]) -> Subnets | None:
+    def subnets(self, vips: Container[str], routed: Iterable[str] = ()) -> Subnets | None:
         interfaces = self.interfaces() or {}
         return Subnets(SUBNETS if DETECTED in interfaces else ())
 

@@ -67,6 +67,8 @@ class HostNetwork(NamedTuple):
 
     def lan_vips(self, system: System, groups: Iterable[InterfaceVips]) -> Iterator[Address]:
         """Yield a system's VIPs that clients have to find on a LAN by their subnet."""
+        if system.cloud:
+            return
         for group in groups:
             if group.interface in self.lans and not is_unwatched(system, group.interface):
                 yield from (vip for vip in group.of(4) + group.of(6) if not is_link_local(vip.ip))

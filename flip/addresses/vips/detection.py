@@ -3,9 +3,9 @@
 The configuration and the state database never contain a detected name, so they stay valid on every
 host and after the network has changed.
 
-`detect` is the rule: a VIP belongs on the interface that has its subnet. `InterfaceDetector`
-applies it after each change of the network, and `DetectionReport` makes the node ineligible for a
-system in which it fails.
+`detect` is the rule: a VIP belongs on the interface that has its subnet or, in a cloud, its route.
+`InterfaceDetector` applies it after each change of the network, and `DetectionReport` makes the
+node ineligible for a system in which it fails.
 
 An interface that is not known has one of three forms. The addresses of a configured route have an
 empty name, and its `dev` is `UNDETECTED`. The config of a provider call gets `NOWHERE`.
@@ -39,7 +39,7 @@ from flip.process.programs.call import HookCall
 from flip.reconciler.candidacy.eligibility import Eligibility
 
 GRACE = 2.0  # seconds for which a subnet may be missing, as while DHCP or networkd reconfigures it
-RECHECK = 2.0  # seconds between route lookups while an interface without carrier shares a subnet
+RECHECK = 2.0  # seconds between route lookups while the result depends on one that may change
 NOWHERE = "(no interface)"  # Linux allows no such name
 
 _log = Logger()
@@ -69,6 +69,11 @@ def vips_of(systems: Iterable[System]) -> frozenset[str]:
         return frozenset()
     points = (point for system in systems for point in system.points.values())
     return frozenset(_ip(member) for point in points for member in point.members)
+
+
+def routed_vips(systems: Iterable[System]) -> frozenset[str]:
+    """Return those among `vips_of` that a cloud routes, and that thus need no subnet."""
+    return vips_of(system for system in systems if system.cloud)
 
 
 def detect(system: System, subnets: Subnets) -> DetectedInterfaces:
@@ -182,6 +187,7 @@ class InterfaceDetector:
                     self._newly_configured[name, point.id] = new_point.config["interface"]
         self._configured = systems
         self._vips = vips_of(systems.values())
+        self._routed = routed_vips(systems.values())
         self._adopt(None if self._subnets is None else self._read_subnets())
 
     def evaluate(self) -> None:
@@ -268,12 +274,15 @@ class InterfaceDetector:
         kernel = self._kernel
         addresses = kernel.addresses()
         links = kernel.links()
-        return subnets_of(addresses, links, self._vips, kernel.outgoing, self._relied_on)
+        return subnets_of(
+            addresses, links, self._vips, kernel.outgoing, self._relied_on, self._routed
+        )
 
     def _restart_timers(self, subnets: Subnets) -> None:
-        """End any grace period, and poll while an interface without carrier shares a subnet."""
+        """End any grace period, and poll if the routes matter; no observer hears of them."""
         self._timers.clear()
-        if subnets.diverted:  # Linux may route such a subnet through either interface
+        # Linux may route a contested subnet through either interface.
+        if subnets.diverted or None in subnets.exits.values():
             self._timers.start(RECHECK, self._check_soon)
 
     def _report_change(self) -> None:

@@ -23,6 +23,8 @@ from flip.node.reconfiguration.inspection import detected_systems, interfaces_of
 
 def address_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each way in which this host can lose the address of its server."""
+    if any(system.cloud for system in config.systems.values()):
+        return  # a cloud reserves its leases, and has no direct cables
     try:
         table = listed()
     except AddressError:

@@ -91,8 +91,11 @@ class HostAccess(Protocol):
         :returns: None if the interfaces cannot be listed.
         """
 
-    def subnets(self, vips: Container[str]) -> Subnets | None:
-        """Return the subnets that the host has besides those of `vips`; None if unknown."""
+    def subnets(self, vips: Container[str], routed: Iterable[str] = ()) -> Subnets | None:
+        """Return the subnets that the host has besides those of `vips`; None if unknown.
+
+        :param routed: see `flip.kernel.subnets.subnets_of`.
+        """
 
     def address_error(self) -> str | None:
         """Return the reason why this process may not manage addresses, if any."""
@@ -232,7 +235,7 @@ class LocalHost:
                 problems[name] = None if link.up else "is down"
         return problems
 
-    def subnets(self, vips: Container[str]) -> Subnets | None:
+    def subnets(self, vips: Container[str], routed: Iterable[str] = ()) -> Subnets | None:
         from flip.kernel.blocking import listed, outgoing
         from flip.kernel.sockets import HostSockets
 
@@ -241,7 +244,11 @@ class LocalHost:
         except AddressError:
             return None
         return subnets_of(
-            table.addresses, table.links, vips, lambda ip: outgoing(HostSockets(), ip)
+            table.addresses,
+            table.links,
+            vips,
+            lambda ip: outgoing(HostSockets(), ip),
+            routed=routed,
         )
 
     def watchdog_problems(self, config: Config) -> Mapping[str, str]:

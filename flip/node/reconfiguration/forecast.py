@@ -316,6 +316,10 @@ class _Exclusions:
             return system.guarded
         if cause is ExclusionCause.RESTARTING:
             return exclusion.system == system.name
+        if cause is ExclusionCause.CLOUD:
+            # The change may correct the setting, or remove an address that the cloud rejects.
+            former = self._reconciler.systems[exclusion.system].system
+            return former.cloud == system.cloud and {*former.data} <= {*system.data}
         if cause is ExclusionCause.NO_VOTERS:
             inherited = exclusion.system in self.origins[system.name]
             return inherited and self._parts.voter_watch.outlasts(exclusion.system, system)

@@ -9,7 +9,13 @@ from typing import Any, NamedTuple
 
 from flip.addresses.diagnosis.draining_obstacles import draining_obstacles, draining_warnings
 from flip.addresses.diagnosis.links import interfaces, is_unwatched
-from flip.addresses.vips.detection import detect, vips_of, with_interfaces, without_interface
+from flip.addresses.vips.detection import (
+    detect,
+    routed_vips,
+    vips_of,
+    with_interfaces,
+    without_interface,
+)
 from flip.addresses.vips.managed import assignment
 from flip.base.abbreviation import few
 from flip.cluster.consensus.host import HostAccess
@@ -252,11 +258,13 @@ def vips_outside_subnets(
     """Yield each system that gets its first VIPs outside the host's subnets, with a warning.
 
     They may be mistyped. A system that has such a VIP already, or has none yet, may be routed.
+    In a cloud, they are.
 
     :param old: this node's systems before a change, with the interfaces that the host detects.
     :param new: the same after the change.
     """
-    changed = [name for name in new if name in old and new[name].data != old[name].data]
+    on_lan = [name for name in new if name in old and not new[name].cloud]
+    changed = [name for name in on_lan if new[name].data != old[name].data]
     subnets = host.subnets(()) if any(sets_addresses(new[name]) for name in changed) else None
     if subnets is None:
         return
@@ -395,7 +403,7 @@ def _link_faults(
 def detected_systems(host: HostAccess, config: Config) -> dict[str, tuple[System, str | None]]:
     """Return this node's systems with their detected interfaces, each with its problem or None."""
     systems = [config.systems[name] for name in config.me.systems]
-    subnets = host.subnets(vips) if (vips := vips_of(systems)) else None
+    subnets = host.subnets(vips, routed_vips(systems)) if (vips := vips_of(systems)) else None
     if subnets is None:
         return {system.name: (system, None) for system in systems}
     detections = ((system, detect(system, subnets)) for system in systems)

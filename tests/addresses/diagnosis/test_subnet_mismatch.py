@@ -23,7 +23,7 @@ REPORTED = {
 }
 
 
-def configured(*vips, **config):
+def configured(*vips, cloud=None, **config):
     """Return the configuration of b, in a cluster whose servers are in three subnets."""
     servers = {
         "a": {"ip": "10.1.0.1", "port": 2200, "systems": ["ip"]},
@@ -32,6 +32,8 @@ def configured(*vips, **config):
     }
     config = {"interface": "eth0", **config}
     system = {"provider": "address", "type": "failover", "data": [*vips], "config": config}
+    if cloud:
+        system["cloud"] = cloud
     settings = {"key": new_key(), "servers": servers, "cluster": {"system": {"ip": system}}}
     return assemble(Path("flip.json"), settings, id="b")
 
@@ -53,6 +55,7 @@ class MismatchTests(SynchronousTestCase):
             assert_that(self.found(vip), none(), vip)
         assert_that(self.found("10.1.0.10", interface="lo"), none())
         assert_that(self.found("10.1.0.10", unwatched_links=["eth0"]), none())
+        assert_that(self.found("10.1.0.10", cloud="aws"), none())
 
     def test_narrower_subnet_counts_only_if_it_contains_the_vip(self):
         assert_that(self.found("10.1.0.10", on("10.1.0.2", 25)), none())

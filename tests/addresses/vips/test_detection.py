@@ -4,12 +4,13 @@ import json
 
 from hamcrest import all_of, assert_that, contains_string, empty, equal_to, has_item, none
 
-from flip.addresses.vips.detection import GRACE
+from flip.addresses.vips.detection import GRACE, RECHECK
 from flip.base.alarms import AlarmCode
 from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config.sections.routes import routes_and_rules
+from flip.config.values import Cloud
 from flip.kernel.interface import Assigned
 from tests.addresses.case import ADDRESS, addresses
 from tests.addresses.service_case import ONE, AddressesCase
@@ -106,6 +107,32 @@ class DetectionTests(AddressesCase):
         self.start(left=(Held("ip", ONE, Phase.HELD, ADDRESS.recorded, json.dumps({}), (ONE,)),))
         assert_that(self.vips(), empty())
         assert_that(self.claims(), empty())
+
+    def start_in_cloud(self, *present):
+        """Start on a host that routes everything through the interface `self.exit`."""
+        self.kernel.outgoing = lambda ip: 1 if self.kernel.places(ip) else self.exit
+        self.start(*present, cloud=Cloud("hetzner", None, 35, 15))
+
+    def test_vip_of_a_cloud_needs_no_subnet_and_stays_when_the_route_changes(self):
+        self.exit = 3
+        self.start_in_cloud(on("10.0.0.0"), on("10.0.0.3", interface="eth1"))
+        self.assert_serves_on("eth1")
+        self.exit = ETH0.number
+        self.set_link("eth0")
+        self.assert_serves_on("eth1")
+
+    def test_subnet_precedes_the_route_in_a_cloud(self):
+        self.exit = 3
+        self.start_in_cloud(HOST)
+        self.assert_serves_on("eth0")
+
+    def test_node_in_a_cloud_is_ineligible_until_it_has_a_route(self):
+        self.exit = None
+        self.start_in_cloud(on("10.0.0.3"))
+        self.assert_refused("no route", ONE)
+        self.exit = ETH0.number
+        self.settle(RECHECK)
+        self.assert_serves_on("eth0")
 
     def test_route_needs_dev_if_vips_span_interfaces(self):
         present = HOST, on("fd00:1::200", 64, "eth1")

@@ -302,7 +302,7 @@ class PlacementTests(PredictionCase):
         self.assert_refused(routed("blackhole 10.0.0.0/8"), N1_CUT_OFF)
         for id, machine in self.world.machines.items():
             subnets = Subnets([Address("eth0", machine.address, 24)])
-            self.patch(self.node(id)._reload.host, "subnets", lambda vips, one=subnets: one)
+            self.patch(self.node(id)._reload.host, "subnets", lambda *vips, one=subnets: one)
         self.assert_refused(routed("blackhole 10.0.0.0/24"), N1_CUT_OFF)
         for length in (24, 25):
             diverted = routed(f"10.0.0.0/{length} via 10.0.0.254")
