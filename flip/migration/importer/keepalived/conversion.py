@@ -155,8 +155,9 @@ def _shared_includes(parsed_files: Sequence[_ParsedFile]) -> Iterator[Obstacle]:
 
 
 _WITHOUT_ADDRESS = (
-    'If scripts move the resource, write a system with them as its "alive" and "down" hooks; see'
-    " docs/guides/hooks.md"
+    'If a script moves an address through a cloud\'s API, replace it with the setting "cloud", as'
+    " 'flip init --cloud' does; see docs/guides/cloud.md. If scripts move a different resource,"
+    ' write a system with them as its "alive" and "down" hooks; see docs/guides/hooks.md'
 )
 
 

@@ -442,6 +442,7 @@ class ReportTests(ConversionCase):
             (instance() + instance(name="W"), "a.conf:13: 192.0.2.10 is also in the instance at"),
             (instance() + instance(), 'a.conf:9: "V" is already defined at a.conf:1'),
             (instance(vips=""), "a.conf:1: no instance has a virtual_ipaddress"),
+            (instance("notify_master /etc/assign", vips=""), 'replace it with the setting "cloud"'),
             ("global_defs {;}", "a.conf: has no vrrp_instance"),
         ):
             assert_that(self.refusal(text), contains_string(message))
