@@ -155,6 +155,7 @@ the review of a change that introduces it:
 
 - a quorum that is not a majority, or is lost when one node fails;
 - a secret of `alert` in a world-readable file, and a file or a program of it that this host lacks;
+- a world-readable `cloud.env`;
 - a recipient such as `root` with a remote mail server;
 - a mail server on port 465 without TLS from the first byte;
 - a witness that has no tie to break;

@@ -6,6 +6,7 @@ import os
 import pwd
 import re
 import sys
+from contextlib import suppress
 from pathlib import Path
 from subprocess import CompletedProcess
 from typing import NamedTuple
@@ -14,12 +15,12 @@ import msgspec
 
 from flip.base.subprocesses import run_command
 from flip.config import Problem
-from flip.errors import NoExitStatus
+from flip.errors import NoExitStatus, SystemdUnavailable
 from flip.hooks.units import Unit
 from flip.units import clone
 from flip.units.systemd import Systemd, former_user_id
 
-PROGRAM = ("-P", "-m", "flip.node.service_check")
+PROGRAM = "flip.node.service_check"
 CHECK_LIMIT = 60.0  # seconds for a health check, whatever its timeout
 TIMEOUT = CHECK_LIMIT + 60  # seconds for the whole program
 
@@ -48,15 +49,22 @@ class Rehearsal(NamedTuple):
         """The `problems` except those of alerts, without which the service still serves."""
         return [problem for problem in self.problems if not problem.place.startswith("alert.")]
 
+    def context(self, unit: str | None) -> str:
+        """Describe for a message as whom it ran, given the argument of `rehearse`."""
+        return f"in {unit} (user {self.user})" if unit else f"as user {self.user}"
 
-def rehearse(unit: str | None, path: Path, id: str | None = None) -> Rehearsal:
+
+def rehearse(
+    unit: str | None, path: Path, id: str | None = None, *, program: str = PROGRAM
+) -> Rehearsal:
     """Load a file, resolve its programs and run the node's health checks once. Blocks.
 
     :param unit: the installed service to do that as, which needs root; None for this process.
     :param id: None if the service must find its ID by itself.
+    :param program: the module that does so, or one that tests something else in the same way.
     :raises SystemdUnavailable: systemd cannot run the test.
     """
-    arguments: tuple[str, ...] = (*PROGRAM, os.path.abspath(path))
+    arguments: tuple[str, ...] = ("-P", "-m", program, os.path.abspath(path))
     if id:
         arguments += (id,)
     if unit is None:
@@ -96,6 +104,14 @@ def service_of(path: Path, id: str) -> str | None:
     config_option = re.search(r" (?:-c |--config[ =])(/.*?)(?= -| ;)", service["ExecStart"])
     if config_option and Path(config_option[1]).resolve() == path.resolve():
         return service.name
+    return None
+
+
+def testable_service(path: Path, id: str) -> str | None:
+    """Return `service_of`, if this user can test as that service."""
+    if os.geteuid() == 0:
+        with suppress(SystemdUnavailable):  # this host has no systemd
+            return service_of(path, id)
     return None
 
 

@@ -46,7 +46,7 @@ def add(subparsers: Any) -> None:
         help="validate a configuration file and its hooks",
         description="Validate a configuration file, and check that the hooks of one node are"
         " executable. As root, with the file of the installed service, also load it and run its"
-        " health checks as that service would.",
+        " health checks as that service would. With the setting cloud, try its API.",
         notes=["exit status: 0 valid, possibly with warnings; 2 invalid or unsafe"],
         examples=["flip check -c etc/flip.json --id flip1", "flip check --file-only"],
     )
@@ -61,6 +61,7 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
+    from flip.cli.installation import cloud_review
     from flip.cli.installation.alert_secrets import validate_urls
     from flip.cli.installation.unsafe_review import reviewed
     from flip.process.programs.hooks import find_hooks
@@ -77,6 +78,7 @@ def run(args: argparse.Namespace) -> int:
         validate_urls(config)
         _validate_start(args.config, config)
         config = reviewed(config)
+        config = cloud_review.checked(config)
     except ConfigError as error:
         if args.json:
             _print_json(args.config, config, hooks={}, problems=error.problems)
@@ -271,14 +273,9 @@ def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
 
 def service_warnings(config: Config, reported: Collection[Problem]) -> Iterator[Problem]:
     """Yield what else the installed service would find, if it uses this file. Needs root."""
-    from flip.units.rehearsal import rehearse, service_of
+    from flip.units.rehearsal import rehearse, testable_service
 
-    if os.geteuid() != 0 or not is_local(config.me.ip):
-        return
-    try:
-        unit = service_of(config.path, config.id)
-    except SystemdUnavailable:
-        return  # this host has no systemd
+    unit = testable_service(config.path, config.id) if is_local(config.me.ip) else None
     if unit is None:
         return
     # flip@ID.service is told its ID, whereas flip.service must find it by itself.
@@ -288,7 +285,7 @@ def service_warnings(config: Config, reported: Collection[Problem]) -> Iterator[
     except SystemdUnavailable as error:
         yield Problem("", f"cannot be tested as {unit}: {error.details}")
         return
-    context = f"in {unit} (user {rehearsal.user})"
+    context = rehearsal.context(unit)
     for problem in rehearsal.problems:
         if problem not in reported:
             yield Problem(problem.place, f"{context}: {problem.message}")

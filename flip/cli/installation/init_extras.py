@@ -1,6 +1,6 @@
 """The options of ``flip init`` for what a cluster notices and tells, and the settings for them.
 
-They are the health check, the alerts and the dashboard, and also the type and connection draining.
+They are the health check, the alerts, the dashboard, the type, the cloud and connection draining.
 This module only decides which setting a value belongs in; the rules of the file validate it.
 """
 
@@ -21,6 +21,7 @@ from typing import Any
 from flip.cli.arguments import duration
 from flip.cli.installation.alert_secrets import PASSWORD_FILE
 from flip.config.sections.checks import host_and_port
+from flip.config.sections.cloud import APIS
 from flip.config.sections.secret_files import PREFIX
 from flip.config.sections.webhook_formats import service_of
 from flip.config.settings import PORT
@@ -28,7 +29,7 @@ from flip.errors import UnusableOption
 
 OPTIONS = (
     "type", "check", "alert", "smtp", "smtp_tls", "smtp_user", "smtp_password_file", "mail_from",
-    "alert_proxy", "connection_draining", "dashboard",
+    "alert_proxy", "connection_draining", "dashboard", "cloud",
 )  # fmt: skip
 DRAINING_TIME = "60s"  # for ``--connection-draining`` without a value
 FIRST_UNPRIVILEGED_PORT = 1024
@@ -53,7 +54,12 @@ def add(parser: argparse.ArgumentParser) -> None:
         "--type",
         choices=["failover", "shard"],
         help="keep all VIPs on one node, or spread them (default: shard, unless they are on"
-        " several interfaces or move with units)",
+        " several interfaces, in a cloud, or move with units)",
+    )
+    option(
+        "--cloud",
+        help=f"route the VIPs through the API of {', '.join(APIS)}, or with the program at a path;"
+        " put the credentials in cloud.env first",
     )
     option(
         "--check",
@@ -171,6 +177,8 @@ def _only_line(path: str, flag: str) -> str:
 
 def _system(system: dict[str, Any], args: argparse.Namespace) -> dict[str, Any]:
     checks = [_check(option) for option in args.check or ()]
+    if args.cloud is not None:
+        system = system | {"type": "failover", "cloud": _cloud(args)}
     if args.unit:
         _refuse_for_units(args)
         # The units run only on the owner, so a `check` would fail on every standby.
@@ -187,6 +195,20 @@ def _system(system: dict[str, Any], args: argparse.Namespace) -> dict[str, Any]:
     elif checks:
         added["check"] = [_named(check, number) for number, check in enumerate(checks, 1)]
     return system | added
+
+
+def _cloud(args: argparse.Namespace) -> str | dict[str, Any]:
+    """Return the setting for ``--cloud``. No error quotes it: an argument may be secret."""
+    text: str = args.cloud.strip()
+    if not args.vip:
+        raise UnusableOption("--cloud routes VIPs, but there is no --vip; add one")
+    if text.lower() in APIS:
+        return text.lower()
+    if text.startswith(("/", "./", "../")):
+        return {"run": _program(text, "--cloud")}
+    raise UnusableOption(
+        f"--cloud: expected {', '.join(APIS)}, or the path of a program such as /etc/flip/route"
+    )
 
 
 def _named(check: dict[str, Any], number: int) -> dict[str, Any]:

@@ -9,12 +9,15 @@ from __future__ import annotations
 import socket
 from collections.abc import Mapping
 from copy import deepcopy
+from ipaddress import ip_interface
 from typing import Any
 
 from flip.cli.installation import init_settings
+from flip.cluster.consensus.host import LocalHost
 from flip.config import Config
 from flip.config.locations import shown
 from flip.errors import UnusableOption
+from flip.node.cloud_part import uses_cloud
 
 Settings = Mapping[str, Any]  # the JSON value of a configuration file
 
@@ -78,7 +81,7 @@ def in_use(config: Config) -> dict[str, str]:
     """Return the interface of each of this node's VIPs, unless this host cannot tell it."""
     found = {}
     for vip, interface in named(config).items():
-        candidates = [interface] if interface else _candidates(vip)
+        candidates = [interface] if interface else _candidates(config, vip)
         if len(candidates) == 1:
             found[vip] = candidates[0]
     return found
@@ -115,16 +118,22 @@ def require(config: Config, *, is_imported: bool, is_invited: bool) -> None:
     if is_imported:
         return  # `flip check` and `flip cutover` judge the detection
     for vip in sorted(named(config).keys() - in_use(config).keys()):
-        candidates = _candidates(vip)
+        candidates = _candidates(config, vip)
         subject = f"{' and '.join(candidates)} are" if candidates else "no interface is"
+        routes = " and its default route" if uses_cloud(config) else ""
         raise UnusableOption(
             f"on this host, {subject} in the subnet of {vip}, so flip cannot choose the interface."
-            f" Check the host's addresses, or {with_interface}"
+            f" Check the host's addresses{routes}, or {with_interface}"
         )
 
 
-def _candidates(vip: str) -> list[str]:
-    return init_settings.interfaces_for(vip.partition("/")[0])
+def _candidates(config: Config, vip: str) -> list[str]:
+    ip = str(ip_interface(vip).ip)
+    if (by_subnet := init_settings.interfaces_for(ip)) or not uses_cloud(config):
+        return by_subnet
+    subnets = LocalHost(str(config.path)).subnets({ip}, routed=[ip])
+    by_route = subnets.exits.get(ip) if subnets else None
+    return [by_route] if by_route else []
 
 
 def _present() -> list[str]:

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import suppress
 from queue import Empty, SimpleQueue
 from typing import NamedTuple
 
 from flip.addresses.vips.view import data_of
 from flip.base.escaping import escape_line
+from flip.cli.installation import cloud_review
 from flip.config import Config, Problem, System
 from flip.config.changes.effective import endpoint_text
 from flip.config.hosts import is_address
@@ -24,9 +23,14 @@ from flip.errors import DeliveryFailed, SystemdUnavailable, UnusableOption
 from flip.monitoring.alerts.destinations.attempt import LONGEST_REASON, short_line
 from flip.monitoring.alerts.destinations.courier.smtp import submit
 from flip.monitoring.alerts.destinations.mail import mail_job
-from flip.units.rehearsal import rehearse, service_of
+from flip.node.cloud_part import uses_cloud
+from flip.units.rehearsal import rehearse, testable_service
 
 MAIL_TIMEOUT = 10.0  # seconds for the whole trial of a mail server
+WITHOUT_WITNESS = (
+    "Repeat the first 'flip init' with --arbiter ID=IP, or with --witness IP. If it has written"
+    " flip.json and flip.key on a different host, move them away there."
+)
 
 
 class ProgramTrial(NamedTuple):
@@ -106,18 +110,38 @@ def _about_system(system: System) -> Iterator[str]:
         )
 
 
+def try_cloud(config: Config) -> list[str]:
+    """Try the node's cloud, if it has one, and return the lines about it. Blocks.
+
+    :raises UnusableOption: the node could not take over until an operator acts.
+    """
+    if not uses_cloud(config):
+        return []
+    mistakes, doubts, context = cloud_review.review(config)
+    if mistakes:
+        lines = [f"a failover to this host would fail, as tried {context}:"]
+        lines += [escape_line(f"  {problem.message}") for problem in mistakes]
+        if any(problem.place == "witness.ping" for problem in mistakes):
+            lines.append(WITHOUT_WITNESS)
+        raise UnusableOption("\n".join(lines))
+    if not doubts:
+        return [f"  the cloud's API works {context}, and would assign the VIPs to this host"]
+    retry = "Until that works, this node cannot take over; 'flip check' tries it again"
+    return [escape_line(f"warning: {doubt.message}. {retry}") for doubt in doubts]
+
+
 def try_programs(config: Config) -> ProgramTrial:
     """Run the health checks, and look for all programs, as the service would. Blocks."""
     systems = [config.systems[name] for name in config.me.systems]
     has_alert_program = config.alert is not None and config.alert.run is not None
     if not (has_alert_program or any(system.probed for system in systems)):
         return ProgramTrial()
-    unit = _service(config)
+    unit = testable_service(config.path, config.id)
     try:
         rehearsal = rehearse(unit, config.path, config.id)
     except SystemdUnavailable as error:
         return ProgramTrial([escape_line(f"warning: nothing can be tried here: {error.details}")])
-    context = f"in {unit} (user {rehearsal.user})" if unit else f"as user {rehearsal.user}"
+    context = rehearsal.context(unit)
     problems = [problem for problem in rehearsal.problems if _is_relevant(problem, unit)]
     lines = [f"warning: {context}: {problem}" for problem in problems]
     retry = "'flip check'" if unit else "repeating this command"
@@ -138,14 +162,6 @@ def _is_relevant(problem: Problem, unit: str | None) -> bool:
     if unit is None:  # this process may have fewer rights than the node, as in a one-off container
         return not problem.place or problem.place.endswith(".run")
     return not problem.place.endswith(".units")  # their permissions are granted and tested later
-
-
-def _service(config: Config) -> str | None:
-    """Return the installed service that uses the file, if this user can test as that service."""
-    if os.geteuid() == 0:
-        with suppress(SystemdUnavailable):  # this host has no systemd
-            return service_of(config.path, config.id)
-    return None
 
 
 def _about_alerts(alert: Alert) -> Iterator[str]:

@@ -95,6 +95,7 @@ def run(args: argparse.Namespace) -> int:
             settings["key_file"] = True  # `flip join` moves the key into a file of its own
         notes = inherited.notes
     secrets, omissions = alert_secrets.invited(file, Path(node["config"]["path"]).parent)
+    omissions += _cloud_notes(args.server, file)
     _print(args.server, invitation.write(settings | secrets | _guard_choice()), notes + omissions)
     return 0
 
@@ -105,6 +106,14 @@ def _commit_first_revision(control: Path) -> bool:
         return bool(client.request(control, "first-revision", timeout=REQUEST_TIMEOUT))
     except FlipError:
         return False
+
+
+def _cloud_notes(id: str, file: dict[str, Any]) -> list[str]:
+    """Return a note if a server has a system in a cloud."""
+    systems = file["cluster"]["system"]
+    if not any("cloud" in systems[name] for name in file["servers"][id].get("systems", ())):
+        return []
+    return [f"the invitation has nothing for the cloud; give {id} its SDK and any cloud.env"]
 
 
 def _guard_choice() -> dict[str, bool]:

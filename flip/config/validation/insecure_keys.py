@@ -87,6 +87,11 @@ def chmod_for_key(config: Config) -> str | None:
     is_readable = stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IROTH
     if not (is_readable and is_reachable) or is_secret_mount(real):
         return None
+    return hiding_command(file, status)
+
+
+def hiding_command(file: Path, status: os.stat_result) -> str:
+    """Return the command that hides a world-readable file from all but the service."""
     name = shlex.quote(str(file))
     with suppress(KeyError):  # there is no service
         # The service may be one of those users, and must keep its access.

@@ -13,6 +13,7 @@ import re
 import stat
 from collections import Counter
 from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from ipaddress import ip_address
@@ -43,6 +44,7 @@ from flip.config.validation import (
     effect_warnings,
     parameter_warnings,
 )
+from flip.config.validation.insecure_keys import hiding_command
 from flip.config.validation.partial import PartialDocument
 from flip.config.values import Check, Config, Problem, Program, System
 
@@ -183,6 +185,19 @@ def webhook(config: Config, host: Host) -> Iterator[ValidationIssue]:
         message = f"this secret is readable by every user of this host; run chmod o-r {config.path}"
         for path in inline_secrets(config.alert):
             yield ValidationIssue(path, message)
+
+
+def cloud_credentials(config: Config, host: Host) -> Iterator[ValidationIssue]:
+    """Warn if the file with the credentials for a cloud is world-readable."""
+    names = [name for name, system in config.systems.items() if system.cloud]
+    file = config.path.parent / "cloud.env"
+    if names and host.is_known:
+        with suppress(OSError):
+            status = file.stat()
+            if status.st_mode & stat.S_IROTH:
+                message = "its credentials are readable by every user of this host; run"
+                path = ("cluster", "system", names[0], "cloud")
+                yield ValidationIssue(path, f"{message} {hiding_command(file, status)}")
 
 
 def local_recipients(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -564,6 +579,7 @@ RULES: tuple[WarningRule, ...] = (
     voters,
     exclusive_count,
     webhook,
+    cloud_credentials,
     local_recipients,
     mail_port,
     interfaces,

@@ -41,7 +41,7 @@ class ExtrasCase(InitCommandCase):
         self.rehearsal = Rehearsal((), (), "op")
         self.mail_problem = ""
         self.patch(init_trials, "rehearse", lambda unit, path, id: self.rehearsal)
-        self.patch(init_trials, "_service", lambda config: None)
+        self.patch(init_trials, "testable_service", lambda path, id: None)
         self.patch(init_trials, "mail_problem", lambda alert: self.mail_problem)
 
     def written(self, options):
@@ -203,11 +203,11 @@ class OutputTests(ExtrasCase):
     def test_missing_rights_are_reported_only_for_the_service(self):
         self.rehearsal = Rehearsal((Problem("witness", "cannot be pinged"),), (), "op")
         assert_that(self.remarks(f"--check {URL} --alert root"), empty())
-        self.patch(init_trials, "_service", lambda config: "flip.service")
+        self.patch(init_trials, "testable_service", lambda path, id: "flip.service")
         assert_that(self.remarks(f"--check {URL} --alert root"), contains_string("be pinged"))
 
     def test_permissions_that_are_granted_afterwards_are_not_reported(self):
-        self.patch(init_trials, "_service", lambda config: "flip.service")
+        self.patch(init_trials, "testable_service", lambda path, id: "flip.service")
         self.rehearsal = Rehearsal((Problem("cluster.system.service.units", "denied"),), (), "flip")
         assert_that(self.remarks(f"--unit a.service --check {URL} --alert root"), empty())
 
@@ -308,7 +308,7 @@ class SecretTests(ExtrasCase):
 class RealCheckTests(InitCommandCase):
     def test_check_is_really_tried(self):
         self.address = "127.0.0.1"
-        self.patch(init_trials, "_service", lambda config: None)
+        self.patch(init_trials, "testable_service", lambda path, id: None)
         os.environ["XDG_RUNTIME_DIR"] = str(self.state)
         hung = self.enterContext(socket.create_server(("127.0.0.1", 0)))
         checks = f"--check 127.0.0.1:{hung.getsockname()[1]} --check false"

@@ -79,6 +79,13 @@ class InviteTests(LocalSettingsCase):
         assert_that(self.inherit(**portable), has_entries(portable | {"id": "web4"}))
         assert_that(self.err.getvalue(), is_not(contains_string("note:")))
 
+    def test_server_of_a_system_in_a_cloud_is_said_to_need_its_credentials(self):
+        self.file["cluster"]["system"]["ip"]["cloud"] = "aws"
+        assert_that(self.invite("web4", "192.0.2.4"), equal_to(0))
+        assert_that(self.err.getvalue(), is_not(contains_string("cloud.env")))
+        assert_that(self.invite("web5", "192.0.2.5", "--systems", "ip"), equal_to(0))
+        assert_that(self.err.getvalue(), contains_string("give web5 its SDK and any cloud.env"))
+
     def test_settings_of_this_host_are_left_out_with_a_note(self):
         own = {"bind": "10.0.0.1", "state_dir": "/a", "control": "/b", "watchdog_device": "/dev/w"}
         assert_that({*self.inherit(**own)}, equal_to(MINIMAL))

@@ -1,0 +1,64 @@
+"""What ``flip init`` and ``flip check`` make of a trial of the node's cloud.
+
+No start, restart or reload runs the trial, and an outage of the API is only a warning here too.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import NamedTuple
+
+from flip.base.escaping import escape_line
+from flip.config import Config, Problem
+from flip.config.identity import is_local
+from flip.config.locations import ValidationIssue
+from flip.errors import ConfigError, SystemdUnavailable
+from flip.node.cloud_part import uses_cloud
+from flip.units.rehearsal import rehearse, testable_service
+
+PROGRAM = "flip.node.cloud_trial"
+
+
+class CloudReview(NamedTuple):
+    """The result of `review`.
+
+    :ivar mistakes: what needs an operator.
+    :ivar doubts: why the trial has had no result.
+    :ivar context: as whom it ran, for a message.
+    """
+
+    mistakes: list[Problem]
+    doubts: list[Problem]
+    context: str
+
+
+def review(config: Config) -> CloudReview:
+    """Try the cloud as the service would, if this user can, and else as this user. Blocks."""
+    unit = testable_service(config.path, config.id)
+    try:
+        rehearsal = rehearse(unit, config.path, config.id, program=PROGRAM)
+    except SystemdUnavailable as error:
+        return CloudReview([], [_untried(error.details)], "")
+    mistakes = [problem for problem in rehearsal.problems if problem.place]
+    doubts = [_untried(problem.message) for problem in rehearsal.problems if not problem.place]
+    for system, _, reason in rehearsal.failures:
+        doubts.append(ValidationIssue(("cluster", "system", system, "cloud"), reason).problem)
+    return CloudReview(mistakes, doubts, rehearsal.context(unit))
+
+
+def _untried(reason: str) -> Problem:
+    return Problem("", escape_line(f"the cloud cannot be tried: {reason}"))
+
+
+def checked(config: Config) -> Config:
+    """Return a configuration with the warnings about its cloud, if this is the node's host.
+
+    :raises ConfigError: the API has answered that it cannot route an address here.
+    """
+    # The trial reads the file again, which is not possible with a pipe.
+    if not (uses_cloud(config) and is_local(config.me.ip) and config.path.is_file()):
+        return config
+    mistakes, doubts, _ = review(config)
+    if faults := tuple(problem for problem in mistakes if problem.place.endswith(".data")):
+        raise ConfigError(str(config.path), faults)
+    return replace(config, warnings=(*config.warnings, *mistakes, *doubts))
