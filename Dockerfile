@@ -26,10 +26,13 @@ RUN pip install --upgrade --constraint build-requirements.txt setuptools \
 COPY . .
 # Names the commit of a development build, as the context has no Git history. A release ignores it.
 ARG VERSION
+# The extra with a cloud's SDK: aws, hetzner or openstack. Its versions are not locked.
+ARG CLOUD
 # The last command writes Twisted's plugin cache, which a read-only container cannot.
 RUN printf 'Metadata-Version: 2.1\nName: flip\nVersion: %s\n' "$VERSION" > PKG-INFO \
     && pip wheel --no-deps --no-build-isolation . \
     && pip --python /opt/flip install --no-deps flip-*.whl \
+    && { [ -z "$CLOUD" ] || pip --python /opt/flip install "$(echo flip-*.whl)[$CLOUD]"; } \
     && cd / \
     && /opt/flip/bin/twistd flip --help > /dev/null
 

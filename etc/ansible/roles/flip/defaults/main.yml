@@ -4,6 +4,8 @@ flip_package: ""
 flip_wheel: ""
 flip_python: python3
 flip_pip_args: []
+flip_cloud_sdk: ""
+flip_cloud_env: ""
 flip_instance: ""
 flip_script_users: false
 flip_rotate_key: false

@@ -33,6 +33,18 @@ argument_specs:
         elements: str
         default: []
         description: More arguments for C(pip install), such as C(--find-links).
+      flip_cloud_sdk:
+        type: str
+        default: ""
+        choices: ["", aws, hetzner, openstack]
+        description: The cloud whose SDK to install, with pip for I(flip_wheel) and otherwise with apt.
+      flip_cloud_env:
+        type: str
+        default: ""
+        no_log: true
+        description:
+          - The text of cloud.env, with the credentials for the setting C(cloud).
+          - If it is empty, the role leaves that file alone.
       flip_instance:
         type: str
         default: ""

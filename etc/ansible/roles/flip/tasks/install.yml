@@ -77,7 +77,7 @@
         umask 022
         test -x {{ flip_venv }}/bin/pip || {{ flip_python | quote }} -m venv {{ flip_venv }}
         {{ flip_venv }}/bin/pip install --disable-pip-version-check \
-          {{ (flip_pip_args | flip_as_list + [flip_upload_path]) | map('quote') | join(' ') }}
+          {{ (flip_pip_args | flip_as_list + [flip_upload_path ~ flip_extra]) | map('quote') | join(' ') }}
       register: flip_pip
       changed_when: "'Successfully installed' in flip_pip.stdout"
 

@@ -6,10 +6,27 @@
   ansible.builtin.include_tasks: install.yml
   when: (flip_package or flip_wheel) | length > 0
 
+- name: Install the cloud's SDK
+  ansible.builtin.apt:
+    name: "python3-{{ flip_sdks[flip_cloud_sdk] }}"
+  when: flip_cloud_sdk | length > 0 and flip_wheel | length == 0
+
 - name: Prepare the installed flip
   # In check mode, a fresh host has no flip that could examine anything.
   when: flip_installed.stat.exists or not ansible_check_mode
   block:
+    # A running node uses the new file from its next call.
+    - name: Write the cloud's credentials
+      ansible.builtin.copy:
+        content: "{{ flip_cloud_env }}"
+        dest: "{{ flip_directory }}/cloud.env"
+        owner: "{{ flip_owner }}"
+        group: "{{ flip_group }}"
+        mode: "0640"
+      diff: false
+      no_log: true
+      when: flip_cloud_env | length > 0
+
     - name: Allow script users
       ansible.builtin.command:
         argv: "{{ [flip_command, 'allow', '--script-users'] + ['--dry-run'] * ansible_check_mode }}"

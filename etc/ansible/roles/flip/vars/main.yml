@@ -4,9 +4,11 @@ flip_owner: root
 flip_group: flip
 flip_cache: /var/cache/flip
 flip_venv: /opt/flip
+flip_sdks: {aws: boto3, hetzner: hcloud, openstack: openstacksdk}
 
 flip_command: "{{ flip_venv ~ '/bin/flip' if flip_wheel else '/usr/bin/flip' }}"
 flip_upload_path: "{{ flip_cache }}/{{ 'flip-ha.deb' if flip_package else flip_wheel | basename }}"
+flip_extra: "{{ '[' ~ flip_cloud_sdk ~ ']' if flip_cloud_sdk else '' }}"
 flip_unit: "flip{{ '@' ~ flip_instance if flip_instance else '' }}.service"
 flip_id_option: "{{ ['--id', flip_instance] if flip_instance else [] }}"
 flip_ignored_codes: "{{ flip_ignore_alarms | flip_as_list }}"
