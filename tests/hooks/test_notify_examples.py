@@ -26,7 +26,7 @@ class NotifyExampleTests(SynchronousTestCase):
         self.addCleanup(directory.cleanup)
         self.directory = Path(directory.name)
         self.asked = self.directory / "asked"
-        for name in ("hcloud", "vtysh", "conntrackd"):
+        for name in ("vtysh", "conntrackd"):
             path = self.directory / name
             path.write_text(f'#!/bin/sh\n{{ printf "%s\\n" "$*"; cat; }} >> "{self.asked}"\n')
             path.chmod(0o700)
@@ -61,31 +61,16 @@ class NotifyExampleTests(SynchronousTestCase):
         return self.asked.read_text().splitlines()
 
     def test_examples_ignore_unrelated_events(self) -> None:
-        for name in ("floating_ip", "bgp_route", "conntrackd"):
+        for name in ("bgp_route", "conntrackd"):
             for kind in ("taken", "released", "gave-up"):
                 assert_that(self.calls(name, kind, "flip1", "flip2"), empty())
 
-    def test_floating_ip_assigns_all_addresses_on_the_new_owner(self) -> None:
-        expected = [f"floating-ip assign {address} me" for address in DATA]
-        assert_that(self.calls("floating_ip", "taken", "flip1", "me"), equal_to(expected))
-        assert_that(self.calls("floating_ip", "taken", "me", "flip1"), empty())
-
-    def test_floating_ip_retries_a_failed_call(self) -> None:
-        (self.directory / "sleep").symlink_to("/bin/true")
-        tries = self.directory / "tries"
-        (self.directory / "hcloud").write_text(
-            f'#!/bin/sh\necho x >> "{tries}"; [ $(wc -l < "{tries}") -gt 2 ]\n'
-        )
-        self.calls("floating_ip", "taken", "flip1", "me")
-        assert_that(tries.read_text().split(), has_length(3 + 1))
-
     def test_one_failed_address_does_not_stop_the_others(self) -> None:
         """The exit status still reports the failure."""
-        for name, tool in (("floating_ip", "hcloud"), ("bgp_route", "vtysh")):
-            fails = f'case "$*" in *{DATA[0]}*) exit 1;; esac; echo "$*" >> "{self.asked}"'
-            (self.directory / tool).write_text(f"#!/bin/sh\n{fails}\n")
-            (call,) = self.calls(name, "acquire", None, None, status=1)
-            assert_that(call, contains_string(DATA[1]))
+        fails = f'case "$*" in *{DATA[0]}*) exit 1;; esac; echo "$*" >> "{self.asked}"'
+        (self.directory / "vtysh").write_text(f"#!/bin/sh\n{fails}\n")
+        (call,) = self.calls("bgp_route", "acquire", None, None, status=1)
+        assert_that(call, contains_string(DATA[1]))
 
     def test_bgp_route_announces_and_withdraws_with_the_addresses(self) -> None:
         ours = self.calls("bgp_route", "taken", None, "me")

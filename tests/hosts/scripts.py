@@ -1,8 +1,8 @@
-"""docs/guides/scripts.md, typed as it is printed: the shipped scripts under the packaged unit."""
+"""docs/guides/scripts.md, typed as it is printed: the shipped script under the packaged unit."""
 
 import json
 
-from hamcrest import assert_that, contains_string, equal_to
+from hamcrest import assert_that, equal_to
 
 from tests.hosts.cluster import ENABLE, INSTALL, ClusterCase, report
 from tests.hosts.machines import GATEWAY
@@ -19,11 +19,6 @@ router bgp 65000
  no bgp ebgp-requires-policy
  neighbor 192.0.2.1 remote-as external
  neighbor 192.0.2.2 remote-as external
-"""
-HCLOUD = """\
-#!/bin/sh
-if [ -e /run/api-down ]; then echo 'the API is down' >&2; exit 1; fi
-echo "$(id -un) $HCLOUD_TOKEN $*" > /run/flip/assigned
 """
 
 
@@ -175,27 +170,3 @@ class BgpTests(ScriptCase):
         assert_that(self.announcers(), equal_to([standby]))
         self.disturb(owner, "systemctl start flip")
         assert_that(standby.run("journalctl -q -t unix_chkpwd"), equal_to(""))
-
-
-class FloatingIpTests(ScriptCase):
-    """`hcloud` is a stub that writes a file."""
-
-    def expect_assignment(self, host):
-        call = f"flip your-token floating-ip assign {VIP} {host}"
-        self.wait_for_output(host, "cat /run/flip/assigned", call)
-
-    def test_new_owner_assigns_the_address_once_the_api_is_back(self):
-        self.boot(2)
-        owner, standby = self.hosts
-        for host in self.hosts:
-            host.write("/usr/local/bin/hcloud", HCLOUD)
-            host.run("chmod +x /usr/local/bin/hcloud")
-        self.follow("Floating IP")
-        self.expect_assignment(owner)
-
-        standby.run("touch /run/api-down; rm -f /run/flip/assigned")
-        owner.cut_power()
-        self.wait_for_output(standby, "flip status", "[state-hook-failed]")
-        assert_that(standby.attempt("flip status").stdout, contains_string("the API is down"))
-        standby.run("rm /run/api-down")
-        self.expect_assignment(standby)
