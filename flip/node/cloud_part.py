@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, ClassVar
 
 import msgspec
 
-from flip.config import Config
+from flip.config.sections.cloud import uses_cloud
 from flip.monitoring.parts import NodeParts
 from flip.process.memories import Memory
 
@@ -21,11 +21,6 @@ class CloudMemory(Memory, frozen=True):
     lasting: ClassVar[bool] = True
 
     states: str = "{}"
-
-
-def uses_cloud(config: Config) -> bool:
-    """Return whether a system of this node has the setting `cloud`."""
-    return any(config.systems[name].cloud for name in config.me.systems)
 
 
 class OnDemandCloud:

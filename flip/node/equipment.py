@@ -12,7 +12,7 @@ from flip.addresses.on_demand import import_provider
 from flip.addresses.vips.managed import with_addresses
 from flip.cluster.consensus.active_config import ActiveConfig
 from flip.config import Config, ConfigHolder
-from flip.node.cloud_part import uses_cloud
+from flip.config.sections.cloud import uses_cloud
 from flip.node.environment import NodeEnvironment
 from flip.reconciler.checks.prober import Prober
 

@@ -12,8 +12,8 @@ from flip.base.escaping import escape_line
 from flip.config import Config, Problem
 from flip.config.identity import is_local
 from flip.config.locations import ValidationIssue
+from flip.config.sections.cloud import uses_cloud
 from flip.errors import ConfigError, SystemdUnavailable
-from flip.node.cloud_part import uses_cloud
 from flip.units.rehearsal import rehearse, testable_service
 
 PROGRAM = "flip.node.cloud_trial"

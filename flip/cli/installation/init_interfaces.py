@@ -16,8 +16,8 @@ from flip.cli.installation import init_settings
 from flip.cluster.consensus.host import LocalHost
 from flip.config import Config
 from flip.config.locations import shown
+from flip.config.sections.cloud import uses_cloud
 from flip.errors import UnusableOption
-from flip.node.cloud_part import uses_cloud
 
 Settings = Mapping[str, Any]  # the JSON value of a configuration file
 

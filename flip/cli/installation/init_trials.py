@@ -17,13 +17,13 @@ from flip.config.hosts import is_address
 from flip.config.sections.addresses import normal
 from flip.config.sections.alert import lacks_tls
 from flip.config.sections.checks import host_of
+from flip.config.sections.cloud import uses_cloud
 from flip.config.validation.data_warnings import tested_server
 from flip.config.values import Alert
 from flip.errors import DeliveryFailed, SystemdUnavailable, UnusableOption
 from flip.monitoring.alerts.destinations.attempt import LONGEST_REASON, short_line
 from flip.monitoring.alerts.destinations.courier.smtp import submit
 from flip.monitoring.alerts.destinations.mail import mail_job
-from flip.node.cloud_part import uses_cloud
 from flip.units.rehearsal import rehearse, testable_service
 
 MAIL_TIMEOUT = 10.0  # seconds for the whole trial of a mail server

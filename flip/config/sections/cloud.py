@@ -19,7 +19,7 @@ from flip.config.locations import JsonPath, ValidationIssue, place
 from flip.config.sections import per_server
 from flip.config.sections.points import members_of, written_points
 from flip.config.validation.partial import PartialDocument, Section
-from flip.config.values import Cloud
+from flip.config.values import Cloud, Config
 
 APIS = ("aws", "hetzner", "openstack")
 MOST_VIPS = 100  # of all systems together; a record can name each
@@ -79,6 +79,11 @@ def cloud(system: Section) -> Cloud | None:
         interval=value("interval") / 1000,
         timeout=value("timeout") / 1000,
     )
+
+
+def uses_cloud(config: Config) -> bool:
+    """Return whether a system of this node has the setting `cloud`."""
+    return any(config.systems[name].cloud for name in config.me.systems)
 
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:

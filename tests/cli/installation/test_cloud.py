@@ -1,5 +1,8 @@
 """``flip init --cloud`` and ``flip check`` try the cloud, and say what is wrong."""
 
+import os
+import subprocess
+from subprocess import PIPE
 from types import SimpleNamespace
 
 from hamcrest import all_of, assert_that, contains_string, empty, equal_to, has_entries, is_not
@@ -14,6 +17,7 @@ from flip.kernel.interface import Assigned
 from flip.kernel.subnets import Subnets
 from flip.node.cloud_trial import CloudTrial
 from flip.units.rehearsal import CHECK_LIMIT
+from tests import manual
 from tests.cli.init_case import InitCommandCase
 from tests.cloud.lab import hetzner
 from tests.cloud.lab.gateway import Gateway
@@ -194,7 +198,7 @@ class ScriptedTests(CloudCase):
 
 
 class WorkerTests(CloudCase):
-    """The trial is a process, whose worker calls the mock with Hetzner's SDK."""
+    """The trial is a process, whose worker calls Hetzner's SDK or a program."""
 
     def setUp(self):
         super().setUp()
@@ -216,3 +220,25 @@ class WorkerTests(CloudCase):
         self.give_credentials(**self.variables | {"HCLOUD_TOKEN": hetzner.READ_ONLY_TOKEN})
         self.assert_refused(f"{THREE} --vip {OTHER}", f"can read, but cannot assign {VIP}")
         assert_that(self.err.getvalue(), having(f"cannot route {OTHER}", "no such floating IP"))
+
+    def test_program_in_the_guide_reads_rehearses_and_assigns(self):
+        directory = self.file.parent
+        self.give_credentials(PATH=f"{directory}:{os.defpath}")
+        (install,) = manual.blocks("guides/cloud.md", "Other clouds")
+        subprocess.run(["sh", "-ec", install.replace("/etc/flip", str(directory))], check=True)
+        calls = directory / "calls"
+        (directory / "cloudctl").write_text(f'#!/bin/sh\necho "$*" >> {calls}\necho $OWNER\n')
+        (directory / "cloudctl").chmod(0o700)
+        assert_that(self.succeed(f"{THREE} --cloud {directory}/route"), contains_string(WORKS))
+        assert_that(calls.read_text(), equal_to(f"show {VIP}\nassign --dry-run {VIP} a\n"))
+
+        def run(verb, owner):
+            environment = {"PATH": str(directory), "FLIP_NODE": "a", "OWNER": owner}
+            command = [directory / "route", verb, VIP]
+            return subprocess.check_output(command, env=environment, text=True, stderr=PIPE)
+
+        assert_that([run("read", "a"), run("read", "b")], equal_to([f"{VIP}\n", ""]))
+        run("assign", "b")
+        assert_that(calls.read_text().splitlines()[-1], equal_to(f"assign {VIP} a"))
+        (directory / "cloudctl").unlink()
+        self.assertRaises(subprocess.CalledProcessError, run, "read", "a")
