@@ -9,6 +9,7 @@ CHECKERS := $(VENV)/.checkers
 LOWEST := $(VENV)/lowest
 SPHINX := $(VENV)/docs
 ARM_TREE := build/arm64/.unpacked
+CLOUD := $(VENV)/cloud
 MEASURED := $(VENV)/coverage
 LAN_TEMP := _trial_temp_lan
 # Tests of real processes run after those that keep the CPUs busy.
@@ -25,6 +26,7 @@ TOP ?= 20
 LOWEST_TESTS ?= tests.control.web tests.reconciler.checks tests.cluster.wire tests.config tests.cli
 LOWEST_PROCESS_TESTS ?= tests.end_to_end.test_http tests.process tests.units.test_crashes
 HOSTS_TESTS ?= tests.hosts.scenarios tests.hosts.foreground tests.hosts.installations tests.hosts.upgrades tests.hosts.last_release tests.hosts.migration tests.hosts.procedures tests.hosts.servers tests.hosts.quick_start tests.hosts.proxy tests.hosts.proxy_draining tests.hosts.reboots tests.hosts.dns tests.hosts.gateway tests.hosts.scripts tests.hosts.units tests.hosts.unit_jobs tests.hosts.unit_hazards tests.hosts.services tests.hosts.database_hangs tests.hosts.shutdowns tests.hosts.last_report tests.hosts.secure_alerts tests.hosts.kills tests.hosts.safe_defaults tests.hosts.unsafe_setups tests.hosts.guarded_mounts tests.hosts.mount_points tests.hosts.held_disks tests.hosts.combined tests.hosts.database_upgrades tests.hosts.failback tests.hosts.firewalld tests.hosts.draining tests.hosts.older_systemd tests.hosts.ansible
+CLOUD_TESTS ?= $(addprefix tests.cloud.,worker.hetzner worker.aws worker.neutron worker.debian providers)
 # A command that runs its arguments in a virtual machine with the kernel to test.
 KERNEL_WRAPPER ?=
 ENGINE ?= $(if $(shell command -v docker),docker,podman)
@@ -41,7 +43,7 @@ SEED ?= 0
 WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
-.PHONY: test-arm test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite nodes-suite lan-suite timing-suite restart-suite package-suite $(SEED_RANGES)
+.PHONY: test-arm test-cloud test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite nodes-suite lan-suite timing-suite restart-suite package-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems draining pacemaker clean
 .PHONY: alerts crash-loop docs test-docs pin coverage
 
@@ -187,6 +189,9 @@ test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topolo
 test-draining: $(STAMP)  ## either owner dies in each phase of connection draining (about 10 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.network.draining_deaths
 
+test-cloud: $(CLOUD)/.installed  ## the drivers, and every fault in each cloud's stand-in (about 35 minutes; see tests/README.md)
+	PYTHONPATH=. $(CLOUD)/bin/trial --temp-directory=_trial_temp_cloud $(CLOUD_TESTS)
+
 test-arm: $(STAMP) $(ARM_TREE)  ## failovers between this x86-64 host and an emulated arm64 node (Debian)
 	PYTHONPATH=. $(BIN)/trial tests.arm.failover
 
@@ -275,6 +280,13 @@ $(STAMP): setup.py pyproject.toml
 $(SPHINX)/.installed: tools/website/requirements.txt
 	$(PYTHON) -m venv --clear $(SPHINX)
 	$(SPHINX)/bin/pip install --quiet --disable-pip-version-check --no-compile -r $<
+	@touch $@
+
+# A separate environment, because the SDKs and moto are large.
+$(CLOUD)/.installed: setup.py tests/cloud/lab/requirements.txt
+	$(PYTHON) -m venv --clear $(CLOUD)
+	$(CLOUD)/bin/pip install --quiet --disable-pip-version-check -e '.[test]' -r tests/cloud/lab/requirements.txt
+	@$(CLOUD)/bin/twistd --help > /dev/null  # creates Twisted's plugin cache
 	@touch $@
 
 $(ARM_TREE): debian/requirements.txt tests/arm/tree.py | $(STAMP)

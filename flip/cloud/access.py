@@ -15,7 +15,7 @@ from flip.config.values import Program
 
 
 class CloudLink(Protocol):
-    """Makes the calls of a `flip.cloud.worker.driver.Driver`."""
+    """Makes the calls of a `flip.cloud.worker.driver.CloudDriver`."""
 
     def call(self, verb: Verb, address: str = "") -> Deferred[CloudReply]:
         """Fire later with the reply, also after an error.

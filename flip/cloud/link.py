@@ -17,6 +17,7 @@ from twisted.python.failure import Failure
 
 from flip.base.timers import Timers
 from flip.cloud.worker.messages import Access, CloudReply, CloudRequest, Verb, line_of
+from flip.cloud.worker.program import kill_programs
 
 ARGUMENTS = ("-P", "-m", "flip.cloud.worker")
 MOST_CALLS = 6  # that one request makes in a row, each of which may take the whole timeout
@@ -101,6 +102,8 @@ class WorkerLink:
     def _end_worker(self) -> None:
         worker, self._worker = self._worker, None
         if worker is not None:
+            if self._access.api is None:
+                kill_programs(worker.transport.pid)
             with suppress(ProcessExitedAlready):
                 worker.transport.signalProcess("KILL")
 

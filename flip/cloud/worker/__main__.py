@@ -13,6 +13,7 @@ import threading
 from contextlib import suppress
 
 from flip.cloud.worker.messages import Access, CloudRequest, line_of
+from flip.cloud.worker.program import kill_programs
 from flip.cloud.worker.server import CloudServer
 
 
@@ -38,6 +39,7 @@ def main() -> None:
             server.withdrawn.add(request.id)
         else:
             threading.Thread(target=serve, args=(request,), daemon=True).start()
+    kill_programs(os.getpid())
     os._exit(0)
 
 

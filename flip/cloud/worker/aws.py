@@ -5,20 +5,21 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable
 from functools import cached_property, partial
+from http import HTTPStatus
 from ipaddress import ip_address, ip_network
 from typing import Any, NamedTuple
 
 import boto3
 import botocore.session
 from botocore.config import Config
-from botocore.exceptions import ClientError, NoCredentialsError, PartialCredentialsError
+from botocore.exceptions import BotoCoreError, ClientError
 from botocore.utils import IMDSRegionProvider
 
 from flip.cloud.worker.credentials import FILE
 from flip.cloud.worker.driver import CONNECT_TIMEOUT, DENIED
 from flip.cloud.worker.host import (
     ROLE_FAULT,
-    host_network,
+    host_identity,
     lacks_private_address,
     own_entry,
     private_addresses,
@@ -26,7 +27,8 @@ from flip.cloud.worker.host import (
 from flip.cloud.worker.messages import Access, CloudReply
 from flip.errors import CloudError
 
-LASTING = ("AuthFailure", "UnauthorizedOperation", "PrivateIpAddressLimitExceeded")
+REFUSED = ("AuthFailure", "UnauthorizedOperation", "Blocked", "RequestExpired")
+LASTING = (*REFUSED, "PrivateIpAddressLimitExceeded")
 
 
 class _Kinds(NamedTuple):
@@ -48,18 +50,21 @@ class _Kinds(NamedTuple):
 
 
 class Aws:
-    """A `Driver`. The kind of each VIP follows from where the cloud has it."""
+    """A `CloudDriver`. The kind of each VIP follows from where the cloud has it."""
 
     def __init__(self, access: Access) -> None:
         self._access = access
         self._known: _Kinds | None = None
         core = botocore.session.get_session()
-        self._session = boto3.Session(botocore_session=core)
-        region = os.environ.get("AWS_REGION") or self._session.region_name
+        try:
+            session = boto3.Session(botocore_session=core)
+            region = os.environ.get("AWS_REGION") or session.region_name
+            self._credentials = session.get_credentials()
+        except BotoCoreError as error:
+            raise self._missing(f"{error}; correct that, or put the AWS_ variables") from None
         region = region or IMDSRegionProvider(core).provide()
         if not region:
             raise self._missing("no region is known; put AWS_REGION=...")
-        self._credentials = self._session.get_credentials()
         if self._credentials is None:
             raise self._missing(
                 "there are no credentials; give the instance a role, or put AWS_ACCESS_KEY_ID=..."
@@ -72,7 +77,7 @@ class Aws:
             read_timeout=access.timeout,
             retries={"total_max_attempts": 1},
         )
-        self._ec2 = self._session.client("ec2", region, endpoint_url=endpoint, config=config)
+        self._ec2 = session.client("ec2", region, endpoint_url=endpoint, config=config)
 
     def read(self) -> CloudReply:
         """Describe this host's interface, and the route tables if any VIP is routed."""
@@ -80,7 +85,7 @@ class Aws:
         kinds = self._kinds(addresses)
         interface = self._describe_interface()
         attached = _attached(interface)
-        chosen = private_addresses(kinds.elastic, attached, host_network(self._access))
+        chosen = private_addresses(kinds.elastic, attached, host_identity(self._access))
         routes = self._routes(list(kinds.tables))
         kinds.tables.update({address: list(by_table) for address, by_table in routes.items()})
         found = {address: self._fault(address, kinds, interface, chosen) for address in addresses}
@@ -94,7 +99,7 @@ class Aws:
         return CloudReply(routed=routed, faults=faults, calls=2 if routes else 1)
 
     def assign(self, address: str, confirm: Callable[[], None]) -> None:
-        """See `Driver.assign`."""
+        """See `CloudDriver.assign`."""
         kinds = self._kinds([address])
         if address in kinds.secondary:
             writes = [partial(self._assign_secondary, address, AllowReassignment=True)]
@@ -105,37 +110,38 @@ class Aws:
             write()
 
     def rehearse(self, address: str) -> None:
-        """Make a dry run. The call for secondary addresses has none, so it names the primary."""
+        """Make a dry run.
+
+        The call for secondary addresses has none, so it names the primary one. AWS objects to
+        that, with an undocumented code, only after it has checked the permission.
+        """
         kinds = self._kinds([address])
         if address in kinds.secondary:
             writes = [partial(self._assign_secondary, self._interface["PrivateIpAddress"])]
-            expected = "InvalidParameterValue"
         else:
             writes = self._writes(address, kinds, is_dry=True)
-            expected = "DryRunOperation"
         for write in writes:
             try:
                 write()
             except ClientError as error:
-                if error.response["Error"]["Code"] != expected:
+                code = error.response["Error"].get("Code")
+                is_objection = _status(error) == HTTPStatus.BAD_REQUEST and code not in REFUSED
+                if code != "DryRunOperation" and not (is_objection and address in kinds.secondary):
                     raise
 
     def explain(self, error: Exception) -> CloudError | None:
-        """See `Driver.explain`."""
-        if isinstance(error, NoCredentialsError | PartialCredentialsError):
-            return CloudError(str(error), is_lasting=True)
+        """See `CloudDriver.explain`."""
         if not isinstance(error, ClientError):
             return None
         code = error.response["Error"].get("Code", "")
         if code.endswith(".NotFound"):  # it may have been created again, with a new ID
             self._known = None
-        status = error.response.get("ResponseMetadata", {}).get("HTTPStatusCode")
         message = error.response["Error"].get("Message", "").partition(" Encoded authorization")[0]
         text = f"ec2:{error.operation_name}: {message} ({code})"
-        return CloudError(text, is_lasting=code in LASTING or status in DENIED)
+        return CloudError(text, is_lasting=code in LASTING or _status(error) in DENIED)
 
     def secrets(self) -> Iterable[str]:
-        """See `Driver.secrets`; this does not refresh those of a role."""
+        """See `CloudDriver.secrets`; this does not refresh those of a role."""
         names = ("access_key", "secret_key", "token")
         fields = vars(self._credentials).items()
         return [value for name, value in fields if name.lstrip("_") in names and value]
@@ -176,7 +182,7 @@ class Aws:
         # Read afresh, because the call displaces any address that it finds, and may be billed.
         interface = self._describe_interface()
         attached = _attached(interface)
-        chosen = private_addresses(kinds.elastic, attached, host_network(self._access))
+        chosen = private_addresses(kinds.elastic, attached, host_identity(self._access))
         if fault := self._fault(address, kinds, interface, chosen):
             raise CloudError(fault, is_lasting=True)
         if attached[chosen[address]] == address and not is_dry:
@@ -190,7 +196,7 @@ class Aws:
 
     @cached_property
     def _interface(self) -> Any:
-        host = host_network(self._access)
+        host = host_identity(self._access)
         ipv4 = sorted(ip for ip in host.ips if ":" not in ip)
         found = self._ec2.describe_network_interfaces(
             Filters=_filter("addresses.private-ip-address", ipv4)
@@ -246,6 +252,10 @@ class Aws:
             }
             for address in addresses
         }
+
+
+def _status(error: ClientError) -> object:
+    return error.response.get("ResponseMetadata", {}).get("HTTPStatusCode")
 
 
 def _filter(name: str, values: list[str]) -> list[dict[str, object]]:

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import os
 import re
-import shlex
 from collections.abc import Iterable, Mapping
 from pathlib import Path
+from urllib.parse import quote
 
 from flip.errors import CloudError
 
@@ -17,7 +17,9 @@ SHORTEST_SECRET = 4  # characters; a shorter value would hide parts of ordinary 
 LONGEST_MESSAGE = 300  # characters
 
 _SECRET_NAME = re.compile("TOKEN|SECRET|PASSWORD|PASSCODE|KEY")
-_ASSIGNMENT = re.compile(r"(?:export\s+)?([A-Za-z_]\w*)\s*=\s*([^\0]*)", re.ASCII)
+_ASSIGNMENT = re.compile(r"(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)\s*=([^\0]*)")
+_PIECE = re.compile(r"""'([^']*)'|"((?:[^"\\]|\\.)*)"|\\(.)|([^\s'"\\])""")
+_QUOTED = re.compile(rf"\s*((?:{_PIECE.pattern})+)(?:\s+#.*)?")
 _USER_IN_URL = re.compile(r"(?<=://)[^/\s]*@")
 
 
@@ -36,15 +38,18 @@ def read_variables(path: Path) -> dict[str, str]:
         # Without the flag, a named pipe would wait for a writer.
         with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb", buffering=0) as stream:
             content = stream.read(MAX_SIZE + 1) or b""
+        if len(content) > MAX_SIZE:
+            raise CloudError(f"{path} has more than {MAX_SIZE} bytes", is_lasting=True)
         text = content.decode("utf-8-sig")
     except FileNotFoundError:
         return {}
     except OSError as error:
-        raise CloudError(f"cannot read {path}: {error.strerror}", is_lasting=True) from None
+        problem = f"cannot read {path}: {error.strerror}"
+        if isinstance(error, PermissionError):
+            problem += f"; run: chgrp flip {path} && chmod 640 {path}"
+        raise CloudError(problem, is_lasting=True) from None
     except UnicodeDecodeError:
         raise CloudError(f"{path} is not UTF-8 text", is_lasting=True) from None
-    if len(content) > MAX_SIZE:
-        raise CloudError(f"{path} has more than {MAX_SIZE} bytes", is_lasting=True)
     return parse_variables(text, str(path))
 
 
@@ -66,13 +71,17 @@ def parse_variables(text: str, source: str) -> dict[str, str]:
 
 
 def _value(written: str) -> str | None:
-    """Return a value without its quotes and its comment; None if a quote is not closed."""
-    if not written.startswith(("'", '"')):
-        return re.split(r"\s+#", written)[0]
-    try:
-        return " ".join(shlex.split(written, comments=True))
-    except ValueError:
-        return None
+    """Return a value without its quotes and its comment; None if it is invalid."""
+    if not written.lstrip().startswith(("'", '"')):
+        return re.split(r"\s#", written)[0].strip()
+    quoted = _QUOTED.fullmatch(written)
+    return quoted and _PIECE.sub(_unquote, quoted[1])
+
+
+def _unquote(piece: re.Match[str]) -> str:
+    """Do what a shell does; `shlex` would keep the backslash of an escaped dollar sign."""
+    text = "".join(piece.groups(""))
+    return re.sub(r'\\([$`"\\])', r"\1", text) if piece[0].startswith('"') else text
 
 
 def secrets_in(environ: Mapping[str, str], api: str | None, private: Iterable[str]) -> list[str]:
@@ -88,6 +97,7 @@ def secrets_in(environ: Mapping[str, str], api: str | None, private: Iterable[st
 def public_text(text: str, secrets: Iterable[str]) -> str:
     """Return an error as one short line without secrets."""
     words = {word for secret in secrets for word in secret.split() if len(word) >= SHORTEST_SECRET}
+    words |= {quote(word, safe="", errors="replace") for word in words}
     for word in sorted(words, key=len, reverse=True):
         text = text.replace(word, "(hidden)")
     line = " ".join(_USER_IN_URL.sub("", text).split())

@@ -12,7 +12,7 @@ CONNECT_TIMEOUT = 3.0  # seconds
 DENIED = (401, 403)  # the HTTP statuses for wrong credentials and missing permissions
 
 
-class Driver(Protocol):
+class CloudDriver(Protocol):
     """The calls of one cloud, for the addresses of one `Access`. Threads call them concurrently.
 
     Each raises `CloudError`, or an exception of the SDK.

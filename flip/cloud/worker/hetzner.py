@@ -6,6 +6,7 @@ The SDK's models differ between the versions that distributions ship, so this us
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property
 from ipaddress import ip_address, ip_network
@@ -16,22 +17,24 @@ import hcloud
 
 from flip.cloud.worker.credentials import FILE
 from flip.cloud.worker.driver import CONNECT_TIMEOUT, DENIED
-from flip.cloud.worker.host import HostNetwork, host_network, own_entry
+from flip.cloud.worker.host import HostIdentity, host_identity, own_entry
 from flip.cloud.worker.messages import Access, CloudReply
 from flip.errors import CloudError
 
 PAGE = 50  # the most entries that the API returns at once
-LASTING = (*DENIED, "unauthorized", "forbidden", "token_readonly", "invalid_input", "not_found")
+LASTING = (*DENIED, 404, 422)  # the last is for invalid input
+ALREADY_ASSIGNED = "(floating_ip_assigned)"
 
 
 class Hetzner:
-    """A `Driver`. An IPv6 VIP stands for the floating /64 that contains it."""
+    """A `CloudDriver`. An IPv6 VIP stands for the floating /64 that contains it."""
 
     def __init__(self, access: Access) -> None:
         token = os.environ.get("HCLOUD_TOKEN", "").strip()
-        if not token:
+        if not re.fullmatch("[!-~]+", token):
+            problem = "the token has an invalid character" if token else "there is no token"
             place = os.path.join(access.directory, FILE)
-            raise CloudError(f"there is no token; put HCLOUD_TOKEN=... in {place}", is_lasting=True)
+            raise CloudError(f"{problem}; put HCLOUD_TOKEN=... in {place}", is_lasting=True)
         endpoint = os.environ.get("HCLOUD_ENDPOINT")
         self._access = access
         self._ids: dict[str, int] = {}  # of the floating IPs, by VIP
@@ -40,7 +43,7 @@ class Hetzner:
         getattr(self._client, "_client", self._client)._retry_max_retries = 0
 
     def read(self) -> CloudReply:
-        """See `Driver.read`."""
+        """See `CloudDriver.read`."""
         server = self._server
         pages = list(self._pages("floating_ips"))
         networks = {ip_network(entry["ip"]): entry for page in pages for entry in page}
@@ -59,11 +62,16 @@ class Hetzner:
         return CloudReply(routed=routed, faults=faults, calls=len(pages))
 
     def assign(self, address: str, confirm: Callable[[], None]) -> None:
-        """See `Driver.assign`."""
+        """See `CloudDriver.assign`."""
         path = f"{self._path(address)}/actions/assign"
         body = {"server": self._server["id"]}
         confirm()
-        action = self._request("POST", path, json=body)["action"]
+        try:
+            action = self._request("POST", path, json=body)["action"]
+        except CloudError as error:
+            if error.details.endswith(ALREADY_ASSIGNED):  # the next read shows to which server
+                return
+            raise
         if action["status"] == "error":
             raise CloudError(action["error"]["message"])
 
@@ -72,10 +80,9 @@ class Hetzner:
         self._request("PUT", self._path(address), json={})
 
     def explain(self, error: Exception) -> CloudError | None:
-        """See `Driver.explain`."""
-        if not isinstance(error, hcloud.APIException):
-            return None
-        return CloudError(f"{error.message} ({error.code})", is_lasting=error.code in LASTING)
+        """See `CloudDriver.explain`."""
+        is_not_json = isinstance(error, hcloud.APIException)
+        return CloudError("the answer is not JSON") if is_not_json else None
 
     def secrets(self) -> Iterable[str]:
         """Return nothing, because the token is in the environment."""
@@ -83,7 +90,7 @@ class Hetzner:
 
     @cached_property
     def _server(self) -> Any:
-        host = host_network(self._access)
+        host = host_identity(self._access)
         servers = (server for page in self._pages("servers") for server in page)
         entries = (
             (server, _ips(server, host), [net["mac_address"] for net in server["private_net"]])
@@ -105,10 +112,22 @@ class Hetzner:
 
     def _request(self, method: str, path: str, **options: object) -> Any:
         timeout = CONNECT_TIMEOUT, self._access.timeout
-        return self._client.request(method, path, timeout=timeout, **options)
+        hooks = {"response": _raise_refusal}
+        return self._client.request(method, path, timeout=timeout, hooks=hooks, **options)
 
 
-def _ips(server: Any, host: HostNetwork) -> list[str]:
+def _raise_refusal(response: Any, **_: object) -> None:
+    """Raise an error before the SDK sees it. Debian 12's would retry some, and misread others."""
+    if response.ok:
+        return
+    try:
+        text = "{message} ({code})".format_map(response.json()["error"])
+    except (ValueError, LookupError, TypeError):
+        text = f"{response.reason} ({response.status_code})"
+    raise CloudError(text, is_lasting=response.status_code in LASTING)
+
+
+def _ips(server: Any, host: HostIdentity) -> list[str]:
     """Return a server's private addresses, and those of this host that are its public ones."""
     public = (server["public_net"].get(version) for version in ("ipv4", "ipv6"))
     networks = [ip_network(entry["ip"]) for entry in public if entry]

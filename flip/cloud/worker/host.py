@@ -17,7 +17,7 @@ ROLE_FAULT = (
 )
 
 
-class HostNetwork(NamedTuple):
+class HostIdentity(NamedTuple):
     """This host's own addresses, without VIPs.
 
     :ivar ips: those of all interfaces.
@@ -30,7 +30,7 @@ class HostNetwork(NamedTuple):
     macs: frozenset[str]
 
 
-def host_network(access: Access) -> HostNetwork:
+def host_identity(access: Access) -> HostIdentity:
     """Return the present state of this host."""
     table = listed()
     own = [
@@ -39,7 +39,7 @@ def host_network(access: Access) -> HostNetwork:
         if address.interface != "lo" and address.ip not in access.vips
     ]
     on_interface = {address.ip for address in own if address.interface == access.interface}
-    return HostNetwork(
+    return HostIdentity(
         ips=frozenset({access.ip, *(address.ip for address in own)}),
         wanted_ips=frozenset(on_interface or {access.ip}),
         macs=frozenset(link.mac.hex(":") for link in table.links.values()),
@@ -47,7 +47,7 @@ def host_network(access: Access) -> HostNetwork:
 
 
 def own_entry(
-    host: HostNetwork, entries: Iterable[tuple[T, Collection[str], Collection[str]]], kind: str
+    host: HostIdentity, entries: Iterable[tuple[T, Collection[str], Collection[str]]], kind: str
 ) -> T:
     """Return this host's among the cloud's entries, each of which has its IPs and MAC addresses.
 
@@ -79,7 +79,7 @@ def own_entry(
 
 
 def private_addresses(
-    floating: Iterable[str], attached: Mapping[str, str | None], host: HostNetwork
+    floating: Iterable[str], attached: Mapping[str, str | None], host: HostIdentity
 ) -> dict[str, str]:
     """Return a private address of its own for as many floating IPs as possible.
 

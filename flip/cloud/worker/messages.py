@@ -43,7 +43,7 @@ class Access:
 
 @dataclass(frozen=True)
 class CloudRequest:
-    """A call of a `Driver`'s method. "cancel" withdraws the request with the same ID."""
+    """A call of a `CloudDriver`'s method. "cancel" withdraws the request with the same ID."""
 
     id: int
     verb: Verb | Literal["cancel"]

@@ -10,12 +10,13 @@ from typing import Any, NamedTuple
 import openstack
 from keystoneauth1.exceptions import AuthPluginException, HttpError
 from openstack.exceptions import ConfigException, HttpException
+from yaml import YAMLError
 
 from flip.cloud.worker.credentials import FILE
 from flip.cloud.worker.driver import DENIED
 from flip.cloud.worker.host import (
     ROLE_FAULT,
-    host_network,
+    host_identity,
     lacks_private_address,
     own_entry,
     private_addresses,
@@ -34,7 +35,7 @@ class _Survey(NamedTuple):
 
 
 class Neutron:
-    """A `Driver`."""
+    """A `CloudDriver`."""
 
     def __init__(self, access: Access) -> None:
         self._access = access
@@ -45,9 +46,11 @@ class Neutron:
             place = os.path.join(access.directory, FILE)
             text = f"{error}; put the OS_ variables of an application credential in {place}"
             raise CloudError(text, is_lasting=True) from None
+        except YAMLError:  # its text may quote a password
+            raise CloudError("clouds.yaml is not valid YAML", is_lasting=True) from None
 
     def read(self) -> CloudReply:
-        """See `Driver.read`."""
+        """See `CloudDriver.read`."""
         survey = self._survey()
         found = {address: self._fault(address, survey) for address in self._access.addresses}
         routed = [
@@ -59,7 +62,7 @@ class Neutron:
         return CloudReply(routed=routed, faults=faults)
 
     def assign(self, address: str, confirm: Callable[[], None]) -> None:
-        """See `Driver.assign`. Neutron refuses to displace an address, so no read comes first."""
+        """See `CloudDriver.assign`. Neutron never displaces an address, so no read comes first."""
         survey = self._usable(address)
         target = {"port_id": self._port.id, "fixed_ip_address": survey.chosen[address]}
         confirm()
@@ -72,7 +75,7 @@ class Neutron:
         self._connection.network.update_ip(known.id, description=known.description or "")
 
     def explain(self, error: Exception) -> CloudError | None:
-        """See `Driver.explain`."""
+        """See `CloudDriver.explain`."""
         if isinstance(error, HttpException):
             status, text = error.status_code, error.details or error.message
         elif isinstance(error, HttpError):
@@ -82,21 +85,23 @@ class Neutron:
         return CloudError(f"{text} ({status})", is_lasting=status in LASTING)
 
     def secrets(self) -> Iterable[str]:
-        """Return those of clouds.yaml."""
-        given = self._connection.config.get_auth_args()
-        names = ("password", "token", "application_credential_secret")
+        """Return those of clouds.yaml, and the token for which Keystone has exchanged them."""
+        config = self._connection.config
+        login = getattr(config.get_auth(), "auth_ref", None)
+        given = {**config.get_auth_args(), "issued": login and login.auth_token}
+        names = ("password", "token", "application_credential_secret", "issued")
         return [str(given[name]) for name in names if given.get(name)]
 
     @cached_property
     def _port(self) -> Any:
-        host = host_network(self._access)
+        host = host_identity(self._access)
         wanted = [f"ip_address={ip}" for ip in sorted(host.ips)]
         ports = self._connection.network.ports(fixed_ips=wanted)
         entries = ((port, _fixed_ips(port), [port.mac_address]) for port in ports)
         return own_entry(host, entries, "port")
 
     def _survey(self) -> _Survey:
-        host = host_network(self._access)
+        host = host_identity(self._access)
         if self._last is not None and self._has_fault(self._last):
             self._port = self._connection.network.get_port(self._port.id)  # for a new fixed IP
         port = self._port

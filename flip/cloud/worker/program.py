@@ -4,9 +4,12 @@ from __future__ import annotations
 
 import os
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from ipaddress import ip_address
 from pathlib import Path
 
+from flip.base.process_stat import read_stat
+from flip.base.sessions import kill_session
 from flip.base.subprocesses import run_command
 from flip.cloud.worker.messages import Access, CloudReply, Verb
 from flip.errors import CloudError, HookNotFound, NoExitStatus
@@ -16,13 +19,13 @@ QUOTE = "' "  # ends the command in the message of `NoExitStatus`
 
 
 class CloudProgram:
-    """A `Driver`. No message has the program's arguments, which may be secret."""
+    """A `CloudDriver`. No message has the program's arguments, which may be secret."""
 
     def __init__(self, access: Access) -> None:
         self._access = access
 
     def read(self) -> CloudReply:
-        """See `Driver.read`."""
+        """See `CloudDriver.read`."""
         words = self._run("read", self._access.addresses).split()
         try:
             printed = {str(ip_address(word.partition("/")[0])) for word in words}
@@ -33,23 +36,24 @@ class CloudProgram:
         return CloudReply(routed=sorted(printed.intersection(self._access.addresses)))
 
     def assign(self, address: str, confirm: Callable[[], None]) -> None:
-        """See `Driver.assign`."""
+        """See `CloudDriver.assign`."""
         confirm()
         self._run("assign", [address])
 
     def rehearse(self, address: str) -> None:
-        """See `Driver.rehearse`."""
+        """See `CloudDriver.rehearse`."""
         self._run("rehearse", [address])
 
     def explain(self, error: Exception) -> CloudError | None:
-        """See `Driver.explain`."""
+        """See `CloudDriver.explain`."""
         if isinstance(error, HookNotFound):
             return CloudError(f"cannot run {error.details}", is_lasting=True)
         return None
 
     def secrets(self) -> Iterable[str]:
-        """Return the program's arguments."""
-        return self._access.run[1:]
+        """Return the program's arguments, and the values of those like --name=value."""
+        arguments = self._access.run[1:]
+        return [*arguments, *(argument.partition("=")[2] for argument in arguments)]
 
     def _run(self, verb: Verb, addresses: Sequence[str]) -> str:
         access = self._access
@@ -74,3 +78,11 @@ class CloudProgram:
             details = f": {last_line}" if last_line else ""
             raise CloudError(f"{verb}: {name} exited with {ended.returncode}{details}")
         return ended.stdout
+
+
+def kill_programs(worker: int) -> None:
+    """Kill the programs of a worker that ends, because nothing else would limit their time."""
+    for process in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):  # it has exited
+            if read_stat(process).parent == worker:
+                kill_session(int(process.name))

@@ -11,9 +11,11 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from flip.base.container import in_container
 from flip.cloud.worker.credentials import FILE, public_text, read_variables, secrets_in
-from flip.cloud.worker.driver import Driver
+from flip.cloud.worker.driver import CloudDriver
 from flip.cloud.worker.messages import Access, CloudReply, CloudRequest
+from flip.cloud.worker.program import CloudProgram
 from flip.errors import CloudError
 
 # The Debian package bundles no SDK, and uses the distribution's.
@@ -38,7 +40,7 @@ class CloudServer:
         self._access = access
         self._inherited = dict(os.environ)
         self._variables: dict[str, str] = {}  # from the private file
-        self._driver: Driver | None = None
+        self._driver: CloudDriver | None = None
         self._lock = threading.Lock()
         if IS_PACKAGED and access.api is not None:
             sys.path.insert(0, DISTRIBUTION)
@@ -55,7 +57,7 @@ class CloudServer:
         except Exception as error:  # noqa: BLE001 - each SDK has its own classes
             return self._failure(request, error, driver)
 
-    def _call(self, driver: Driver, request: CloudRequest) -> CloudReply:
+    def _call(self, driver: CloudDriver, request: CloudRequest) -> CloudReply:
         if request.verb == "read":
             return driver.read()
         if request.verb == "assign":
@@ -68,7 +70,7 @@ class CloudServer:
         if id in self.withdrawn:
             raise CloudError("the request was withdrawn")
 
-    def _current_driver(self) -> Driver:
+    def _current_driver(self) -> CloudDriver:
         variables = read_variables(Path(self._access.directory, FILE))
         with self._lock:
             if self._driver is None or variables != self._variables:
@@ -81,7 +83,7 @@ class CloudServer:
             return self._driver
 
     def _failure(
-        self, request: CloudRequest, error: Exception, driver: Driver | None
+        self, request: CloudRequest, error: Exception, driver: CloudDriver | None
     ) -> CloudReply:
         known = error if isinstance(error, CloudError) else driver and driver.explain(error)
         secrets = secrets_in(os.environ, self._access.api, self._variables)
@@ -97,10 +99,8 @@ def _describe(error: Exception) -> str:
     return f"{type(error).__name__}: {error}"
 
 
-def _load_driver(access: Access) -> Driver:
+def _load_driver(access: Access) -> CloudDriver:
     if access.api is None:
-        from flip.cloud.worker.program import CloudProgram
-
         return CloudProgram(access)
     try:
         if access.api == "aws":
@@ -116,11 +116,13 @@ def _load_driver(access: Access) -> Driver:
         return Neutron(access)
     except ImportError as error:
         importlib.invalidate_caches()  # so that the next attempt finds it
-        text = f"the SDK is missing ({error}); run: {_install_command(SDKS[access.api])}"
+        text = f"the SDK is missing ({error}); run: {_install_command(access.api)}"
         raise CloudError(text, is_lasting=True) from None
 
 
-def _install_command(sdk: str) -> str:
+def _install_command(api: str) -> str:
+    if in_container():
+        return f"make image IMAGE_CLOUD={api}"
     if IS_PACKAGED:
-        return f"apt install python3-{sdk}"
-    return f"{sys.executable} -m pip install {sdk}"
+        return f"apt install python3-{SDKS[api]}"
+    return f"{sys.executable} -m pip install {SDKS[api]}"

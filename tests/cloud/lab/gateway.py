@@ -65,7 +65,19 @@ class Fault:
 
 
 class Api(Protocol):
-    """A cloud. The gateway makes one call at a time. A host is known by its own address."""
+    """A cloud. The gateway makes one call at a time. A host is known by its own address.
+
+    :ivar cloud: its name in flip's setting.
+    :ivar translates: see `Router`.
+    :ivar secrets: the credentials in `environment`.
+    """
+
+    cloud: str
+    translates: bool
+    secrets: tuple[str, ...]
+
+    def environment(self, url: str) -> dict[str, str]:
+        """Return the variables with which the SDK uses a gateway, and nothing else."""
 
     def describe(self, request: HttpRequest) -> tuple[Kind, str]:
         """Return the kind and the name of a call."""
@@ -100,7 +112,8 @@ class Gateway(ThreadingHTTPServer):
         self.faults: dict[str, Fault] = {}
         self.calls: list[Call] = []
         self._lock = threading.Lock()
-        self._closed = threading.Event()
+        self._is_closed = False
+        self._delivery = threading.Event()
 
     def server_bind(self) -> None:
         """Bind without the base class's DNS query for the server's own name."""
@@ -114,11 +127,17 @@ class Gateway(ThreadingHTTPServer):
     def close(self) -> None:
         """Stop, and drop the delayed requests."""
         with self._lock:
-            self._closed.set()
+            self._is_closed = True
+        self.deliver()
         self.shutdown()
         self.server_close()
         if self.router is not None:
             self.router.close()
+
+    def deliver(self) -> None:
+        """Carry the delayed requests out now."""
+        delivery, self._delivery = self._delivery, threading.Event()
+        delivery.set()
 
     def targets(self) -> dict[str, str | None]:
         """See `Api.targets`."""
@@ -140,12 +159,13 @@ class Gateway(ThreadingHTTPServer):
         delay = fault.delay
         if kind == "assign":
             delay, fault.late = delay + fault.late, 0.0
+        delivery = self._delivery
         self.calls.append(Call(time.monotonic(), sender, kind, name))
-        self._closed.wait(delay)
+        delivery.wait(delay)
         if fault.refusal and (fault.refusal, kind) != ("read-only", "read"):
             return self.api.refuse(fault.refusal)
         with self._lock:
-            if self._closed.is_set():
+            if self._is_closed:
                 return self.api.refuse("down")
             response = self.api.answer(request)
             if kind != "read":

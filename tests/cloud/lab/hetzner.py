@@ -53,6 +53,10 @@ class HetznerApi:
     :ivar action_time: the seconds for which an assignment locks its floating IP and its server.
     """
 
+    cloud = "hetzner"
+    translates = False
+    secrets: tuple[str, ...] = (TOKEN,)
+
     def __init__(self, hosts: Iterable[str], vips: Iterable[str]) -> None:
         self.action_time = 0.0
         self.servers: list[dict[str, Any]] = []
@@ -66,7 +70,6 @@ class HetznerApi:
 
     @staticmethod
     def environment(url: str) -> dict[str, str]:
-        """Return the SDK's variables for a gateway."""
         return {"HCLOUD_ENDPOINT": f"{url}/v1", "HCLOUD_TOKEN": TOKEN}
 
     def add_server(
@@ -204,7 +207,7 @@ def _page(kind: str, entries: list[dict[str, Any]], query: dict[str, str]) -> Ht
 
 
 def _error(status: int, code: str, message: str) -> HttpResponse:
-    return json_response(status, {"error": {"code": code, "message": message, "details": None}})
+    return json_response(status, {"error": {"code": code, "message": message}})
 
 
 def main() -> None:

@@ -1,0 +1,1 @@
+"""Tests of the worker. The modules without the prefix `test_` need `make test-cloud`."""
