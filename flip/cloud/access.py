@@ -60,7 +60,7 @@ def addresses_of(system: System) -> Iterator[tuple[str, str, str]]:
 def access_for(config: Config, key: CloudKey, systems: Sequence[System]) -> Access:
     """Return what the worker of an entry of `systems_by_cloud` has to know."""
     provided = [system for system in config.systems.values() if system.provider]
-    without_service = [system for system in systems if not system.runs_programs]
+    bare_roles = [system for system in systems if system.role_check and not system.runs_programs]
     return Access(
         api=key.api,
         run=[key.run] if isinstance(key.run, str) else list(key.run or ()),
@@ -71,7 +71,7 @@ def access_for(config: Config, key: CloudKey, systems: Sequence[System]) -> Acce
         directory=str(config.path.parent),
         hook_dir=None if config.hook_dir is None else str(config.hook_dir),
         addresses=_sorted_addresses(systems),
-        role_addresses=_sorted_addresses([one for one in without_service if one.role_check]),
+        role_addresses=_sorted_addresses(bare_roles),
         vips=_sorted_addresses(provided),
     )
 

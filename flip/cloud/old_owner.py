@@ -14,7 +14,7 @@ LINGER = 30  # the most; the kernel enforces it, also after the daemon has exite
 SETTLING = 3.0  # after a peer's confirmation, because a cloud's network lags behind its API
 
 
-class OldOwner:
+class CloudHandover:
     """Chooses the released VIPs that linger, and ends that.
 
     :param systems: a live view of the cloud systems, by name.

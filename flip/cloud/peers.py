@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import math
+from itertools import takewhile
 
 from flip.base.points import Point
 from flip.cluster.leases.lease import majority
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.claims import Phase
-from flip.cluster.wire.eligibility import EligibilityState
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause, exclusion_cause
 from flip.cluster.wire.impairments import fails_cloud, reported
 from flip.reconciler.cluster.cluster_view import ClusterView
 
@@ -35,13 +36,24 @@ class CloudPeers:
         }
 
     def best_state(self, system: str) -> EligibilityState:
-        """Return the best eligibility among the peers that have not failed to use the API."""
+        """Return the best eligibility among the peers that have not failed to use the API.
+
+        One that has failed still counts while it precedes this node and is undecided. Otherwise all
+        would become eligible at the same moment, and each would take itself for the only one.
+        """
         roster = self._membership.roster
         states = self._view.eligibility_states(system)
+        servers = self._membership.config.servers_of(system)
+        undecided = {
+            id
+            for id in takewhile(lambda id: id != roster.me, servers)
+            if (record := roster[id].record)
+            and exclusion_cause(record, system) is ExclusionCause.UNCHECKED
+        }
         able = [
             state
             for id, state in states.items()
-            if id != roster.me and not fails_cloud(roster[id].record)
+            if id != roster.me and (id in undecided or not fails_cloud(roster[id].record))
         ]
         can_serve = [state for state in able if state <= EligibilityState.DRAINED]
         if not can_serve and EligibilityState.UNKNOWN in able:

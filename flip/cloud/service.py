@@ -12,8 +12,8 @@ from flip.base.abbreviation import few
 from flip.base.points import Point
 from flip.base.timers import Timers
 from flip.cloud.access import CloudKey, CloudLinkFactory, access_for, addresses_of, systems_by_cloud
-from flip.cloud.old_owner import OldOwner
-from flip.cloud.route import Route
+from flip.cloud.old_owner import CloudHandover
+from flip.cloud.route import CloudRoute
 from flip.cloud.session import CloudSession, SessionState
 from flip.cloud.system import FIRST_ANSWER, CloudSystem, NodeAccess
 from flip.cloud.worker.messages import Access
@@ -56,7 +56,7 @@ class CloudRouting:
         self._timers = Timers(node.clock)
         self._open: dict[CloudKey, _Open] = {}
         self._systems: dict[str, CloudSystem] = {}
-        self._old_owner: OldOwner | None = None
+        self._old_owner: CloudHandover | None = None
         self._failing_peers: set[str] = set()
         self._was_routed: dict[str, bool] = {}  # by held address, at the last review
         node.membership.roster.subscribe(lambda change: self.review_soon())
@@ -95,7 +95,7 @@ class CloudRouting:
         :param vips: None if this node cannot manage addresses.
         """
         if self._old_owner is None and vips is not None:
-            self._old_owner = OldOwner(self._node, self._systems, vips)
+            self._old_owner = CloudHandover(self._node, self._systems, vips)
         wanted = systems_by_cloud(config)
         former = dict(self._systems)
         self._systems.clear()
@@ -143,7 +143,8 @@ class CloudRouting:
         else:
             before.session.close()
             state = before.session.state
-        state.routes = {address: state.routes.get(address, Route()) for address in access.addresses}
+        known = state.routes
+        state.routes = {address: known.get(address, CloudRoute()) for address in access.addresses}
         session = CloudSession(clock, self._connect(access), state, interval, self.review_soon)
         session.read_now()  # which starts the worker
         tested_by = clock.seconds() + FIRST_ANSWER if before is None else before.tested_by
@@ -177,7 +178,7 @@ class CloudRouting:
             self._timers.ensure(TICK, self._review)
 
     def _is_permitted(self, address: str) -> bool:
-        system = next(one for one in self._systems.values() if address in one.data)
+        system = next(system for system in self._systems.values() if address in system.data)
         return system.withheld(address) is None
 
     def _follow_peer_failures(self) -> None:

@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 
 from flip.base.timers import Timers
 from flip.cloud.access import CloudLink
-from flip.cloud.route import NEVER, CallFailure, Route, failure_after
+from flip.cloud.route import NEVER, CallFailure, CloudRoute, failure_after
 from flip.cloud.worker.messages import CloudReply, Verb
 
 # All in seconds.
@@ -33,7 +33,7 @@ class SessionState(msgspec.Struct):
     :ivar is_tested: whether a read, and the rehearsal that follows it, have ever passed.
     """
 
-    routes: dict[str, Route] = {}
+    routes: dict[str, CloudRoute] = {}
     changed_at: float = NEVER
     read_at: float = NEVER
     calls: int = 1

@@ -17,7 +17,7 @@ from flip.base.alarms import AlarmCode, ReportAlarm
 from flip.base.points import Point
 from flip.cloud.access import addresses_of
 from flip.cloud.peers import CloudPeers
-from flip.cloud.route import MOST_REPAIRS, Route
+from flip.cloud.route import MOST_REPAIRS, CloudRoute
 from flip.cloud.session import CloudSession
 from flip.cloud.standing import cloud_exclusion
 from flip.cluster.membership.service import Membership
@@ -80,7 +80,7 @@ class CloudSystem:
         self._routes = {address: session.state.routes[address] for address in self.data}
         self._servers: dict[str, set[str]] = {}  # the peers last seen serving, by address
 
-    def routes_of(self, datum: str) -> list[Route]:
+    def routes_of(self, datum: str) -> list[CloudRoute]:
         """Return the state of each address of a data point."""
         return [self._routes[address] for address, own in self.data.items() if own == datum]
 
@@ -172,7 +172,7 @@ class CloudSystem:
             else:
                 yield "unrouted", (self.name, datum)
 
-    def _is_on_schedule(self, route: Route) -> bool:
+    def _is_on_schedule(self, route: CloudRoute) -> bool:
         if route.error or self.session.state.error:
             return False
         if route.held_since is None:

@@ -16,7 +16,9 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 
+from flip.base.alarms import AlarmCode
 from flip.base.points import Point
+from flip.cloud.system import SUBJECT
 from flip.cluster.journal.store import EventDetails
 from flip.cluster.membership.member import State
 from flip.cluster.wire.claims import Phase
@@ -28,7 +30,7 @@ from flip.cluster.wire.eligibility import (
 )
 from flip.cluster.wire.messages import Record
 from flip.cluster.wire.roles import RoleReport, Term, role_report
-from flip.monitoring.assessment.problems import failing_data
+from flip.monitoring.assessment.problems import failing_data, unknown_routes
 from flip.monitoring.reports.status import status
 from flip.node.node import Node
 from flip.reconciler.local.holding import Holding
@@ -93,6 +95,11 @@ class Beliefs:
     def confirmed_down(self) -> Set[str]:
         """The peers for which an operator's `flip confirm-down` still counts."""
         return self._parts.membership.roster.confirmed
+
+    @property
+    def stopped_or_confirmed_down(self) -> Set[str]:
+        """`confirmed_down`, and the peers that have announced their exit."""
+        return {*self.confirmed_down, *self._parts.membership.roster.left}
 
     @property
     def voted_down_incarnation(self) -> int:
@@ -329,7 +336,55 @@ class Beliefs:
         """False while the node, as a lease voter, is in hold-down or refuses all requests."""
         return not (self._parts.hold_down.alarm or self._parts.lease_server.voter.barred())
 
+    # Its cloud.
+
+    def holds_point(self, point: Point) -> bool:
+        """Return whether the node holds a data point now; its published claims may lag."""
+        system, datum = point
+        return self._parts.reconciler.claims().get(system, {}).get(datum) is Phase.HELD
+
+    def is_excluded_by_cloud(self, system: str) -> bool:
+        """Return whether the node is ineligible because the API fails, or has not answered yet."""
+        exclusions = self._parts.reconciler.eligibility.exclusions
+        return any((cause.system, cause.subject) == (system, SUBJECT) for cause in exclusions)
+
+    def state_without_cloud(self, system: str) -> EligibilityState:
+        """Return the eligibility state that the node would have if it could use the API."""
+        states = (
+            exclusion.cause.state
+            for exclusion in self._parts.reconciler.eligibility.exclusions
+            if exclusion.system == system and exclusion.subject != SUBJECT
+        )
+        return max(states, default=EligibilityState.FIT)
+
+    def points_without_route(self) -> frozenset[Point]:
+        """Return the claimed data points that the node does not know to be routed to it."""
+        cloud = self._parts.cloud
+        return frozenset() if cloud is None else cloud.defects().without_route
+
+    def route_verdict(self, holder: str, point: Point) -> str:
+        """Return how the node's health counts a holder's data point.
+
+        That is "served", "unserved", "moving", "unknown", or "elsewhere" if it is not that holder's
+        to serve.
+        """
+        system, datum = point
+        state = status(self._parts)["data"][system]
+        for verdict in ("unserved", "moving"):
+            if datum in state[verdict]:
+                return verdict
+        if datum not in state.get("unrouted", {}).get(holder, ()):
+            return "served" if self.knows_claim(holder, point) else "elsewhere"
+        if any(id != holder and self.knows_claim(id, point) for id in self._node.config.servers):
+            return "elsewhere"
+        return "unknown" if datum in unknown_routes(state) else "served"
+
     # Summaries.
+
+    def has_alarm(self, code: AlarmCode, subject: str) -> bool:
+        """Return whether the node itself has raised an alarm."""
+        alarms = self._parts.alarms.active()
+        return any((alarm.code, alarm.subject) == (code, subject) for alarm in alarms)
 
     def critical_problems(self) -> list[tuple[str, str]]:
         """Return the code and the subject of each critical problem of ``flip health``."""

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass, field
+import random
+from collections.abc import Iterable
+from functools import partial
 from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 
 from flip.base.timers import Timers
 from flip.cloud.worker.messages import Access, CloudReply, Verb
+from flip.simulation.clock import Agenda
+from flip.simulation.network import Network
 
-LATENCY = 0.05  # seconds for one call
+LATENCY = 0.025  # seconds for a request, and for its reply
 
 
 class CloudCall(NamedTuple):
@@ -23,38 +26,66 @@ class CloudCall(NamedTuple):
     address: str
 
 
-@dataclass
-class SimulatedCloud:
-    """All that the nodes' links share.
+class CloudWatcher:
+    """Base class for the observers of a `SimulatedCloud`."""
 
-    :ivar schedule: runs a function outside the nodes, after a delay in seconds.
-    :ivar routes: the node to which each address is routed.
-    :ivar failing: the nodes whose calls fail, as in an outage.
-    :ivar read_only: those whose writes are refused.
-    :ivar slow: the seconds that the requests of some nodes take to arrive.
+    def called(self, call: CloudCall) -> None:
+        """Handle the start of a call."""
+
+    def answered(self, call: CloudCall, reply: CloudReply) -> None:
+        """Handle the end of a call, just before its node does."""
+
+    def rerouted(self, address: str, before: str | None) -> None:
+        """Handle a change in `SimulatedCloud.routes`."""
+
+
+class SimulatedCloud:
+    """All that the nodes' links share. Its network follows its API without delay.
+
+    :ivar routes: the host to which each address is routed; only `route` changes it.
+    :ivar failing: by node, the probability that a call fails, as in an outage or when throttled.
+    :ivar read_only: the nodes whose writes are refused.
+    :ivar slow: by node, the seconds by which a write takes effect late, and any reply comes late.
     :ivar propagation: the seconds until an accepted assignment takes effect.
+    :ivar quiet_at: when the last assignment so far has arrived and taken effect.
     """
 
-    now: Callable[[], float]
-    schedule: Callable[[float, Callable[[], None]], object]
-    routes: dict[str, str] = field(default_factory=dict)
-    calls: list[CloudCall] = field(default_factory=list)
-    failing: set[str] = field(default_factory=set)
-    read_only: set[str] = field(default_factory=set)
-    slow: dict[str, float] = field(default_factory=dict)
-    propagation: float = 0.0
+    def __init__(self, agenda: Agenda, network: Network, rng: random.Random) -> None:
+        self.agenda = agenda
+        self.network = network
+        self.routes: dict[str, str] = {}
+        self.failing: dict[str, float] = {}
+        self.read_only: set[str] = set()
+        self.slow: dict[str, float] = {}
+        self.propagation = 0.0
+        self.quiet_at = 0.0
+        self.watchers: list[CloudWatcher] = []
+        self._rng = rng
 
-    def answer(self, access: Access, verb: Verb, address: str) -> CloudReply:
+    def route(self, address: str, host: str) -> None:
+        """Send the traffic for an address to a host."""
+        before = self.routes.get(address)
+        if before != host:
+            self.routes[address] = host
+            for watcher in self.watchers:
+                watcher.rerouted(address, before)
+
+    def routes_all(self, addresses: Iterable[str], host: str) -> bool:
+        """Return whether all of some addresses are routed to a host."""
+        return all(self.routes.get(address) == host for address in addresses)
+
+    def answer(self, access: Access, call: CloudCall) -> CloudReply:
         """Carry out a request that has arrived."""
-        if access.node in self.failing:
+        if self._rng.random() < self.failing.get(call.node, 0.0):
             return CloudReply(error="service unavailable")
-        if verb == "read":
-            here = [one for one in access.addresses if self.routes.get(one) == access.node]
+        if call.verb == "read":
+            here = [ip for ip in access.addresses if self.routes.get(ip) == call.node]
             return CloudReply(routed=here)
-        if access.node in self.read_only:
+        if call.node in self.read_only:
             return CloudReply(error="forbidden", is_lasting=True)
-        if verb == "assign":
-            self.schedule(self.propagation, lambda: self.routes.update({address: access.node}))
+        if call.verb == "assign":
+            self.agenda.after(self.propagation, partial(self.route, call.address, call.node))
+            self.quiet_at = max(self.quiet_at, self.agenda.now + self.propagation)
         return CloudReply()
 
 
@@ -65,21 +96,28 @@ class SimulatedCloudLink:
         self._cloud = cloud
         self._access = access
         self._timers = Timers(reactor)
-        self._waiting: set[Deferred[CloudReply]] = set()
+        self._waiting: dict[Deferred[CloudReply], CloudCall] = {}
 
     def call(self, verb: Verb, address: str = "") -> Deferred[CloudReply]:
         """See `CloudLink.call`."""
         cloud, access = self._cloud, self._access
-        cloud.calls.append(CloudCall(cloud.now(), access.node, verb, address))
-        waiting: Deferred[CloudReply] = Deferred(self._waiting.discard)
-        self._waiting.add(waiting)
+        call = CloudCall(cloud.agenda.now, access.node, verb, address)
+        waiting: Deferred[CloudReply] = Deferred(self._forget)
+        self._waiting[waiting] = call
+        for watcher in cloud.watchers:
+            watcher.called(call)
+        # The worst case of both: a write is carried out late, and the answer to a read is old.
+        delay = cloud.slow.get(access.node, 0.0)
+        outward, back = (delay, 0.0) if verb == "assign" else (0.0, delay)
 
         def arrive() -> None:
-            reply = cloud.answer(access, verb, address)
+            reply = cloud.answer(access, call)
             if waiting in self._waiting:
-                self._timers.start(LATENCY / 2, lambda: self._finish(waiting, reply))
+                self._timers.start(LATENCY + back, lambda: self._finish(waiting, reply))
 
-        cloud.schedule(cloud.slow.get(access.node, LATENCY / 2), arrive)
+        if cloud.network.is_attached(access.ip):
+            cloud.agenda.after(LATENCY + outward, arrive)
+            cloud.quiet_at = max(cloud.quiet_at, call.time + outward)
         self._timers.start(access.timeout, self._time_out, waiting)
         return waiting
 
@@ -88,11 +126,16 @@ class SimulatedCloudLink:
         self._timers.stop()
         self._waiting.clear()
 
+    def _forget(self, waiting: Deferred[CloudReply]) -> None:
+        self._timers.cancel(self._time_out, waiting)
+        self._waiting.pop(waiting, None)
+
     def _time_out(self, waiting: Deferred[CloudReply]) -> None:
         self._finish(waiting, CloudReply(error="no answer: timed out"))
 
     def _finish(self, waiting: Deferred[CloudReply], reply: CloudReply) -> None:
-        self._timers.cancel(self._time_out, waiting)
-        if waiting in self._waiting:
-            self._waiting.remove(waiting)
+        if (call := self._waiting.get(waiting)) is not None:
+            self._forget(waiting)
+            for watcher in self._cloud.watchers:
+                watcher.answered(call, reply)
             waiting.callback(reply)

@@ -34,6 +34,7 @@ class Observers(Generic[M]):
         self.hook_ended: list[Callable[[M, HookCall, bool], None]] = []
         self.served_changed: list[Callable[[M, Point, bool], None]] = []
         self.addressed_changed: list[Callable[[M, Point, bool], None]] = []
+        self.lingered: list[Callable[[M, Point], None]] = []
         self.unit_changed: list[
             Callable[[M, SimulatedUnit, Point | None, HookCall | None], None]
         ] = []
@@ -75,7 +76,7 @@ class Environment(Generic[M]):
         self.agenda = Agenda()
         self.schedule = self.agenda.after
         self.network = Network(self.schedule, random.Random(f"{seed} network"))
-        self.cloud = SimulatedCloud(lambda: self.now, self.schedule)
+        self.cloud = SimulatedCloud(self.agenda, self.network, random.Random(f"{seed} cloud"))
         self.ciphers = cache(Cipher)  # one per run of a node, not one per pair of nodes
 
     @property

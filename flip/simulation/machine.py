@@ -94,6 +94,8 @@ class Machine:
         # With an address in `stack`, or, for plain hooks, from `alive`'s start to `down`'s end.
         self.addressed: set[Point] = set()
         self._members: dict[Point, set[str]] = {}  # the active members of each data point
+        # Released, but with addresses that stay while a cloud switches; since when, by `clock`.
+        self.lingering: dict[Point, float] = {}
         self.services = Services(
             self.clock, random.Random(f"{world.seed} {self.id} services"), self._unit_changed
         )
@@ -458,6 +460,9 @@ class Machine:
         """Record the end of a hook and notify observers, even if its parent process has died."""
         if self.current_hooks.get((call.system, call.datum)) is call:
             del self.current_hooks[call.system, call.datum]
+        if call.event == "down" and not good and (call.system, call.datum) in self.lingering:
+            del self.lingering[call.system, call.datum]  # the release has not ended
+            self.serve((call.system, call.datum))
         self.world.note(f"{self.id}: {call.event} {call.datum} {'done' if good else 'failed'}")
         for hook_ended in self.world.observers.hook_ended:
             hook_ended(self, call, good)
@@ -586,12 +591,45 @@ class Machine:
         This method and the next two implement `flip.simulation.stack.Watcher`.
         """
         point = self.placement.point_of(address)
-        if point is not None:
-            self.serve(point)
+        if point is None:
+            return
+        if self._is_releasing_in_cloud(point):
+            self.lingering[point] = self.clock.seconds()
+            self.cease(point)
+            return
+        if point in self.lingering:  # it is acquired again, perhaps under a different name
+            self.placement.vacate(address)
+            self._end_lingering(point)
+        self.serve(self.placement.point_of(address) or point)
+
+    def _is_releasing_in_cloud(self, point: Point) -> bool:
+        call = self.current_hooks.get(point)
+        is_releasing = call is not None and call.event == "down" and bool(call.hook.provided)
+        return is_releasing and self.is_in_cloud(point)
+
+    def is_in_cloud(self, point: Point) -> bool:
+        """Return whether a data point's system has the setting `cloud` on this machine."""
+        system = self.config.systems.get(point[0])
+        return system is not None and system.cloud is not None
+
+    def ips_of(self, point: Point) -> list[str]:
+        """Return the IP addresses of a data point."""
+        return [address.ip for address in self.placement.addresses_of(point)]
+
+    def is_routed(self, point: Point) -> bool:
+        """Return whether a data point's cloud, if it has one, routes all of it to this machine."""
+        in_cloud = self.is_in_cloud(point)
+        return not in_cloud or self.world.cloud.routes_all(self.ips_of(point), self.id)
+
+    def _end_lingering(self, point: Point) -> None:
+        if self.lingering.pop(point, None) is not None:
+            for lingered in self.world.observers.lingered:
+                lingered(self, point)
 
     def vanished(self, address: Address) -> None:
         point = self.placement.vacate(address)
         if point is not None and self.placement.gone(point):
+            self._end_lingering(point)
             self.cease(point)
 
     def link_changed(self, name: str, link: Link | None) -> None:

@@ -105,6 +105,10 @@ class Network:
             self._detached.add(address)
         self.changes += 1
 
+    def is_attached(self, address: str) -> bool:
+        """Return whether a machine's network link is up."""
+        return address not in self._detached
+
     @property
     def whole(self) -> bool:
         """True if there are no partitions and no detached machines."""

@@ -29,6 +29,9 @@ class WorldObserver:
     def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
         """Handle a change in `Machine.addressed`."""
 
+    def lingered(self, machine: Machine, point: Point) -> None:
+        """Handle the end of a data point's time in `Machine.lingering`."""
+
     def unit_changed(
         self, machine: Machine, unit: SimulatedUnit, point: Point | None, call: HookCall | None
     ) -> None:

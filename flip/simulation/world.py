@@ -97,6 +97,7 @@ class World(Environment[Machine]):
     def close(self) -> None:
         """Kill all processes and discard the disks, without notifying observers."""
         self.observers = Observers()
+        self.cloud.watchers.clear()
         for machine in self.machines.values():
             machine.reboot()
             machine.lose_disk()

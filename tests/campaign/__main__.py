@@ -19,10 +19,12 @@ from flip.base.plurals import quantity
 from flip.config.declarations import MAX_VOTERS
 from flip.errors import FlipError
 from flip.simulation.invariants.alerts import AlertCoverage
+from flip.simulation.invariants.cloud import CloudCoverage
 from flip.simulation.schedules.maintenance_reach import Reached
 from flip.simulation.schedules.play import play
 from tests.campaign.generator import (
     ALERTS,
+    CLOUDS,
     FENCED_CHANGES,
     HOLD_CHANGES,
     PLANNED_WORK,
@@ -133,7 +135,8 @@ def _report(progress: Progress) -> None:
             print(f"    {event}: {count}")
     if progress.next > PLANNED_WORK:
         print("passed schedules that reached each feature:")
-        features = AlertCoverage if progress.next > ALERTS else Reached
+        by_first_seed = {PLANNED_WORK: Reached, ALERTS: AlertCoverage, CLOUDS: CloudCoverage}
+        features = by_first_seed[max(first for first in by_first_seed if first < progress.next)]
         for feature in features:
             print(f"{tally.reached.get(feature, 0):8}  {feature}")
     if tally.unguarded:

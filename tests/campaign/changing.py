@@ -62,14 +62,28 @@ def changing(
     # `MOST` times are always drawn. Only the first few get a change, but the last sets the end.
     moments = sorted(round(rng.uniform(0.5, schedule.duration), 2) for _ in range(MOST))
     used_moments = moments[: rng.randint(1, MOST)]
-    files, activations = _draw_changes(
-        rng, schedule, used_moments, consensus=consensus, services=services
-    )
+
+    def edits() -> Mapping[str, Edit]:
+        if services and rng.random() < 0.5:
+            return SERVICE_CHANGES
+        return (CHANGES | BY_CONSENSUS) if consensus else CHANGES
+
+    files, activations = _draw_changes(rng, schedule, used_moments, edits, consensus=consensus)
     duration = max(schedule.duration, round(moments[-1] + AFTER, 2))
     background = _background_faults(rng, schedule, files, duration, services=services)
     faults = (*faults, *activations, *background)
     fitting = tuple(tolerable(faults, (schedule.config, *files.values())))
     return replace(schedule, faults=fitting, files=files, duration=duration)
+
+
+def with_changes(
+    rng: random.Random, schedule: Schedule, edits: Mapping[str, Edit], moments: Iterable[float]
+) -> Schedule:
+    """Add one of these edits by consensus near each moment; drop the faults that do not fit."""
+    times = sorted(round(moment + rng.uniform(-2, 2), 2) for moment in moments)
+    files, activations = _draw_changes(rng, schedule, times, lambda: edits, consensus=True)
+    fitting = tolerable((*schedule.faults, *activations), (schedule.config, *files.values()))
+    return replace(schedule, faults=tuple(fitting), files=files)
 
 
 def _background_faults(
@@ -100,9 +114,9 @@ def _draw_changes(
     rng: random.Random,
     schedule: Schedule,
     moments: Iterable[float],
+    edits: Callable[[], Mapping[str, Edit]],
     *,
     consensus: bool,
-    services: bool,
 ) -> tuple[dict[str, Settings], list[str]]:
     """Return successive changed descriptions by name, and the faults that activate them."""
     files: dict[str, Settings] = {}
@@ -110,10 +124,7 @@ def _draw_changes(
     description = copy.deepcopy(dict(schedule.config))
     config = configured(schedule.config)
     for at in moments:
-        edits = (CHANGES | BY_CONSENSUS) if consensus else CHANGES
-        if services and rng.random() < 0.5:
-            edits = SERVICE_CHANGES
-        change = random_change(rng, description, config, edits)
+        change = random_change(rng, description, config, edits())
         if change is None:
             continue
         kind, description, config = change

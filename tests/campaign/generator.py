@@ -21,8 +21,9 @@ from flip.simulation.faults import Fault, Span
 from flip.simulation.scaling import configured
 from flip.simulation.schedules.schedule import Schedule
 from tests.campaign.alerts import with_alerts
-from tests.campaign.changing import changing, tolerable
+from tests.campaign.changing import changing, tolerable, with_changes
 from tests.campaign.claim_races import claim_race
+from tests.campaign.clouds import CLOUD_CHANGES, cloud_cluster, cloud_faults
 from tests.campaign.clusters import (
     INTERFACE,
     PROBED,
@@ -46,7 +47,7 @@ from tests.campaign.lease_faults import (
 from tests.campaign.lost_quorum import with_lost_quorum
 from tests.campaign.maintenance import MaintenancePlan, service_cluster
 from tests.campaign.outdated import with_outdated_nodes
-from tests.campaign.roles import with_roles
+from tests.campaign.roles import role_faults, with_roles
 from tests.campaign.services import add_service, fence_faults, kill_faults, service_faults
 from tests.campaign.silence import SilentService, add_silent_role
 
@@ -82,6 +83,7 @@ FENCED_CHANGES = 9_000_000  # changes and faults while a change stops a fenced r
 HOLD_CHANGES = 10_000_000  # changes and removals while an owner with `hold` is cut off
 PLANNED_WORK = 11_000_000  # `flip disable`, shutdowns and `vip_first`, with changes and removals
 ALERTS = 12_000_000  # `alert`, with lasting faults, relapses and faults of deliveries
+CLOUDS = 13_000_000  # `cloud`, with faults of its API and foreign assignments
 
 
 def generate(seed: int, servers: int | None = None) -> Schedule:
@@ -95,10 +97,13 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     on, nodes stay on an older configuration for minutes. From seed `FENCED_CHANGES` on, a change
     slowly stops a fenced resource, and from seed `HOLD_CHANGES` on, changes meet an owner that is
     cut off and keeps its lease. From seed `PLANNED_WORK` on, a service is disabled and its cluster
-    is shut down. From seed `ALERTS` on, the cluster sends alerts about faults that last.
+    is shut down. From seed `ALERTS` on, the cluster sends alerts about faults that last. From seed
+    `CLOUDS` on, a cloud routes its VIPs.
 
     :param servers: the cluster size; by default, two to five at random.
     """
+    if seed >= CLOUDS:
+        return _with_hold(_with_cloud(seed, servers))
     if seed >= ALERTS:
         return with_alerts(seed, servers)
     if seed >= PLANNED_WORK:
@@ -196,6 +201,31 @@ def _with_planned_work(seed: int, servers: int | None) -> Schedule:
             faults += service_faults(rng, config, duration, plan.moments)
     fitting = tolerable(faults, (config, *plan.files.values()))
     return Schedule(config, seed, duration, tuple(sorted(fitting, key=_begin)), files=plan.files)
+
+
+def _with_cloud(seed: int, servers: int | None) -> Schedule:
+    """Return a schedule with faults of a cloud, around other faults, commands and changes."""
+    rng = random.Random(seed)
+    config = cloud_cluster(rng, servers, exclusive=seed % 4 == 1)
+    system = config["cluster"]["system"]["s"]
+    duration = round(rng.uniform(20, 40) + 1.5 * system["cloud"]["interval"] / 1000, 1)
+    moments = [rng.uniform(8, duration - 5) for _ in range(2)]
+    kinds = _kinds(config)
+    del kinds[_Draw.conflict]  # a cloud's network answers for any address
+    draw = _Draw(rng, config, duration, kinds, moments)
+    faults = [draw.fault() for _ in range(rng.randint(0, 3))]
+    commands = {draw.upgrade: 0.3, draw.move: 0.1, draw.drain: 0.3, draw.disable: 0.05}
+    commands |= {draw.long_absence: 0.5, draw.long_partition: 0.3}
+    faults += [command() for command, share in commands.items() if rng.random() < share]
+    faults += cloud_faults(rng, config, duration, [*moments, *map(_begin, faults)])
+    schedule = Schedule(config, seed, duration, tuple(faults))
+    if configured(config).systems["s"].role_check:
+        holders = configured(config).servers_of("s")
+        faults = [fault for fault in faults if not fault.startswith("disable")]
+        schedule = replace(schedule, faults=(*faults, *role_faults(rng, holders, "s", duration)))
+    elif rng.random() < 0.25:
+        schedule = with_changes(rng, schedule, CLOUD_CHANGES, moments)
+    return replace(schedule, faults=tuple(sorted(schedule.faults, key=_begin)))
 
 
 def _with_silence(seed: int, servers: int | None) -> Schedule:
@@ -451,6 +481,21 @@ class _Draw:
         begin = self._at()
         end = round(min(begin + self._rng.uniform(3, 9), self._duration), 3)
         return f"cut {self._holder()}@{begin}-{end}"
+
+    def _long_span(self) -> str:
+        begin = self._at()
+        return f"{begin}-{round(min(begin + self._rng.uniform(5, 45), self._duration), 3)}"
+
+    def long_absence(self) -> str:
+        """Return the loss of a holder, mostly of the first, for long enough to fail over."""
+        kind = self._rng.choice(("reboot", "kill", "leave", "poweroff", "freeze", "drain"))
+        return f"{kind} {self._rng.choice((self._holders[0], self._holder()))}@{self._long_span()}"
+
+    def long_partition(self) -> str:
+        return f"cut {self._rng.choice((self._holders[0], self._holder()))}@{self._long_span()}"
+
+    def disable(self) -> str:
+        return f"disable s@{self._span()}"
 
     def cut_link(self) -> str:
         kind = self._rng.choice(("cut", "cut-one-way", "cut-one-way"))

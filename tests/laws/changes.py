@@ -9,6 +9,7 @@ from flip.cluster.consensus.revision import OWN
 from flip.config.declarations import REQUIRED
 from flip.config.reference import SECTIONS
 from flip.config.sections.address_settings import ANNOUNCE
+from flip.config.sections.cloud import APIS
 from flip.config.sections.points import id_of
 from flip.config.unsafe import ACCEPTABLE
 from flip.errors import ConfigError, FlipError
@@ -61,6 +62,10 @@ class Draft:
             return system["data"][at]
         if title == "announce":
             return self.section("addresses").setdefault("announce", {})
+        if title == "cloud":
+            if not isinstance(system.get("cloud"), dict):
+                system["cloud"] = {"api": in_cloud(self, system)}
+            return system["cloud"]
         if title == "addresses":
             self.use_provider("address")
         parent, name, initial = {
@@ -251,6 +256,18 @@ def standby(draft, check):
     return answer
 
 
+def in_cloud(draft, system):
+    """Make a system suit the setting `cloud`, and return a value for that."""
+    draft.use_provider("address")
+    system["type"] = "failover"
+    return draft.rng.choice(APIS)
+
+
+def cloud_access(replaced, *values):
+    """Return a generator of `api` or `run`, which exclude each other."""
+    return one_of(*values, **{replaced: ABSENT})
+
+
 def programs(name):
     return one_of(name, f"{name}2", [name, "--now"])
 
@@ -350,6 +367,13 @@ GENERATORS = {
         "lease": leased(one_of(4000, 7000)),
         "voters": leased(voters),
         "fence": leased(one_of("watchdog")),
+        "cloud": in_cloud,
+    },
+    "cloud": {
+        "api": cloud_access("run", *APIS),
+        "run": cloud_access("api", "route", ["route", "--now"]),
+        "interval": one_of(2000, 60_000),
+        "timeout": one_of(1000, 30_000),
     },
     "check": {
         "name": one_of("main", "minor", "other"),

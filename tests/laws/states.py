@@ -11,6 +11,7 @@ BEGIN = 4  # seconds after the start at which the history begins
 STABLE = 16  # seconds after the start at which the cluster is at rest in its state
 WITNESS = "10.0.0.254"
 FENCED = 0.08  # the share of fenced systems among those that could be exclusive
+CLOUDS = 0.3  # the share of the systems with VIPs
 FAILBACKS = ("auto", "manual", {"after": 16_000}, {"after": 600_000})
 
 
@@ -42,7 +43,15 @@ def generate(seed):
     for name, one in file["cluster"]["system"].items():
         if rng.random() < 0.3 and not any(fault.startswith("fail-hook") for fault in faults):
             add_service(rng, name, one)
+    use_cloud(random.Random(f"cloud {seed}"), file)
     return State(seed, file, (*faults, *follow_primary(random.Random(f"role {seed}"), file)))
+
+
+def use_cloud(rng, file):
+    """Have a cloud route the VIPs of some systems."""
+    for system in file["cluster"]["system"].values():
+        if "provider" in system and rng.random() < CLOUDS:
+            system |= {"type": "failover", "cloud": "hetzner"}
 
 
 def follow_primary(rng, file):

@@ -3,6 +3,8 @@
 from hamcrest import assert_that, equal_to
 
 from flip.monitoring.reports.status import status
+from flip.simulation.cloud import CloudWatcher
+from flip.simulation.faults.cloud import STRANGER
 from flip.simulation.observer import WorldObserver
 from tests.control.requests import ask
 from tests.monitoring.alerts.case import MAIL, AlertCase
@@ -10,7 +12,6 @@ from tests.scenarios.service_case import PROVIDER, VIP, described
 
 NODES = frozenset({"n0", "n1", "n2"})
 INTERVAL = 35  # seconds between reads, by default
-STRANGER = "a server outside the cluster"
 
 
 def in_cloud(**settings):
@@ -28,15 +29,23 @@ def has_address(machine, ip=VIP):
     return any(address.ip == ip for address in machine.stack.dump())
 
 
-class CloudClient(WorldObserver):
-    """Adds up the seconds for which the cloud routes the VIP to a host that does not have it."""
+class CloudClient(WorldObserver, CloudWatcher):
+    """Adds up the seconds for which the cloud routes the VIP to a host that does not have it.
+
+    :ivar calls: those of all nodes.
+    """
 
     def __init__(self, world):
         self.outage = 0.0
+        self.calls = []
         self._world = world
         self._last = world.now
         self._was_served = True
         world.observe(self)
+        world.cloud.watchers.append(self)
+
+    def called(self, call):
+        self.calls.append(call)
 
     @property
     def server(self):
@@ -52,16 +61,12 @@ class CloudClient(WorldObserver):
 
 
 class CloudCase(AlertCase):
-    def cluster(self, description, seed=1):
-        return self.unchecked(description)
-
     def routed(self, file=None, **settings):
         """Start a cluster, and wait until it is at rest, with the VIP on n0."""
         self.start(file or in_cloud(**settings))
         self.cloud = self.world.cloud
         self.client = CloudClient(self.world)
         self.expect_server("n0")
-        self.cloud.calls.clear()
 
     def expect_server(self, id):
         assert_that(self.client.server, equal_to(id), "\n".join(self.world.history))
@@ -69,9 +74,12 @@ class CloudCase(AlertCase):
     def await_server(self, id, limit):
         return self.world.run_until(lambda: self.client.server == id, limit)
 
+    def drift(self):
+        self.cloud.route(VIP, STRANGER)
+
     def assigners(self):
         """Return the node of each assignment that was requested."""
-        return [call.node for call in self.cloud.calls if call.verb == "assign"]
+        return [call.node for call in self.client.calls if call.verb == "assign"]
 
     def problems(self, id):
         troubles = status(self.node(id).parts)["troubles"]
@@ -80,7 +88,11 @@ class CloudCase(AlertCase):
     def drain_progress(self, id="n0", waited=10):
         return ask(self.world, id, "drain-progress", waited=waited)
 
+    def fail_api(self, *ids):
+        """Make the calls of some nodes fail, by default of all."""
+        self.world.cloud.failing.update(dict.fromkeys(ids or self.world.machines, 1.0))
+
     def lose_api(self, *ids):
-        """Make the calls of some nodes fail, by default of all, and wait until they know."""
-        self.cloud.failing.update(ids or self.world.machines)
+        """Call `fail_api`, and wait until the nodes know."""
+        self.fail_api(*ids)
         self.world.run(INTERVAL + 10)

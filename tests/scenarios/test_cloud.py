@@ -28,7 +28,6 @@ from tests.scenarios.case import CHECK
 from tests.scenarios.cloud_case import (
     INTERVAL,
     NODES,
-    STRANGER,
     CloudCase,
     has_address,
     in_cloud,
@@ -80,7 +79,7 @@ class ServedTests(CloudCase):
     def test_vip_that_is_routed_elsewhere_is_unserved_on_every_node(self):
         self.routed()
         self.inject("pause n0")
-        self.cloud.routes[VIP] = STRANGER
+        self.drift()
         self.world.run(INTERVAL + 20)
         for id in NODES:
             assert_that(self.problems(id), has_entries(unserved="critical"))
@@ -115,7 +114,7 @@ class ServedTests(CloudCase):
     def test_route_that_was_never_read_is_a_warning(self):
         file = in_cloud()
         self.world = world = self.cluster(file)
-        world.cloud.failing.update(NODES)
+        self.fail_api()
         self.begin(world, file)
         assert_that(world["n0"].held(), equal_to({VIP}))
         expected = API_FAILED | {"cloud-route-unknown": "warning"}
@@ -203,7 +202,7 @@ class OutageTests(CloudCase):
 
     def test_drain_before_anyone_knows_costs_nothing(self):
         self.routed()
-        self.cloud.failing.update(NODES)
+        self.fail_api()
         self.inject("drain n0", then=120)
         self.expect_undisturbed()
 
@@ -246,9 +245,6 @@ class OutageTests(CloudCase):
 
 
 class RepairTests(CloudCase):
-    def drift(self):
-        self.cloud.routes[VIP] = STRANGER
-
     def test_drift_is_repaired_within_the_interval(self):
         self.routed()
         self.drift()
@@ -267,21 +263,19 @@ class RepairTests(CloudCase):
 
     def test_pause_delays_the_repair(self):
         self.routed()
-        self.inject("pause n0")
         self.drift()
-        self.world.run(3 * INTERVAL)
+        self.inject("pause n0", 3 * INTERVAL + 1, then=-1)
         assert_that(self.assigners(), empty())
         assert_that(self.problems("n0"), has_entries({"cloud-repair-withheld": "critical"}))
-        ask(self.world, "n0", "resume")
-        self.await_server("n0", 2)
+        self.await_server("n0", 3)
 
     def test_disabled_system_makes_no_calls(self):
         self.routed()
         self.inject("disable ip", then=5)
-        self.cloud.calls.clear()
+        self.client.calls.clear()
         self.drift()
         self.world.run(3 * INTERVAL)
-        assert_that(self.cloud.calls, empty())
+        assert_that(self.client.calls, empty())
         assert_that(not any(map(has_address, self.world.machines.values())))
 
     def test_repeated_repairs_end(self):
@@ -385,14 +379,14 @@ class CostTests(CloudCase):
     def test_three_idle_nodes_make_few_calls(self):
         self.routed(data=[f"192.0.2.{20 + n}" for n in range(20)])
         self.world.run(100)
-        self.cloud.calls.clear()
+        self.client.calls.clear()
         self.world.run(3600)
-        assert_that(len(self.cloud.calls), less_than(400))
+        assert_that(len(self.client.calls), less_than(400))
         assert_that(self.assigners(), empty())
 
     def test_node_without_the_setting_has_no_session(self):
         self.start("vip")
-        assert_that((self.node().parts.cloud, self.world.cloud.calls), equal_to((None, [])))
+        assert_that(self.node().parts.cloud, equal_to(None))
 
 
 class StateHookTests(CloudCase):

@@ -7,6 +7,7 @@ from hypothesis import strategies as st
 from flip.simulation.faults import Fault, Span
 from flip.simulation.faults.changes import Apply, DisableSystem, MoveTo
 from flip.simulation.faults.clocks import ClockStep, Drift, HangDisk, Slow, SlowDisk
+from flip.simulation.faults.cloud import FailApi, ReadOnlyApi, Reassign, SlowApi, SlowAssign
 from flip.simulation.faults.deliveries import FailAlert, HangAlert
 from flip.simulation.faults.detector import BlindDetector
 from flip.simulation.faults.hooks import (
@@ -47,6 +48,7 @@ IDS = st.text(
     max_size=64,
 ).filter(lambda id: id == id.strip())
 DATA = st.text(st.characters(blacklist_characters="\0", blacklist_categories=["Cs"]), max_size=50)
+VIPS = st.sampled_from(["192.0.2.1", "192.0.2.1/24", "2001:db8::1/64", "web"])
 TIMES = st.floats(0, 1e6)
 PERCENTS = st.floats(0, 100)
 NODES = st.lists(IDS, min_size=1, max_size=4, unique=True).map(tuple)
@@ -101,6 +103,11 @@ def faults() -> st.SearchStrategy[Fault]:
         *of_parts,
         st.builds(Vanish, TIMES.map(Span), NODES, st.none() | DATA),
         st.builds(Conflict, spans(), DATA),
+        st.builds(FailApi, spans(), NODES, PERCENTS),
+        st.builds(SlowApi, spans(), NODES, PERCENTS),
+        st.builds(ReadOnlyApi, spans(), NODES),
+        st.builds(SlowAssign, spans(), PERCENTS),
+        st.builds(Reassign, TIMES.map(Span), VIPS, st.sampled_from([(), ("flip",)])),
         st.builds(Apply, TIMES.map(Span), DATA.filter(bool)),
         st.builds(MoveTo, TIMES.map(Span), DATA.filter(bool), NODES.map(min)),
         st.builds(DisableSystem, spans(), DATA.filter(bool)),

@@ -9,7 +9,6 @@ from flip.base.alarms import Alarm, AlarmCode
 from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
 from flip.monitoring.assessment.outlook import NAMED, ServerView, data_in
-from flip.monitoring.assessment.status_types import DataStatus
 
 Hosts = Mapping[str, ServerView]
 
@@ -40,29 +39,15 @@ def unrouted(hosts: Hosts, system: System) -> dict[str, list[str]]:
 def api_failures(config: Config, hosts: Hosts) -> Iterator[Alarm]:
     """Yield an alarm for each system with peers that cannot use the API of its cloud."""
     failing = [id for id, host in hosts.items() if host.impairments.no_cloud and id != config.id]
-    for name, system in config.systems.items() if failing else ():
+    if not failing:
+        return
+    for name, system in config.systems.items():
         peers = few([id for id in failing if id in config.servers_of(name)], NAMED)
         if system.cloud and not system.disabled and peers:
             text = f"{name}: {peers} cannot use the cloud's API"
             yield Alarm(
                 AlarmCode.CLOUD_API_FAILED, text, name, name, f"See 'flip health' on {peers}"
             )
-
-
-def misrouted(system: DataStatus) -> dict[str, list[str]]:
-    """Return, by owner, the data points that are unserved because they are routed elsewhere."""
-    found = {
-        id: [datum for datum in data if datum in system["unserved"]]
-        for id, data in system.get("unrouted", {}).items()
-    }
-    return {id: data for id, data in found.items() if data}
-
-
-def unknown_routes(system: DataStatus) -> list[str]:
-    """Return the held data points of which nobody knows where their cloud routes them."""
-    known = {*system["unserved"], *system["moving"], *system["twice"]}
-    held = (datum for data in system.get("unrouted", {}).values() for datum in data)
-    return [datum for datum in held if datum not in known]
 
 
 def _held(host: ServerView, system: System, data: Set[str]) -> set[str]:

@@ -16,7 +16,7 @@ MOST_DRIFT = 50.0  # percent
 
 
 @dataclass(frozen=True)
-class _Delay(NodeFault):
+class Delay(NodeFault):
     """Base class for faults that add a fixed delay."""
 
     form: ClassVar[str] = "NODE[,NODE]:MILLISECONDSms@TIME[-TIME]"
@@ -34,7 +34,7 @@ class _Delay(NodeFault):
 
 
 @dataclass(frozen=True)
-class Slow(_Delay):
+class Slow(Delay):
     """A machine that is short of CPU time.
 
     :ivar milliseconds: the time that a process spends on each timer and each packet.
@@ -56,7 +56,7 @@ class Slow(_Delay):
 
 
 @dataclass(frozen=True)
-class SlowDisk(_Delay):
+class SlowDisk(Delay):
     """A disk that is slowed down by other I/O.
 
     :ivar milliseconds: the time until a write is durable.

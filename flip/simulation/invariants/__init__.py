@@ -20,6 +20,8 @@ from flip.simulation.invariants.addresses import (
 )
 from flip.simulation.invariants.alerts import CriticalReported
 from flip.simulation.invariants.claims import BreakBeforeMake, ClaimsPersisted, Minority
+from flip.simulation.invariants.cloud import CLOUD_INVARIANTS, CloudCoverage
+from flip.simulation.invariants.cloud_truth import CloudTruth
 from flip.simulation.invariants.convergence import UnpairedCalls
 from flip.simulation.invariants.detection import FalseDown, MissedDown
 from flip.simulation.invariants.disabled import DisableHonoured
@@ -67,11 +69,14 @@ class Invariants:
         self.reports = OutagesReported(world, truth)
         self.alerts = CriticalReported(world, truth)
         self.latest_report = LatestReportTrue(world, truth, self.alerts)
+        self.cloud = CloudTruth(world, truth)
+        self.cloud_coverage: set[CloudCoverage] = set()
         for observer in (
             truth,  # first, because the invariants query it
             truth.leases,
             truth.former_leases,
             truth.unleased,
+            self.cloud,
             Minority(world, truth),
             BreakBeforeMake(world, truth),
             OnlyUnchanged(world, truth),
@@ -107,6 +112,7 @@ class Invariants:
             HealthyOwnerKept(world, truth),
             FollowsPrimary(world, truth),
             LegalHoldings(world, truth),
+            *(cls(world, truth, self.cloud, self.cloud_coverage) for cls in CLOUD_INVARIANTS),
         ):
             world.observe(observer)
         if reports:

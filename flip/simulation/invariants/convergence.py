@@ -7,12 +7,14 @@ from collections.abc import Iterator
 from flip.allocation import plan
 from flip.allocation.plan import Plan
 from flip.allocation.topology import TOPOLOGIES
+from flip.base.alarms import AlarmCode
 from flip.cluster.candidates import candidates
 from flip.cluster.leases.lease import kept
 from flip.cluster.membership.member import State
 from flip.cluster.wire.claims import Phase
 from flip.config import System
 from flip.simulation.health import advertised_penalty, misjudged_penalty, misjudged_role
+from flip.simulation.invariants.cloud_truth import cloud_systems
 from flip.simulation.invariants.fencing import lacks_device
 from flip.simulation.invariants.owners import Neighbours
 from flip.simulation.invariants.truth import PACE, GroundTruth
@@ -31,7 +33,8 @@ class Convergence:
       operator (`failback` is "manual", or it could not hold what was assigned to it). No machine
       serves a disabled system.
     - Every node advertises the penalties of exactly the checks that fail.
-    - The neighbours send a single-owner data point's traffic to its owner (R6).
+    - The neighbours send a single-owner data point's traffic to its owner (R6). So does its cloud,
+      unless the owner reports that it withholds a repair, and no address lingers.
     - Every claim is in the held phase and matches what the machine serves.
     - All membership digests agree, and every node sees every peer as alive.
     - No automatic action is pending: no hook is running or waiting for a retry, no node is
@@ -113,7 +116,7 @@ class Convergence:
         for system, shares in placement.items():
             settings = self._world.base.systems[system]
             has_traffic = settings.provider is not None or not settings.units
-            if has_traffic and TOPOLOGIES[settings.type].single_owner:
+            if has_traffic and not settings.cloud and TOPOLOGIES[settings.type].single_owner:
                 for id, assigned in shares.items():
                     for datum in assigned:
                         target = self._neighbours.pointing.get((system, datum))
@@ -172,6 +175,8 @@ def _false_claims(machine: Machine) -> Iterator[str]:
 
 def _suspicions(machine: Machine) -> Iterator[str]:
     beliefs = machine.beliefs
+    if not beliefs.ready:
+        yield f"{machine.id} is not ready"
     for id in beliefs.peers:
         if beliefs.state(id) is not State.ALIVE:
             yield f"{machine.id} sees {id} as {beliefs.state(id).value}"
@@ -180,6 +185,7 @@ def _suspicions(machine: Machine) -> Iterator[str]:
 def _pending(machine: Machine) -> Iterator[str]:
     """Describe each action that a running node has yet to take of its own accord."""
     yield from machine.beliefs.pending_actions()
+    yield from _pending_routes(machine)
     if machine.services.units:
         for name, claims in machine.beliefs.claims.items():
             for datum, phase in claims.items():
@@ -190,6 +196,22 @@ def _pending(machine: Machine) -> Iterator[str]:
             yield f"{machine.id} has not found its watchdog device"
         if problem := misjudged_penalty(machine, system) or misjudged_role(machine, system):
             yield problem
+
+
+def _pending_routes(machine: Machine) -> Iterator[str]:
+    """Describe what a cloud has yet to do; `RouteRestored` and `LingersBriefly` limit the time."""
+    if machine.lingering:
+        yield f"{machine.id} still has {sorted(machine.lingering)}"
+    for system in cloud_systems(machine):
+        if machine.world.now < machine.world.cloud.quiet_at:
+            yield "the cloud has yet to carry out an assignment"
+        if machine.beliefs.has_alarm(AlarmCode.CLOUD_API_FAILED, system.name):
+            yield f"{machine.id} has yet to notice that the API works"
+        if not machine.beliefs.has_alarm(AlarmCode.CLOUD_REPAIR_WITHHELD, system.name):
+            doubted = machine.beliefs.points_without_route()
+            for datum in sorted(machine.held(system.name)):
+                if not machine.is_routed((system.name, datum)) or (system.name, datum) in doubted:
+                    yield f"{machine.id} has yet to have {datum} routed"
 
 
 class UnpairedCalls(WorldObserver):

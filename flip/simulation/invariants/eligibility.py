@@ -137,6 +137,8 @@ class FailureDetected(Invariant):
             if has_given_way(machine, name):  # `GivesWay` checks that; it hides the node's health
                 eligibility = machine.running_node.parts.reconciler.eligibility
                 state = eligibility.state_without(name, ExclusionCause.NO_VOTERS)
+            elif machine.beliefs.is_excluded_by_cloud(name):  # `AnswerStands` checks that
+                state = machine.beliefs.state_without_cloud(name)
             if best.unhealthy and state < EligibilityState.UNFIT:
                 raise self.violated(
                     f"{machine.id} is unhealthy for {name} but reports {state.name}"

@@ -54,7 +54,8 @@ class FailbackRespected(Invariant):
 
     The setting that counts is the peer's own: its wait is over as soon as the `failback` in force
     at that moment has elapsed since its return. A graceful restart that keeps the resources is no
-    return, and neither is a recovery that a change of the system's settings has brought about.
+    return, and neither is a recovery that a change of the system's settings has brought about, nor
+    the end of the first test of a cloud's API.
 
     A command counts from when a process handles it, not from when it is typed: a dead or frozen
     node returns first, and only then receives the command to serve immediately.
@@ -159,7 +160,10 @@ class FailbackRespected(Invariant):
         if before is EligibilityState.RETURNED and state is EligibilityState.FIT:
             self._wait_ended[machine.id, system] = self.world.now
         was_unhealthy = before >= EligibilityState.UNFIT  # worse states compare higher
-        if was_unhealthy and state < EligibilityState.UNFIT:
+        settings = machine.config.systems[system]
+        only_tests = settings.cloud is not None and not settings.role_check
+        was_testing = before is EligibilityState.UNKNOWN and only_tests
+        if was_unhealthy and state < EligibilityState.UNFIT and not was_testing:
             self._recovered_at[machine.id, system] = self.world.now
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:

@@ -18,6 +18,8 @@ period                       served  answering  live
 the service fails its check  yes     no         yes
 the daemon has been killed   yes     yes        no
 `down` is running            yes     no         no
+a cloud routes it elsewhere  yes     no         no
+it lingers, and is routed    no      yes        no
 ===========================  ======  =========  ====
 """
 
@@ -39,6 +41,7 @@ from flip.cluster.wire.roles import ServiceRole, role_report
 from flip.config import Config, System
 from flip.errors import BadFault
 from flip.process.programs.call import HookCall
+from flip.simulation.cloud import CloudWatcher
 from flip.simulation.faults import Fault, read
 from flip.simulation.health import advertised_penalty, service_fails
 from flip.simulation.machine import Machine
@@ -184,7 +187,7 @@ class Answer(NamedTuple):
     refusal: str | None
 
 
-class Recording(WorldObserver):
+class Recording(WorldObserver, CloudWatcher):
     """An observer that records a run; times are on the world's clock.
 
     :ivar configs: the newest configuration that is active on any machine.
@@ -263,6 +266,7 @@ class Recording(WorldObserver):
         # `Network.changes` when `sound` and `able` were last computed, or `_STALE`.
         self._evaluated_changes = _STALE
         world.observe(self)
+        world.cloud.watchers.append(self)
 
     @property
     def config(self) -> Config:
@@ -284,6 +288,9 @@ class Recording(WorldObserver):
         self._apply_config(self._world.base)
         self._services_stale = True
         self._mark_stale()
+        for point in sorted(machine.served):
+            if machine.is_in_cloud(point) or self._world.cloud.routes:  # it may be new, or gone
+                self._update_live(machine, point)
         if machine.id in self.process_states:
             self.answers.append(Answer(self._world.now, machine.id, refusal=None))
         else:  # a new machine
@@ -395,7 +402,17 @@ class Recording(WorldObserver):
 
     def announced(self, machine: Machine, point: Point) -> None:
         """Direct the data point's traffic to this machine; the latest announcement wins."""
-        self.asked.setdefault(point, Series(None)).set(self._world.now, machine.id)
+        if machine.is_routed(point):
+            self.asked.setdefault(point, Series(None)).set(self._world.now, machine.id)
+
+    def rerouted(self, address: str, before: str | None) -> None:
+        for machine in self._world.machines.values():
+            for point in sorted(machine.served.union(machine.lingering)):
+                if address in machine.ips_of(point):
+                    self._update_live(machine, point)
+
+    def lingered(self, machine: Machine, point: Point) -> None:
+        self._update_live(machine, point)
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
         self._record_flag(self.served, machine, point, serves)
@@ -441,7 +458,10 @@ class Recording(WorldObserver):
         """Record whether a data point is now `live` and `answering` on a machine."""
         key = (machine.id, point)
         system, _ = point
-        is_whole = point in machine.served and machine.whole(point)
+        is_present = point in machine.served or point in machine.lingering
+        is_whole = is_present and machine.whole(point) and machine.is_routed(point)
+        if is_whole and machine.is_in_cloud(point):
+            self.announced(machine, point)
         self._record_flag(self.live, machine, point, is_whole and key in self._confirmed_live)
         # The kernel responds on an address as soon as it is added.
         is_activated = key in self._activated or system not in self._by_hooks

@@ -1,0 +1,400 @@
+"""The invariants of VIPs that a cloud routes, one or two for each promise.
+
+Their times are those of docs/guarantees.md, so they import none from `flip.cloud`.
+`CloudTruth` says when a node's API *works*, and what the node must know.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from enum import StrEnum
+from functools import partial
+
+from flip.base.alarms import AlarmCode
+from flip.base.points import Point
+from flip.cluster.membership.detector import rotation
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import EligibilityState
+from flip.config import System
+from flip.process.programs.call import HookCall
+from flip.simulation.cloud import CloudCall, CloudWatcher
+from flip.simulation.faults.cloud import Reassign
+from flip.simulation.faults.facts import FaultFacts
+from flip.simulation.invariants.claims import CALM
+from flip.simulation.invariants.cloud_truth import (
+    HOUR,
+    MOST_REPAIRS,
+    CloudTruth,
+    addresses,
+    allowance,
+    cloud_systems,
+    notice_bound,
+)
+from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.truth import STRETCH, GroundTruth
+from flip.simulation.lifetimes import longest_delay
+from flip.simulation.machine import Machine
+from flip.simulation.world import World
+
+READS_PER_REHEARSAL = 8
+
+# All in seconds.
+FIRST_TEST = 5.0  # for which a node that has had no answer yet is no candidate
+PASSING_ERRORS = 4.0  # until failing calls count: 3 s, rounded up to the next retry
+RETRY = 4.0  # of a failed assignment
+LASTING_RETRY = 30.0  # of one that the credentials did not permit
+EFFECT = 5.0  # for an accepted assignment to show; it doubles
+LINGER = 30.0
+
+
+class CloudCoverage(StrEnum):
+    """What a run can have put to the test."""
+
+    MISROUTED = "RoutedIfServed: a holder had to know that its VIP is routed elsewhere"
+    MISROUTED_LONG = "... and a peer had to know too"
+    UNABLE = "UnableReported: a node had to know that it cannot use the API"
+    READ_ONLY = "... from a rehearsal"
+    PASSED_OVER = "... and had to be no candidate"
+    OUTAGE = "AnswerStands: the API failed for a node to which the cloud routes a system"
+    RESTARTED = "... and that had the answer from before 'flip restart'"
+    TAKEOVER = "RouteRestored: a failover had waited for the API"
+    REPAIR = "... a holder had to repair a route"
+    PAUSED = "AssignsRightly: a paused holder knew of a wrong route"
+    MINORITY = "... a holder without a majority did"
+    CAPPED = "... a holder reached the limit of repairs"
+    LINGERED = "LingersBriefly: an old owner kept answering"
+    RELEASED_FIRST = "... an exclusive system, a service or a role was released"
+
+
+class CloudInvariant(Invariant):
+    """An invariant that is checked for each sample of `CloudTruth`.
+
+    :param coverage: gets what the run has put to the test.
+    """
+
+    def __init__(
+        self, world: World, truth: GroundTruth, cloud: CloudTruth, coverage: set[CloudCoverage]
+    ) -> None:
+        super().__init__(world, truth)
+        self.cloud = cloud
+        self.coverage = coverage
+        cloud.after_sample.append(self.check)
+
+    def check(self, machine: Machine, system: System) -> None:
+        """Check one system of an attentive node."""
+
+    def companions(self, machine: Machine) -> list[Machine]:
+        """Return the attentive peers with the same configuration that know a node's record."""
+        return [
+            peer
+            for peer in self.truth.running()
+            if peer is not machine
+            and peer.config.digest == machine.config.digest
+            and not (peer.blind or machine.blind)
+            and min(self.truth.together(machine.id, peer.id), self.cloud.attentive_for(peer)) > CALM
+        ]
+
+
+class RoutedIfServed(CloudInvariant):
+    """Promise 1: no node counts a holder as serving a VIP that the cloud routes elsewhere.
+
+    That holds at once if the cloud has never routed it there, and otherwise as soon as the holder's
+    API has worked for an interval. A connected peer has `CALM` seconds more. Unless a different
+    node claims the VIP, health must call it unserved, moving or of unknown route. Once the holder
+    has had it for `LINGER` seconds and an answer, it must be unserved.
+    """
+
+    def check(self, machine: Machine, system: System) -> None:
+        """See the class."""
+        for point, address in addresses(machine, system):
+            held = self.cloud.held_for(machine, point)
+            if held is None or not self.cloud.must_know_elsewhere(machine, system, address):
+                continue
+            self.coverage.add(CloudCoverage.MISROUTED)
+            known = min(held, self.cloud.attentive_for(machine))
+            is_overdue = known > allowance(machine, LINGER) + CALM
+            is_overdue &= self.cloud.is_informed(machine, system)
+            self._check_verdict(machine, machine, point, is_overdue=is_overdue)
+            if known > CALM and self._has_known_for_long(machine, system, address):
+                for peer in self.companions(machine):
+                    self.coverage.add(CloudCoverage.MISROUTED_LONG)
+                    self._check_verdict(peer, machine, point, is_overdue=is_overdue)
+
+    def _has_known_for_long(self, machine: Machine, system: System, address: str) -> bool:
+        return self.cloud.elsewhere_for(machine, address) > notice_bound(machine, system) + CALM
+
+    def _check_verdict(
+        self, judge: Machine, holder: Machine, point: Point, *, is_overdue: bool
+    ) -> None:
+        verdict = judge.beliefs.route_verdict(holder.id, point)
+        if verdict == "served" or (is_overdue and verdict in ("moving", "unknown")):
+            raise self.violated(
+                f"{judge.id} counts {point[1]} on {holder.id} as {verdict}, but the cloud does not"
+                " route it there"
+            )
+
+
+class UnableReported(CloudInvariant):
+    """Promise 2: a node that cannot use the API reports that, and is no candidate.
+
+    It must have the alarm once all its calls have failed for an interval and `PASSING_ERRORS`, or
+    its writes for `READS_PER_REHEARSAL` intervals and one more. If it knows that none of a system's
+    addresses is routed to it, it must also advertise that it is unhealthy; `Served` then requires a
+    different owner.
+    """
+
+    def check(self, machine: Machine, system: System) -> None:
+        """See the class."""
+        assert system.cloud is not None
+        interval = system.cloud.interval
+        rehearsal = (READS_PER_REHEARSAL + 1) * interval
+        if self.cloud.read_only_for(machine) > allowance(machine, rehearsal):
+            self.coverage.add(CloudCoverage.READ_ONLY)
+        elif self.cloud.failing_for(machine) <= allowance(machine, interval + PASSING_ERRORS):
+            return
+        self.coverage.add(CloudCoverage.UNABLE)
+        if not machine.beliefs.has_alarm(AlarmCode.CLOUD_API_FAILED, system.name):
+            raise self.violated(f"{machine.id} cannot use the API, but does not report that")
+        knows = partial(self.cloud.must_know_elsewhere, machine, system)
+        is_useless = all(
+            knows(address) and not self.cloud.unconfirmed[machine.id, address]
+            for _, address in addresses(machine, system)
+        )
+        if is_useless and self.cloud.is_informed(machine, system):
+            self.coverage.add(CloudCoverage.PASSED_OVER)
+            if machine.eligibility_state(system.name) < EligibilityState.UNFIT:
+                raise self.violated(f"{machine.id} cannot use the API, but is a candidate")
+
+
+class AnswerStands(CloudInvariant):
+    """Promise 3: an API error proves nothing.
+
+    A node that must know that the cloud routes all of a system's addresses to it does not exclude
+    itself because of the API, whatever fails later, and also after ``flip restart``. It does not
+    report those addresses as routed elsewhere or unknown. The exception is a node that has not
+    heard a peer's doubts yet: a peer without an answer since it lost them still claims to serve.
+
+    Nor does a node exclude itself once its API has worked for an interval, unless its last
+    assignment has failed or had no effect. It waits for its first answer for only `FIRST_TEST`
+    seconds, unless it is not ready, or a peer has no result of its first checks either.
+    """
+
+    def check(self, machine: Machine, system: System) -> None:
+        """See the class."""
+        own = addresses(machine, system)
+        is_excluded = machine.beliefs.is_excluded_by_cloud(system.name)
+        if all(self.cloud.must_know_here(machine, system, address) for _, address in own):
+            self._note_outage(machine, system)
+            doubts = machine.beliefs.points_without_route().intersection(dict(own))
+            if is_excluded or doubts:
+                error = "is no candidate for" if is_excluded else "doubts the route of"
+                raise self.violated(
+                    f"{machine.id} {error} {system.name}, although it has read that the cloud"
+                    " routes that there"
+                )
+        working = min(self.cloud.working_for(machine), self.cloud.writing_for(machine))
+        has_failed = any(self.cloud.unconfirmed[machine.id, address] for _, address in own)
+        if is_excluded and working > notice_bound(machine, system) and not has_failed:
+            raise self.violated(f"{machine.id} is no candidate, although it can use the API")
+
+    def _note_outage(self, machine: Machine, system: System) -> None:
+        if machine.beliefs.has_alarm(AlarmCode.CLOUD_API_FAILED, system.name):
+            self.coverage.add(CloudCoverage.OUTAGE)
+            failing = self.cloud.failing_for(machine)
+            if machine.beliefs.adopted_resources and failing == self.cloud.attentive_for(machine):
+                self.coverage.add(CloudCoverage.RESTARTED)
+
+
+class RouteRestored(CloudInvariant):
+    """Promises 3 and 4: the cloud routes a VIP to its only holder within a stated time.
+
+    A takeover has `RETRY` seconds, and a repair an interval more. The time counts while the holder
+    is ready, its API works, assignments take effect at once, and it is in a connected quorum that
+    has no rival claim. A repair also needs a majority, and no pause. It begins `LASTING_RETRY`
+    after the credentials were read-only, and `EFFECT` after an assignment that no read has
+    confirmed; that doubles with each. A holder is excused if it has made `MOST_REPAIRS` assignments
+    within an hour, and reports that it withholds the next.
+    """
+
+    def __init__(
+        self, world: World, truth: GroundTruth, cloud: CloudTruth, coverage: set[CloudCoverage]
+    ) -> None:
+        super().__init__(world, truth, cloud, coverage)
+        self._since: dict[tuple[str, str], float] = {}  # by node and address
+
+    def check(self, machine: Machine, system: System) -> None:
+        """See the class."""
+        now = self.world.now
+        for point, address in addresses(machine, system):
+            since = self._since.pop((machine.id, address), now)
+            elsewhere = self.cloud.elsewhere_for(machine, address)
+            held = self.cloud.held_for(machine, point)
+            if held is None or not elsewhere or not self._may_assign(machine, point, address):
+                continue
+            self._since[machine.id, address] = since
+            is_new = self.cloud.must_know_elsewhere(machine, system, address)
+            if self.cloud.is_confirmed(machine, point, address):
+                self.coverage.add(CloudCoverage.REPAIR)
+            elif self.cloud.working_for(machine) < min(held, self.cloud.attentive_for(machine)):
+                self.coverage.add(CloudCoverage.TAKEOVER)
+            waited = min(now - since, held, elsewhere, self.cloud.working_for(machine))
+            bound = allowance(machine, RETRY) + (0 if is_new else notice_bound(machine, system))
+            if waited > bound and not self._waits_for_effect(machine, address, bound):
+                raise self.violated(
+                    f"{machine.id} holds {address}, but has not had it routed for {waited:.3f} s"
+                )
+
+    def _may_assign(self, machine: Machine, point: Point, address: str) -> bool:
+        name, _ = point
+        cloud, beliefs = self.world.cloud, machine.beliefs
+        if cloud.propagation or self.world.now < cloud.quiet_at:
+            return False
+        if self.cloud.writing_for(machine) < allowance(machine, LASTING_RETRY):
+            return False
+        side = self.truth.quorum_side()
+        if machine.id not in side or not beliefs.may_act or self.truth.is_disturbed(name):
+            return False
+        if Phase.HELD in beliefs.rival_claims(point).values():
+            return False
+        if self.cloud.is_capped(machine, name, address):
+            return False
+        has_majority = 2 * len(side) > len(machine.config.servers)
+        may_repair = has_majority and name not in machine.check_faults.paused
+        return may_repair or not self.cloud.is_confirmed(machine, point, address)
+
+    def _waits_for_effect(self, machine: Machine, address: str, bound: float) -> bool:
+        count = self.cloud.accepted[machine.id, address]
+        if not count:
+            return False
+        wait = allowance(machine, EFFECT * 2 ** (count - 1))
+        return self.world.now < self.cloud.assigned_at[machine.id, address] + wait + bound
+
+
+class AssignsRightly(CloudInvariant, CloudWatcher):
+    """Promise 4: a node assigns only what it holds, and does not fight.
+
+    Its system must be enabled, it must know of no present peer that holds the VIP too, and it must
+    not have been without quorum for longer than it needs to notice (see `Minority`). A *repair* is
+    an assignment after a read has confirmed the holder. It needs a majority for as long, in which
+    nodes that have stopped or were confirmed down count, and no pause. A node begins at most
+    `MOST_REPAIRS` within an hour; that count restarts with any other fault, any change, and the
+    alarm that asks for ``flip retry``.
+    """
+
+    def __init__(
+        self, world: World, truth: GroundTruth, cloud: CloudTruth, coverage: set[CloudCoverage]
+    ) -> None:
+        super().__init__(world, truth, cloud, coverage)
+        self._repairs = defaultdict[tuple[str, str], list[float]](list)  # by node and address
+        self._minority_since: dict[str, float] = {}
+        world.cloud.watchers.append(self)
+
+    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
+        """Restart the count, because a peer may have had the address rightly."""
+        if fault.kind != Reassign.kind:
+            self._repairs.clear()
+
+    def hook_started(self, machine: Machine, call: HookCall) -> None:
+        """Restart the count after a move, and after a re-announcement (R6)."""
+        self._repairs.clear()
+
+    def check(self, machine: Machine, system: System) -> None:
+        """Record since when a node has lacked a majority, and what it withholds."""
+        if self._has_majority(machine):
+            self._minority_since.pop(machine.id, None)
+        else:
+            self._minority_since.setdefault(machine.id, self.world.now)
+        for point, address in addresses(machine, system):
+            is_wrong = self.cloud.must_know_elsewhere(machine, system, address)
+            if is_wrong and self.cloud.is_confirmed(machine, point, address):
+                if system.name in machine.check_faults.paused:
+                    self.coverage.add(CloudCoverage.PAUSED)
+                elif machine.id in self._minority_since:
+                    self.coverage.add(CloudCoverage.MINORITY)
+            if self.cloud.is_capped(machine, system.name, address):
+                self.coverage.add(CloudCoverage.CAPPED)
+                self._repairs.pop((machine.id, address), None)
+
+    def _has_majority(self, machine: Machine) -> bool:
+        reached = self.truth.neighbours(machine.id)
+        for id in self.truth.ids(reached):
+            reached |= self.truth.neighbours(id)
+        counted = {*self.truth.ids(reached), *machine.beliefs.stopped_or_confirmed_down}
+        return 2 * len(counted) > len(machine.config.servers)
+
+    def called(self, call: CloudCall) -> None:
+        """Check an assignment."""
+        if call.verb != "assign":
+            return
+        machine = self.world[call.node]
+        own = (addresses(machine, system) for system in cloud_systems(machine))
+        point = next((point for pairs in own for point, ip in pairs if ip == call.address), None)
+        if point is None or not machine.beliefs.holds_point(point):
+            objection: str | None = "does not hold it"
+        else:
+            objection = self._objection(machine, point, call.address)
+        if objection:
+            raise self.violated(f"{machine.id} assigns {call.address}, although it {objection}")
+
+    def _objection(self, machine: Machine, point: Point, address: str) -> str | None:
+        now = self.world.now
+        config = self.truth.configs.slowest
+        notice = rotation(config) + STRETCH * config.ping_timeout
+        if not machine.beliefs.has_quorum or self.truth.noticeably_alone(machine.id) > notice:
+            return "has no quorum"
+        if Phase.HELD in machine.beliefs.rival_claims(point).values():
+            return "knows of a second holder"
+        if not self.cloud.is_confirmed(machine, point, address):
+            return None
+        if point[0] in machine.check_faults.paused:
+            return "is paused"
+        in_minority = now - self._minority_since.get(machine.id, now)
+        elsewhere = self.cloud.elsewhere_for(machine, address)
+        # An answer from after the change shows that the majority had not taken over by then.
+        if in_minority > max(elsewhere, notice) and not self._has_majority(machine):
+            return "has no majority"
+        if self.cloud.unconfirmed[machine.id, address] == 1:  # it is no retry
+            self._repairs[machine.id, address].append(now)
+        recent = sum(now - time < HOUR * 0.9 for time in self._repairs[machine.id, address])
+        # The first may be owed to a peer that had the address.
+        return f"has repaired it {recent - 1} times" if recent > MOST_REPAIRS + 1 else None
+
+
+class LingersBriefly(CloudInvariant):
+    """Promise 5: only an ordinary VIP stays after its release, and for at most `LINGER` seconds.
+
+    `Machine.lingering` has such addresses, which the other invariants do not count as served. The
+    kernel's delay is added, and the machine's own clock counts.
+    """
+
+    def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
+        """Check what a release has left."""
+        point = call.system, call.datum
+        system = machine.config.systems.get(call.system)
+        if call.event != "down" or not (good and call.hook.provided and system and system.cloud):
+            return
+        if system.exclusive or system.runs_programs or system.role_check:
+            self.coverage.add(CloudCoverage.RELEASED_FIRST)
+            if point in machine.lingering:
+                raise self.violated(f"{machine.id} has released {call.datum}, but still has it")
+        elif point in machine.lingering:
+            self.coverage.add(CloudCoverage.LINGERED)
+            self._verify(machine, point, machine.lingering[point])
+
+    def _verify(self, machine: Machine, point: Point, since: float) -> bool:
+        if machine.lingering.get(point) == since:
+            left = since + LINGER + longest_delay(LINGER) - machine.clock.seconds()
+            if left < 0:
+                raise self.violated(f"{machine.id} still has {point[1]}, which it has released")
+            self.world.schedule(left + 0.1, partial(self._verify, machine, point, since))
+        return False
+
+
+CLOUD_INVARIANTS = (
+    RoutedIfServed,
+    UnableReported,
+    AnswerStands,
+    RouteRestored,
+    AssignsRightly,
+    LingersBriefly,
+)
