@@ -45,7 +45,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
 .PHONY: test-arm test-cloud test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite nodes-suite lan-suite timing-suite restart-suite package-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems draining pacemaker clean
-.PHONY: alerts crash-loop docs test-docs pin coverage
+.PHONY: alerts cloud crash-loop docs test-docs pin coverage
 
 # Not a prerequisite, because other prerequisites could start to download beside it.
 ifneq ($(filter deb dist image test-deb test-hosts test-container pacemaker,$(MAKECMDGOALS)),)
@@ -234,6 +234,9 @@ crash-loop: $(STAMP)  ## moves and failed connections while a service keeps cras
 draining: $(STAMP)  ## failed requests in planned moves behind HAProxy and nginx, beside keepalived (about 8 minutes)
 	@$(BIN)/python -m compileall -q flip > /dev/null || true  # each move runs a command
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.draining
+
+cloud: $(CLOUD)/.installed  ## outages and API calls in stand-ins for clouds, beside keepalived (about 16 minutes)
+	PYTHONPATH=. $(CLOUD)/bin/python -m benchmarks.cloud
 
 pacemaker: $(STAMP) deb  ## flip beside Pacemaker, on hosts with systemd (about 15 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.pacemaker

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 import openstack
 from keystoneauth1.exceptions import AuthPluginException, HttpError
-from openstack.exceptions import ConfigException, HttpException
+from openstack.exceptions import ConfigException, HttpException, raise_from_response
 from yaml import YAMLError
 
 from flip.cloud.worker.credentials import FILE
@@ -66,13 +66,12 @@ class Neutron:
         survey = self._usable(address)
         target = {"port_id": self._port.id, "fixed_ip_address": survey.chosen[address]}
         confirm()
-        # By ID: given the object, the SDK would send only what differs from its stale copy.
-        self._connection.network.update_ip(survey.floating_ips[address].id, **target)
+        self._update(survey.floating_ips[address].id, target)
 
     def rehearse(self, address: str) -> None:
         """Write the description again; an empty update would detach the address."""
         known = self._usable(address).floating_ips[address]
-        self._connection.network.update_ip(known.id, description=known.description or "")
+        self._update(known.id, {"description": known.description or ""})
 
     def explain(self, error: Exception) -> CloudError | None:
         """See `CloudDriver.explain`."""
@@ -91,6 +90,12 @@ class Neutron:
         given = {**config.get_auth_args(), "issued": login and login.auth_token}
         names = ("password", "token", "application_credential_secret", "issued")
         return [str(given[name]) for name in names if given.get(name)]
+
+    def _update(self, id: str, fields: dict[str, str]) -> None:
+        """Write once. Debian 12's `update_ip` repeats a write that has timed out."""
+        body = {"floatingip": fields}
+        response = self._connection.network.put(f"/floatingips/{id}", json=body, connect_retries=0)
+        raise_from_response(response)
 
     @cached_property
     def _port(self) -> Any:

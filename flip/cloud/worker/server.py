@@ -94,7 +94,7 @@ class CloudServer:
 
 
 def _describe(error: Exception) -> str:
-    if cause := _NETWORK_CAUSE.search(str(error)):
+    if cause := _NETWORK_CAUSE.search(f"{error} {error.__context__}"):
         return f"no answer: {cause[1] or cause[2]}"
     return f"{type(error).__name__}: {error}"
 

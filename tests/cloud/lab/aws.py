@@ -14,17 +14,19 @@ from __future__ import annotations
 import os
 from collections.abc import Iterable
 from ipaddress import ip_network
+from itertools import cycle
 from typing import Any
 from urllib.parse import parse_qsl
 
 from tests.cloud.lab.gateway import HttpRequest, HttpResponse, Kind, Refusal, json_response
 
-REGION = "eu-west-1"
 KEY_ID = "AKIALABACCESSKEYID77"
 SECRET = "LabSecretAccessKey/".ljust(40, "7")
 SESSION_TOKEN = "LabSessionToken".ljust(40, "3")
 SUBNET = "10.77.0.0/24"
 
+# moto's state is global, so each cloud takes the next region.
+_regions = cycle(("eu-west-1", "eu-west-2", "eu-west-3", "eu-north-1", "eu-central-1"))
 _REFUSALS = {
     "down": (503, "Unavailable", "The service is unavailable."),
     "throttled": (503, "RequestLimitExceeded", "Request limit exceeded."),
@@ -33,7 +35,7 @@ _REFUSALS = {
 }
 _METADATA = {
     "/latest/api/token": "metadata-token",
-    "/latest/meta-data/placement/availability-zone/": f"{REGION}a",
+    "/latest/meta-data/placement/availability-zone/": "{region}a",
     "/latest/meta-data/iam/security-credentials/": "role",
 }
 _ROLE = {
@@ -46,7 +48,7 @@ _ROLE = {
 
 
 class AwsApi:
-    """An `Api` for one VPC. There can be only one at a time.
+    """An `Api` for one VPC. There can be five at a time.
 
     :ivar backend: moto's state.
     :ivar interfaces: moto's, by their primary address.
@@ -62,7 +64,8 @@ class AwsApi:
         from moto.ec2.models import ec2_backends
         from moto.moto_server.werkzeug_app import create_backend_app
 
-        self.backend = ec2_backends[DEFAULT_ACCOUNT_ID][REGION]
+        self._region = next(_regions)
+        self.backend = ec2_backends[DEFAULT_ACCOUNT_ID][self._region]
         self.backend.reset()
         self._moto = create_backend_app("ec2").test_client()
         self._subnet = self.add_subnet()
@@ -114,7 +117,7 @@ class AwsApi:
             "AWS_EC2_METADATA_DISABLED": "true",
             "AWS_CONFIG_FILE": os.devnull,
             "AWS_SHARED_CREDENTIALS_FILE": os.devnull,
-            "AWS_REGION": REGION,
+            "AWS_REGION": self._region,
             "AWS_ACCESS_KEY_ID": KEY_ID,
             "AWS_SECRET_ACCESS_KEY": SECRET,
         }
@@ -129,7 +132,7 @@ class AwsApi:
 
     def answer(self, request: HttpRequest) -> HttpResponse:
         if request.path.startswith("/latest/"):
-            text = _METADATA.get(request.path)
+            text = _METADATA.get(request.path, "").format(region=self._region)
             return HttpResponse(200, text.encode(), ()) if text else json_response(200, _ROLE)
         if f"Credential={KEY_ID}/" not in request.headers.get("Authorization", ""):
             return self.refuse("unauthorized")

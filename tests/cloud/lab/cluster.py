@@ -88,7 +88,7 @@ class CloudCluster(AddressLan):
     def crash(self, id: str) -> None:
         """Let a host fail."""
         host = self.hosts[id]
-        self.lan.unplug(host)
+        self.network.power(host, is_on=False)
         self.kill(id)
         for vip in self.data:
             host.run("ip", "address", "flush", "to", vip)
@@ -109,8 +109,7 @@ class CloudCluster(AddressLan):
 
     def revive(self, id: str) -> None:
         """Start a host that has crashed."""
-        self.lan.unplug(self.hosts[id], False)
-        self.lan.isolate([self.hosts[id]])
+        self.network.power(self.hosts[id], is_on=True)
         self.start(id)
 
     def worker_of(self, id: str) -> int | None:

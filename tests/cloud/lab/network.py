@@ -83,6 +83,12 @@ class CloudNetwork:
         """Return the SDK's variables."""
         return self.api.environment(self.gateway.url)
 
+    def power(self, host: Host, *, is_on: bool) -> None:
+        """Silence a host, or let it back in."""
+        self.lan.unplug(host, not is_on)
+        if is_on:
+            self.lan.isolate([host])
+
     def cut(self, host: Host | None) -> None:
         """Separate a host from the others, but not from the API or the client; None ends that."""
         rules = ""
