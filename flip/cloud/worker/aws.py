@@ -29,6 +29,8 @@ from flip.errors import CloudError
 
 REFUSED = ("AuthFailure", "UnauthorizedOperation", "Blocked", "RequestExpired")
 LASTING = (*REFUSED, "PrivateIpAddressLimitExceeded")
+# A rehearsal makes a call for each route table. This many count as a further call of each read.
+TABLES_PER_CALL = 5
 
 
 class _Kinds(NamedTuple):
@@ -96,7 +98,9 @@ class Aws:
             *(address for address in routes if {*routes[address].values()} == {self._id}),
         }
         routed = [address for address in addresses if address in here and address not in faults]
-        return CloudReply(routed=routed, faults=faults, calls=2 if routes else 1)
+        tables = max(map(len, routes.values()), default=0)
+        calls = 2 + tables // TABLES_PER_CALL if routes else 1
+        return CloudReply(routed=routed, faults=faults, calls=calls)
 
     def assign(self, address: str, confirm: Callable[[], None]) -> None:
         """See `CloudDriver.assign`."""

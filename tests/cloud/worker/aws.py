@@ -1,7 +1,8 @@
 """The driver for AWS, through boto3, against moto."""
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
+from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not, less_than
 
+from flip.cloud.session import READS_PER_REHEARSAL
 from tests.cloud.lab import aws
 from tests.cloud.lab.gateway import HttpResponse
 from tests.cloud.worker.case import DriverCase
@@ -100,6 +101,21 @@ class RouteTests(DriverContract, DriverCase):
         assert_that(worker.routed(), empty())
         worker.do("assign", self.vip)
         assert_that(worker.routed(), equal_to([self.vip]))
+
+    def test_many_tables_keep_three_nodes_within_400_calls_an_hour(self):
+        first = self.api.tables[0]
+        target = self.api.route(first, self.vip).interface.id
+        worker = self.worker()
+        for _ in range(12):
+            table = self.api.backend.create_route_table(first.vpc_id)
+            self.api.backend.create_route(table.id, f"{self.vip}/32", interface_id=target)
+            worker.routed()
+            self.calls()
+            period = 35 * worker.do("read").calls
+            reading = len(self.calls())
+            worker.do("rehearse", self.vip)
+            per_read = reading + len(self.calls()) / READS_PER_REHEARSAL
+            assert_that(3 * 3600 / period * per_read, less_than(400))
 
     def test_wider_route_is_left_alone(self):
         other = self.api.interfaces[self.peer.address]
