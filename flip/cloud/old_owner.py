@@ -65,9 +65,10 @@ class CloudHandover:
         holding = node.reconciler.systems[name].holdings.get(datum)
         if holding is None or holding.outdated is not None:  # its addresses have changed
             return 0
-        may_be_routed = any(r.is_here is not False for r in self._systems[name].routes_of(datum))
+        routes = self._systems[name].routes_of(datum)
+        may_be_routed = any(route.answer is not False for route in routes)
         has_successor = bool(node.reconciler.cluster_view.contenders(name))
-        return LINGER if may_be_routed and has_successor and not node.peers.holders(point) else 0
+        return LINGER if may_be_routed and has_successor else 0
 
     def _may_answer(self, point: Point) -> bool:
         """Return whether a data point is an ordinary VIP whose service works on this host."""

@@ -35,6 +35,30 @@ class CloudPeers:
             if point not in reported(roster[id].record, points=[point]).defects.without_route
         }
 
+    def is_absent(self, id: str) -> bool:
+        """Return whether a server is down, has left, or has not been heard from."""
+        roster = self._membership.roster
+        return id in roster and (not roster.present(id) or roster[id].claims is None)
+
+    def absent_holders(self, point: Point) -> set[str]:
+        """Return the absent peers that held a data point when they were last heard from."""
+        system, datum = point
+        roster = self._membership.roster
+        claims = {id: roster[id].claims or {} for id in roster.others if not roster.present(id)}
+        return {id for id in claims if claims[id].get(system, {}).get(datum) is Phase.HELD}
+
+    def undecided_predecessors(self, system: str) -> set[str]:
+        """Return the present peers that placement prefers, and that await a first result."""
+        roster = self._membership.roster
+        servers = self._membership.config.servers_of(system)
+        return {
+            id
+            for id in takewhile(lambda id: id != roster.me, servers)
+            if roster.present(id)
+            and (record := roster[id].record)
+            and exclusion_cause(record, system) is ExclusionCause.UNCHECKED
+        }
+
     def best_state(self, system: str) -> EligibilityState:
         """Return the best eligibility among the peers that have not failed to use the API.
 
@@ -43,13 +67,7 @@ class CloudPeers:
         """
         roster = self._membership.roster
         states = self._view.eligibility_states(system)
-        servers = self._membership.config.servers_of(system)
-        undecided = {
-            id
-            for id in takewhile(lambda id: id != roster.me, servers)
-            if (record := roster[id].record)
-            and exclusion_cause(record, system) is ExclusionCause.UNCHECKED
-        }
+        undecided = self.undecided_predecessors(system)
         able = [
             state
             for id, state in states.items()

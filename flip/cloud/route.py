@@ -7,13 +7,15 @@ from then on. Times are those of the reactor, and survive ``flip restart``.
 from __future__ import annotations
 
 import msgspec
+from msgspec import structs
 
 from flip.base.durations import backoff
 from flip.cloud.worker.messages import CloudReply
 
 NEVER = -1e9  # the time of something that has not happened; JSON has no infinity
 MOST_REPAIRS = 5  # of one address within `REPAIR_WINDOW`
-INEFFECTIVE = 2  # accepted assignments without effect, after which a different node should try
+INEFFECTIVE = 4  # accepted assignments without effect, after which a different node should try
+RECOVERY = 4  # successes in a row that end a failure that counts; a throttled API allows a few
 
 # All in seconds.
 REPAIR_WINDOW = 3600.0
@@ -29,6 +31,7 @@ class CallFailure(msgspec.Struct, frozen=True):
 
     :ivar since: when the first call began.
     :ivar last: when the latest one ended.
+    :ivar successes: the calls that have succeeded since the last one failed.
     """
 
     error: str
@@ -36,6 +39,7 @@ class CallFailure(msgspec.Struct, frozen=True):
     since: float
     last: float
     count: int = 1
+    successes: int = 0
 
     @property
     def counts(self) -> bool:
@@ -44,15 +48,18 @@ class CallFailure(msgspec.Struct, frozen=True):
 
     def retry_at(self, longest: float) -> float:
         """Return the time of the next attempt, given the longest pause."""
-        return self.last + backoff(self.count - 1, FIRST_RETRY, longest)
+        return self.last + backoff(0 if self.successes else self.count - 1, FIRST_RETRY, longest)
 
 
 def failure_after(
     before: CallFailure | None, reply: CloudReply, began: float, now: float
 ) -> CallFailure | None:
-    """Return the failures that a reply leaves; a success ends them."""
+    """Return the failures that a reply leaves."""
     if not reply.error:
-        return None
+        if before is None or before.is_lasting or not before.counts:
+            return None
+        recovering = structs.replace(before, last=now, successes=before.successes + 1)
+        return recovering if recovering.successes < RECOVERY else None
     if before is None:
         return CallFailure(reply.error, reply.is_lasting, began, now)
     return CallFailure(reply.error, reply.is_lasting, before.since, now, before.count + 1)
@@ -72,7 +79,12 @@ class CloudRoute(msgspec.Struct):
         address, or the last call has failed.
     :ivar accepted: the assignments that the cloud has accepted since a read last found it here.
     :ivar is_effect_due: whether the last of those may still take effect.
-    :ivar repairs: the times of the repairs and repeated takeovers that count towards the limit.
+    :ivar may_arrive: the same, but it outlasts the release, until the next answer.
+    :ivar repairs: the times of the repairs that count towards the limit.
+    :ivar repetitions: those of the assignments that followed one without effect. They count too,
+        until a read shows that the cloud was only slow.
+    :ivar superseded: the absent peers from which this node has taken it over. If they return,
+        their claims to serve it are older news.
     :ivar failure: of its assignments.
     :ivar bars: how often this node has released it after a failure, since it last served it.
     """
@@ -88,13 +100,21 @@ class CloudRoute(msgspec.Struct):
     accepted: int = 0
     accepted_at: float = NEVER
     is_effect_due: bool = False
+    may_arrive: bool = False
     repairs: list[float] = []
+    repetitions: list[float] = []
+    superseded: set[str] = set()
     failure: CallFailure | None = None
     bars: int = 0
 
     @property
     def is_held(self) -> bool:
         return self.held_since is not None
+
+    @property
+    def answer(self) -> bool | None:
+        """`is_here`, but an accepted assignment counts as carried out, unless others were not."""
+        return (self.may_arrive and self.failure is None) or self.is_here
 
     @property
     def wants_assignment(self) -> bool:
@@ -115,7 +135,8 @@ class CloudRoute(msgspec.Struct):
         """
         return self.released_at + backoff(self.bars - 1, FIRST_BAR, LONGEST_BAR)
 
-    def acquire(self, now: float) -> None:
+    def acquire(self, now: float, absent_holders: set[str]) -> None:
+        self.superseded = absent_holders
         self.held_since = now
         self.stale_before = now
         self.missed_since = None
@@ -134,7 +155,7 @@ class CloudRoute(msgspec.Struct):
 
     def lose_to_peer(self, now: float) -> None:
         """Record that a peer serves it, which is a later answer than this node's."""
-        self.is_here = False
+        self.is_here = self.may_arrive = False
         self.is_excused = True
         self.stale_before = now
         # A holder reads again before it repairs, because the peer's record may be the older news.
@@ -151,8 +172,10 @@ class CloudRoute(msgspec.Struct):
             self.is_effect_due = self.is_excused = False
             self.missed_since = self.failure = None
             self.accepted = self.bars = 0
+            self.repetitions = []
         elif self.is_held:
             self._miss(began, now)
+        self.may_arrive = self.is_effect_due
 
     def _miss(self, began: float, now: float) -> None:
         if self.is_effect_due:
@@ -167,26 +190,28 @@ class CloudRoute(msgspec.Struct):
 
     def is_capped(self, now: float) -> bool:
         """Return whether a further assignment would exceed the limit."""
-        recent = sum(now - time < REPAIR_WINDOW for time in self.repairs)
-        return self._is_repetition and recent >= MOST_REPAIRS
+        recent = sum(now - time < REPAIR_WINDOW for time in (*self.repairs, *self.repetitions))
+        return self._is_limited and recent >= MOST_REPAIRS
 
     @property
-    def _is_repetition(self) -> bool:
+    def _is_limited(self) -> bool:
         """Whether the next assignment counts; the retry of a failed call does not."""
         return (self.is_confirmed or self.accepted > 0) and not self.is_excused
 
     def begin_assignment(self, now: float) -> None:
-        if self._is_repetition:
-            self.repairs = [*self.repairs[1 - MOST_REPAIRS :], now]
+        if self._is_limited:
+            times = self.repetitions if self.accepted else self.repairs
+            times[:] = [*times[1 - MOST_REPAIRS :], now]
         self.is_excused = True  # until the cloud has accepted it or carried it out
 
     def end_assignment(self, reply: CloudReply, began: float, now: float) -> None:
-        was_ineffective = self.failure is not None and self.accepted >= INEFFECTIVE
-        if reply.error or not was_ineffective:
+        if reply.error:
             self.failure = failure_after(self.failure, reply, began, now)
-        if not reply.error:
-            self.accepted += 1
-            self.accepted_at = self.stale_before = now
-            self.is_effect_due = True
-            self.is_excused = False
-            self.missed_since = None
+            return
+        if self.accepted < INEFFECTIVE:
+            self.failure = None
+        self.accepted += 1
+        self.accepted_at = self.stale_before = now
+        self.is_effect_due = self.may_arrive = True
+        self.is_excused = False
+        self.missed_since = None

@@ -147,8 +147,9 @@ class CloudRouting:
         state.routes = {address: known.get(address, CloudRoute()) for address in access.addresses}
         session = CloudSession(clock, self._connect(access), state, interval, self.review_soon)
         session.read_now()  # which starts the worker
-        tested_by = clock.seconds() + FIRST_ANSWER if before is None else before.tested_by
-        return _Open(session, access, tested_by)
+        if before is not None:
+            return _Open(session, access, before.tested_by)
+        return _Open(session, access, clock.seconds() + (0 if state.is_tested else FIRST_ANSWER))
 
     def _ownership_changed(self, name: str, members: Sequence[str]) -> None:
         if (system := self._systems.get(name)) is None:
@@ -174,7 +175,8 @@ class CloudRouting:
             self._note_moves(system)
         if self._old_owner is not None:
             self._old_owner.review()
-        if self.lingering or not all(_is_settled(entry.session) for entry in self._open.values()):
+        now = self._node.clock.seconds()
+        if self.lingering or not all(_is_settled(entry, now) for entry in self._open.values()):
             self._timers.ensure(TICK, self._review)
 
     def _is_permitted(self, address: str) -> bool:
@@ -217,7 +219,7 @@ def name_of(key: CloudKey) -> str:
     return json.dumps([key.api, program, key.interface])
 
 
-def _is_settled(session: CloudSession) -> bool:
-    routes = session.state.routes.values()
-    is_decided = session.state.is_tested and not session.state.error
-    return is_decided and all(route.is_here for route in routes if route.is_held)
+def _is_settled(entry: _Open, now: float) -> bool:
+    state = entry.session.state
+    is_decided = state.is_tested and not state.error and now >= entry.tested_by
+    return is_decided and all(route.is_here for route in state.routes.values() if route.is_held)

@@ -95,6 +95,7 @@ class CloudSession:
         for route in state.routes.values():
             route.failure = None
             route.repairs = []
+            route.repetitions = []
             route.bars = route.accepted = 0
             route.is_effect_due = False
 
@@ -216,6 +217,8 @@ class CloudSession:
         self._is_probing = False
         state.rehearsal_failure = failure_after(state.rehearsal_failure, reply, began, now)
         state.rehearsed_at = began
+        if reply.error and state.read_failure is not None:  # the API has not recovered yet
+            state.read_failure = failure_after(state.read_failure, reply, began, now)
         if not reply.error:
             state.rehearsals += 1
             state.is_tested = True

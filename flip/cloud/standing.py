@@ -15,7 +15,7 @@ def cloud_exclusion(
     The cloud keeps routing while its API is down. So the node to which it routes stays eligible,
     and so does one to which it may route, unless a peer could do better.
 
-    :param answers: `CloudRoute.is_here` for each of the system's addresses.
+    :param answers: `CloudRoute.answer` for each of the system's addresses.
     :param best_peer: see `CloudPeers.best_state`.
     :param is_ready: whether the node knows the state of its peers.
     """

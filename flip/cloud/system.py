@@ -92,17 +92,24 @@ class CloudSystem:
             datum = self.data[address]
             is_held = claims.get(datum) is Phase.HELD
             if is_held and not route.is_held:
-                route.acquire(now)
+                route.acquire(now, self._node.peers.absent_holders((self.name, datum)))
                 self.session.stir()
             elif route.is_held and not is_held:
                 route.release(now)
-            servers = self._node.peers.servers((self.name, datum))
-            # A peer that was serving at the last read may not have noticed its loss yet.
-            if servers - self._servers.get(address, set()) or (servers and not is_held):
-                route.lose_to_peer(now)
-                if is_held:
-                    self.session.stir()
-            self._servers[address] = servers
+            self._follow_peers(address, route)
+
+    def _follow_peers(self, address: str, route: CloudRoute) -> None:
+        """Take the word of a peer that serves an address, unless this node has taken it from it."""
+        peers = self._node.peers
+        servers = peers.servers((self.name, self.data[address]))
+        route.superseded = {id for id in route.superseded if id in servers or peers.is_absent(id)}
+        new = servers - self._servers.get(address, set())
+        self._servers[address] = servers
+        if new and route.is_held:
+            self.session.stir()
+        # A peer that was serving at the last read may not have noticed its loss yet.
+        if (new if route.is_held else servers) - route.superseded:
+            route.lose_to_peer(self._node.clock.seconds())
 
     def announce(self, datum: str) -> None:
         """Read again, because a second owner may have existed unnoticed (R6)."""
@@ -165,12 +172,17 @@ class CloudSystem:
             missing = [route for route in self.routes_of(datum) if not route.is_here]
             if phase is Phase.UNSURE or not missing:
                 continue
-            if all(route.is_here is None for route in missing):
+            if all(map(self._is_unknown, missing)):
                 yield "route_unknown", (self.name, datum)
             elif all(map(self._is_on_schedule, missing)):
                 yield "routing", (self.name, datum)
             else:
                 yield "unrouted", (self.name, datum)
+
+    def _is_unknown(self, route: CloudRoute) -> bool:
+        failure = self.session.state.read_failure
+        cannot_confirm = route.may_arrive and failure is not None and failure.counts
+        return route.is_here is None or cannot_confirm
 
     def _is_on_schedule(self, route: CloudRoute) -> bool:
         if route.error or self.session.state.error:
@@ -188,12 +200,22 @@ class CloudSystem:
         holds = any(route.is_held for route in routes)
         if is_failing:
             return cloud_exclusion(
-                [route.is_here for route in routes],
+                [route.answer for route in routes],
                 self._node.peers.best_state(self.name),
                 holds=holds,
                 is_ready=self._node.membership.ready,
             )
-        return None if holds or self.session.state.is_tested else ExclusionCause.UNCHECKED
+        is_waiting = not self.session.state.is_tested or self._awaits_predecessor()
+        return ExclusionCause.UNCHECKED if is_waiting and not holds else None
+
+    def _awaits_predecessor(self) -> bool:
+        """Return whether a preferred node may be about to pass its first test, and fail back."""
+        node = self._node
+        is_owned = any(node.peers.holders((self.name, datum)) for datum in self.system.data)
+        is_here = all(route.is_here for route in self._routes.values())
+        if is_owned or is_here or node.clock.seconds() >= self._tested_by:
+            return False
+        return not node.membership.ready or bool(node.peers.undecided_predecessors(self.name))
 
     def _exclude(self, wanted: ExclusionCause | None) -> None:
         eligibility = self._node.reconciler.eligibility

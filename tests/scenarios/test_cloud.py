@@ -19,9 +19,12 @@ from hamcrest import (
 )
 
 from flip.cloud.old_owner import LINGER, SETTLING
-from flip.cloud.route import FIRST_BAR, MOST_REPAIRS
+from flip.cloud.route import FIRST_BAR, INEFFECTIVE, MOST_REPAIRS
+from flip.cloud.session import READS_PER_REHEARSAL
 from flip.control.web.owner_metrics import _owners
 from flip.monitoring.reports.status import status
+from flip.simulation.faults import read
+from flip.simulation.faults.cloud import STRANGER
 from tests.control.requests import ask
 from tests.node.reconfiguration.case import with_data, with_system
 from tests.scenarios.case import CHECK
@@ -29,6 +32,7 @@ from tests.scenarios.cloud_case import (
     INTERVAL,
     NODES,
     CloudCase,
+    CloudClient,
     has_address,
     in_cloud,
     pair_in_cloud,
@@ -37,6 +41,7 @@ from tests.scenarios.role_case import ROLE
 from tests.scenarios.service_case import DB, PROVIDER, VIP, described
 
 API_FAILED = {"cloud-api-failed": "warning"}
+FREQUENT = {"api": "hetzner", "interval": 2000}
 OTHER_VIP = "192.0.2.21"
 
 
@@ -45,11 +50,33 @@ class FailoverTests(CloudCase):
         self.routed()
         assert_that([self.warnings(), self.reports()], equal_to([[], []]))
 
+    def start_with(self, fault):
+        file = in_cloud()
+        world = self.cluster(file)
+        self.client = CloudClient(world)
+        read(f"{fault}@0").impose(world)
+        self.begin(world, file)
+
+    def test_start_waits_for_the_test_of_the_default_owner(self):
+        self.start_with("slow-api n0:1000ms")
+        assert_that(self.assigners(), equal_to(["n0"]))
+
+    def test_start_does_not_wait_long(self):
+        self.start_with("slow-api n0:14000ms")
+        self.expect_server("n1")
+
+    def test_start_during_an_outage_has_one_owner(self):
+        self.routed()
+        self.fail_api()
+        self.inject("disable ip", 2, then=10)
+        self.expect_server("n0")
+        assert_that(set(self.assigners()), equal_to({"n0"}))
+
     def test_crash_takes_one_write(self):
         self.routed()
         self.inject("reboot n0")
         assert_that(self.await_server("n1", 5), less_than(3))
-        self.world.run(100)
+        self.world.run(40)
         assert_that(self.assigners(), equal_to(["n1"]))
         assert_that(self.events("n2", "taken"), has_item(contains_string("the cloud has switched")))
 
@@ -62,7 +89,7 @@ class FailoverTests(CloudCase):
 
     def test_node_without_quorum_assigns_nothing(self):
         self.routed(on_isolation="hold")
-        self.inject("cut n0", then=300)
+        self.inject("cut n0", then=80)
         self.expect_server("n1")
         assert_that(self.assigners(), equal_to(["n1"]))
 
@@ -108,8 +135,15 @@ class ServedTests(CloudCase):
         self.cloud.propagation = 1e6
         self.inject("reboot n0", then=10)
         assert_that(self.problems("n2"), has_entries(unserved="critical"))
-        self.world.run(20)
-        assert_that(self.assigners()[:3], equal_to(["n1", "n1", "n2"]))
+        self.world.run(80)
+        assert_that(self.assigners()[: INEFFECTIVE + 1], equal_to(["n1"] * INEFFECTIVE + ["n2"]))
+
+    def test_cloud_that_takes_a_minute_causes_no_fight(self):
+        self.routed()
+        self.cloud.propagation = 60
+        self.inject("drain n0", then=70)
+        self.expect_server("n1")
+        assert_that(set(self.assigners()), equal_to({"n1"}))
 
     def test_route_that_was_never_read_is_a_warning(self):
         file = in_cloud()
@@ -145,7 +179,7 @@ class StandbyTests(CloudCase):
         self.cloud.read_only.add("n1")
         self.inject("reboot n0")
         self.await_server("n2", 4)
-        self.world.run(10 * FIRST_BAR)
+        self.world.run(2 * FIRST_BAR)
         assert_that(self.assigners(), equal_to(["n1", "n2"]))
 
     def test_default_owner_waits_for_its_first_test(self):
@@ -163,8 +197,15 @@ class StandbyTests(CloudCase):
         self.routed()
         self.lose_api("n1")
         self.cloud.failing.clear()
-        self.world.run(INTERVAL + 1)
+        self.world.run(INTERVAL + 2)
         assert_that([self.problems(id) for id in NODES], only_contains({}))
+
+    def test_throttled_default_owner_does_not_take_the_vip_back(self):
+        self.routed(cloud=FREQUENT, exclusive=True)
+        self.fail_api("n0")
+        self.inject("reboot n0", 10, then=10)
+        self.inject("fail-api n0:80%", then=60)
+        assert_that(self.assigners(), equal_to(["n1"]))
 
 
 class OutageTests(CloudCase):
@@ -175,20 +216,20 @@ class OutageTests(CloudCase):
     def test_outage_is_one_warning(self):
         self.routed()
         self.lose_api()
-        self.world.run(600)
+        self.world.run(120)
         self.expect_undisturbed()
         self.expect_severities("warning")
 
     def test_owner_keeps_its_vip_without_the_api(self):
         self.routed()
         self.lose_api("n0")
-        self.world.run(300)
+        self.world.run(60)
         self.expect_undisturbed()
 
     def test_slow_api_has_no_effect(self):
         self.routed()
         self.cloud.slow.update(dict.fromkeys(NODES, 10))
-        self.world.run(600)
+        self.world.run(120)
         self.expect_undisturbed()
         assert_that(self.reports(), empty())
 
@@ -203,7 +244,7 @@ class OutageTests(CloudCase):
     def test_drain_before_anyone_knows_costs_nothing(self):
         self.routed()
         self.fail_api()
-        self.inject("drain n0", then=120)
+        self.inject("drain n0", then=60)
         self.expect_undisturbed()
 
     def test_last_answer_stands_across_a_restart(self):
@@ -230,17 +271,36 @@ class OutageTests(CloudCase):
     def test_pending_failover_completes(self):
         self.routed()
         self.lose_api()
-        self.inject("reboot n0", then=300)
+        self.inject("reboot n0", then=80)
         assert_that(self.problems("n1"), has_entries(unserved="critical"))
         assert_that(self.warnings(), is_not(has_item(contains_string("Fix the service"))))
         self.cloud.failing.clear()
         self.world.run_until(lambda: self.client.server is not None, 5)
 
+    def test_outage_between_the_assignment_and_its_confirmation(self):
+        self.routed()
+        self.cloud.propagation = 1
+        self.inject("drain n0", then=0.5)
+        self.fail_api()
+        self.world.run(60)
+        assert_that((self.client.server, self.client.outage), equal_to(("n1", 0)))
+        assert_that(self.problems("n2"), has_entries({"cloud-route-unknown": "warning"}))
+
+    def test_old_answer_of_a_returning_owner_does_not_count(self):
+        self.routed(pair_in_cloud())
+        self.fail_api("n0")
+        self.inject("cut n0", 60, then=-50)
+        self.expect_server("n1")
+        self.fail_api()
+        self.client.outage = 0
+        self.world.run(110)
+        assert_that((self.client.server, self.client.outage), equal_to(("n1", 0)))
+
     def test_owner_of_some_addresses_keeps_them(self):
         self.routed()
         self.lose_api()
         self.apply(with_data(self.file, VIP, OTHER_VIP))
-        self.world.run(120)
+        self.world.run(40)
         assert_that((self.client.server, self.client.outage), equal_to(("n0", 0)))
 
 
@@ -264,25 +324,34 @@ class RepairTests(CloudCase):
     def test_pause_delays_the_repair(self):
         self.routed()
         self.drift()
-        self.inject("pause n0", 3 * INTERVAL + 1, then=-1)
+        self.inject("pause n0", INTERVAL + 10, then=-1)
         assert_that(self.assigners(), empty())
         assert_that(self.problems("n0"), has_entries({"cloud-repair-withheld": "critical"}))
         self.await_server("n0", 3)
+
+    def test_restart_or_change_does_not_end_the_delay(self):
+        self.routed(cloud=FREQUENT)
+        self.inject("pause n0")
+        self.drift()
+        self.inject("upgrade n0", then=10)
+        self.apply(with_data(self.file, VIP, OTHER_VIP))
+        self.world.run(10)
+        assert_that(self.cloud.routes, equal_to({VIP: STRANGER, OTHER_VIP: "n0"}))
 
     def test_disabled_system_makes_no_calls(self):
         self.routed()
         self.inject("disable ip", then=5)
         self.client.calls.clear()
         self.drift()
-        self.world.run(3 * INTERVAL)
+        self.world.run(INTERVAL + 10)
         assert_that(self.client.calls, empty())
         assert_that(not any(map(has_address, self.world.machines.values())))
 
     def test_repeated_repairs_end(self):
-        self.routed()
+        self.routed(cloud=FREQUENT)
         for _ in range(MOST_REPAIRS + 3):
             self.drift()
-            self.world.run(INTERVAL + 2)
+            self.world.run(3)
         assert_that(self.assigners(), equal_to(["n0"] * MOST_REPAIRS))
         assert_that(self.problems("n0"), has_entries({"cloud-repair-withheld": "critical"}))
         ask(self.world, "n0", "retry")
@@ -290,24 +359,24 @@ class RepairTests(CloudCase):
 
     def test_partitioned_pair_does_not_fight(self):
         self.routed(pair_in_cloud())
-        self.inject("cut n0", then=600)
+        self.inject("cut n0", then=100)
         self.expect_server("n1")
         assert_that(self.assigners(), equal_to(["n1"]))
 
     def test_partitioned_pair_heals(self):
         self.routed(pair_in_cloud())
-        self.inject("cut n0", 100, then=5)
-        assert_that(self.client.server, is_not(None))
+        self.inject("cut n0", 50, then=-40)
         self.client.outage = 0
-        self.world.run(100)
-        assert_that(self.client.outage, equal_to(0))
+        self.cloud.propagation = 2
+        self.world.run(80)
+        assert_that((self.client.server, self.client.outage), equal_to(("n0", 0)))
         assert_that([self.problems("n0"), self.problems("n1")], only_contains({}))
 
     def test_half_of_a_pair_repairs_once_its_peer_is_confirmed_down(self):
         self.routed(pair_in_cloud())
         self.inject("reboot n1", then=10)
         self.drift()
-        self.world.run(3 * INTERVAL)
+        self.world.run(INTERVAL + 10)
         assert_that(self.assigners(), empty())
         assert_that(self.alarms("n0")["cloud-repair-withheld"], contains_string("no majority"))
         self.inject("confirm-down n1")
@@ -316,7 +385,7 @@ class RepairTests(CloudCase):
     def test_thawed_owner_of_a_partitioned_pair_takes_over_only_once(self):
         self.routed(pair_in_cloud())
         self.inject("cut n0")
-        self.inject("freeze n0", 30, then=300)
+        self.inject("freeze n0", 30, then=80)
         self.expect_server("n0")
         assert_that(self.assigners(), equal_to(["n1", "n0"]))
 
@@ -353,6 +422,35 @@ class OldOwnerTests(CloudCase):
         seconds = self.world.run_until(lambda: not has_address(self.world["n0"]), 60)
         assert_that(seconds, close_to(LINGER, 1))
 
+    def expect_quiet_end(self, limit):
+        self.world.run_until(lambda: not has_address(self.world["n0"]), limit)
+        assert_that((self.client.server, self.client.outage), equal_to(("n1", 0)))
+        assert_that([self.problems(id) for id in NODES], only_contains({}))
+
+    def test_restart_of_the_old_owner_costs_nothing(self):
+        self.drain_slowly()
+        self.inject("upgrade n0", then=15)
+        assert_that(self.problems("n0"), is_not(has_key("address-unmanaged")))
+        self.expect_quiet_end(LINGER)
+
+    def test_move_costs_nothing(self):
+        self.routed()
+        self.cloud.propagation = 4
+        self.inject("move ip/n1", then=1)
+        self.expect_quiet_end(10)
+
+    def test_returning_owner_keeps_the_address(self):
+        self.routed()
+        self.cloud.propagation = 3
+        self.inject("drain n0", 1, then=2 * LINGER)
+        self.expect_server("n0")
+        assert_that(self.client.outage, less_than(0.1))
+
+    def test_address_goes_with_the_setting(self):
+        self.drain_slowly()
+        self.apply(described(**PROVIDER) | {"alert": self.file["alert"]})
+        self.world.run_until(lambda: not has_address(self.world["n0"]), 1)
+
     def test_exclusive_system_releases_first(self):
         self.drain_slowly(exclusive=True)
         assert_that(not has_address(self.world["n0"]))
@@ -378,10 +476,12 @@ class OldOwnerTests(CloudCase):
 class CostTests(CloudCase):
     def test_three_idle_nodes_make_few_calls(self):
         self.routed(data=[f"192.0.2.{20 + n}" for n in range(20)])
-        self.world.run(100)
+        self.world.run(2 * INTERVAL)
         self.client.calls.clear()
-        self.world.run(3600)
-        assert_that(len(self.client.calls), less_than(400))
+        cycle = READS_PER_REHEARSAL * INTERVAL
+        self.world.run(cycle)
+        hourly = len(self.client.calls) * 3600 / cycle
+        assert_that(hourly, all_of(greater_than(300), less_than(400)))
         assert_that(self.assigners(), empty())
 
     def test_node_without_the_setting_has_no_session(self):

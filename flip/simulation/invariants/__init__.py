@@ -20,7 +20,7 @@ from flip.simulation.invariants.addresses import (
 )
 from flip.simulation.invariants.alerts import CriticalReported
 from flip.simulation.invariants.claims import BreakBeforeMake, ClaimsPersisted, Minority
-from flip.simulation.invariants.cloud import CLOUD_INVARIANTS, CloudCoverage
+from flip.simulation.invariants.cloud import CLOUD_INVARIANTS
 from flip.simulation.invariants.cloud_truth import CloudTruth
 from flip.simulation.invariants.convergence import UnpairedCalls
 from flip.simulation.invariants.detection import FalseDown, MissedDown
@@ -70,7 +70,6 @@ class Invariants:
         self.alerts = CriticalReported(world, truth)
         self.latest_report = LatestReportTrue(world, truth, self.alerts)
         self.cloud = CloudTruth(world, truth)
-        self.cloud_coverage: set[CloudCoverage] = set()
         for observer in (
             truth,  # first, because the invariants query it
             truth.leases,
@@ -112,7 +111,7 @@ class Invariants:
             HealthyOwnerKept(world, truth),
             FollowsPrimary(world, truth),
             LegalHoldings(world, truth),
-            *(cls(world, truth, self.cloud, self.cloud_coverage) for cls in CLOUD_INVARIANTS),
+            *(cls(world, truth, self.cloud) for cls in CLOUD_INVARIANTS),
         ):
             world.observe(observer)
         if reports:

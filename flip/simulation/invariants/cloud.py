@@ -6,6 +6,7 @@ Their times are those of docs/guarantees.md, so they import none from `flip.clou
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from enum import StrEnum
 from functools import partial
@@ -17,13 +18,14 @@ from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.config import System
 from flip.process.programs.call import HookCall
-from flip.simulation.cloud import CloudCall, CloudWatcher
+from flip.simulation.cloud import LATENCY, CloudCall, CloudWatcher
 from flip.simulation.faults.cloud import Reassign
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.claims import CALM
 from flip.simulation.invariants.cloud_truth import (
     HOUR,
     MOST_REPAIRS,
+    SLACK,
     CloudTruth,
     addresses,
     allowance,
@@ -39,8 +41,9 @@ from flip.simulation.world import World
 READS_PER_REHEARSAL = 8
 
 # All in seconds.
-FIRST_TEST = 5.0  # for which a node that has had no answer yet is no candidate
 PASSING_ERRORS = 4.0  # until failing calls count: 3 s, rounded up to the next retry
+FIRST_TEST = 5.0  # for which a new node waits for the first test of a preferred one
+RECOVERY = 2.0  # for the reads, and then the rehearsals, that end a failure
 RETRY = 4.0  # of a failed assignment
 LASTING_RETRY = 30.0  # of one that the credentials did not permit
 EFFECT = 5.0  # for an accepted assignment to show; it doubles
@@ -50,7 +53,7 @@ LINGER = 30.0
 class CloudCoverage(StrEnum):
     """What a run can have put to the test."""
 
-    MISROUTED = "RoutedIfServed: a holder had to know that its VIP is routed elsewhere"
+    MISROUTED = "RoutedIfServed: a holder had to know for 1 s that its VIP is routed elsewhere"
     MISROUTED_LONG = "... and a peer had to know too"
     UNABLE = "UnableReported: a node had to know that it cannot use the API"
     READ_ONLY = "... from a rehearsal"
@@ -67,21 +70,28 @@ class CloudCoverage(StrEnum):
 
 
 class CloudInvariant(Invariant):
-    """An invariant that is checked for each sample of `CloudTruth`.
+    """An invariant that is checked for each sample of `CloudTruth`."""
 
-    :param coverage: gets what the run has put to the test.
-    """
-
-    def __init__(
-        self, world: World, truth: GroundTruth, cloud: CloudTruth, coverage: set[CloudCoverage]
-    ) -> None:
+    def __init__(self, world: World, truth: GroundTruth, cloud: CloudTruth) -> None:
         super().__init__(world, truth)
         self.cloud = cloud
-        self.coverage = coverage
+        self.coverage = cloud.coverage
         cloud.after_sample.append(self.check)
 
     def check(self, machine: Machine, system: System) -> None:
         """Check one system of an attentive node."""
+
+    def check_soon(self, machine: Machine, name: str) -> None:
+        """Check a system after this step, because its state may not last until the next sample."""
+
+        def check() -> bool:
+            for system in cloud_systems(machine):
+                if system.name == name and machine.running and not machine.leaving:
+                    self.check(machine, system)
+            return False
+
+        if machine.is_in_cloud((name, "")):
+            self.world.schedule(LATENCY / 2, check)
 
     def companions(self, machine: Machine) -> list[Machine]:
         """Return the attentive peers with the same configuration that know a node's record."""
@@ -101,8 +111,13 @@ class RoutedIfServed(CloudInvariant):
     That holds at once if the cloud has never routed it there, and otherwise as soon as the holder's
     API has worked for an interval. A connected peer has `CALM` seconds more. Unless a different
     node claims the VIP, health must call it unserved, moving or of unknown route. Once the holder
-    has had it for `LINGER` seconds and an answer, it must be unserved.
+    alone has had it for `LINGER` seconds and an answer, it must be unserved, unless reads have
+    failed since the cloud accepted an assignment.
     """
+
+    def __init__(self, world: World, truth: GroundTruth, cloud: CloudTruth) -> None:
+        super().__init__(world, truth, cloud)
+        self._left_at = defaultdict[Point, dict[str, float]](dict)
 
     def check(self, machine: Machine, system: System) -> None:
         """See the class."""
@@ -110,15 +125,27 @@ class RoutedIfServed(CloudInvariant):
             held = self.cloud.held_for(machine, point)
             if held is None or not self.cloud.must_know_elsewhere(machine, system, address):
                 continue
-            self.coverage.add(CloudCoverage.MISROUTED)
+            if held > SLACK:  # every takeover has a moment of this
+                self.coverage.add(CloudCoverage.MISROUTED)
             known = min(held, self.cloud.attentive_for(machine))
-            is_overdue = known > allowance(machine, LINGER) + CALM
+            is_overdue = min(known, self._alone_for(machine, point)) > allowance(machine, LINGER)
             is_overdue &= self.cloud.is_informed(machine, system)
+            is_overdue &= not self.cloud.is_unanswered(machine, address)
             self._check_verdict(machine, machine, point, is_overdue=is_overdue)
             if known > CALM and self._has_known_for_long(machine, system, address):
                 for peer in self.companions(machine):
                     self.coverage.add(CloudCoverage.MISROUTED_LONG)
                     self._check_verdict(peer, machine, point, is_overdue=is_overdue)
+
+    def _alone_for(self, machine: Machine, point: Point) -> float:
+        """Return the seconds since a different machine last had a data point."""
+        ends = self._left_at[point]
+        return self.world.now - max((ends[id] for id in ends if id != machine.id), default=0.0)
+
+    def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
+        """Record until when a machine has had a data point."""
+        self._left_at[point][machine.id] = math.inf if has else self.world.now
+        self.check_soon(machine, point[0])
 
     def _has_known_for_long(self, machine: Machine, system: System, address: str) -> bool:
         return self.cloud.elsewhere_for(machine, address) > notice_bound(machine, system) + CALM
@@ -171,12 +198,10 @@ class AnswerStands(CloudInvariant):
 
     A node that must know that the cloud routes all of a system's addresses to it does not exclude
     itself because of the API, whatever fails later, and also after ``flip restart``. It does not
-    report those addresses as routed elsewhere or unknown. The exception is a node that has not
-    heard a peer's doubts yet: a peer without an answer since it lost them still claims to serve.
+    report those addresses as routed elsewhere or unknown.
 
-    Nor does a node exclude itself once its API has worked for an interval, unless its last
-    assignment has failed or had no effect. It waits for its first answer for only `FIRST_TEST`
-    seconds, unless it is not ready, or a peer has no result of its first checks either.
+    Nor does a node exclude itself once its API has worked for an interval and `RECOVERY`, and for
+    `FIRST_TEST`, unless no read has confirmed its last assignment.
     """
 
     def check(self, machine: Machine, system: System) -> None:
@@ -194,8 +219,13 @@ class AnswerStands(CloudInvariant):
                 )
         working = min(self.cloud.working_for(machine), self.cloud.writing_for(machine))
         has_failed = any(self.cloud.unconfirmed[machine.id, address] for _, address in own)
-        if is_excluded and working > notice_bound(machine, system) and not has_failed:
+        bound = max(notice_bound(machine, system) + RECOVERY, allowance(machine, FIRST_TEST))
+        if is_excluded and working > bound and not has_failed:
             raise self.violated(f"{machine.id} is no candidate, although it can use the API")
+
+    def eligibility_changed(self, machine: Machine, system: str, state: EligibilityState) -> None:
+        """Check before a peer has taken over."""
+        self.check_soon(machine, system)
 
     def _note_outage(self, machine: Machine, system: System) -> None:
         if machine.beliefs.has_alarm(AlarmCode.CLOUD_API_FAILED, system.name):
@@ -216,10 +246,8 @@ class RouteRestored(CloudInvariant):
     within an hour, and reports that it withholds the next.
     """
 
-    def __init__(
-        self, world: World, truth: GroundTruth, cloud: CloudTruth, coverage: set[CloudCoverage]
-    ) -> None:
-        super().__init__(world, truth, cloud, coverage)
+    def __init__(self, world: World, truth: GroundTruth, cloud: CloudTruth) -> None:
+        super().__init__(world, truth, cloud)
         self._since: dict[tuple[str, str], float] = {}  # by node and address
 
     def check(self, machine: Machine, system: System) -> None:
@@ -281,10 +309,8 @@ class AssignsRightly(CloudInvariant, CloudWatcher):
     alarm that asks for ``flip retry``.
     """
 
-    def __init__(
-        self, world: World, truth: GroundTruth, cloud: CloudTruth, coverage: set[CloudCoverage]
-    ) -> None:
-        super().__init__(world, truth, cloud, coverage)
+    def __init__(self, world: World, truth: GroundTruth, cloud: CloudTruth) -> None:
+        super().__init__(world, truth, cloud)
         self._repairs = defaultdict[tuple[str, str], list[float]](list)  # by node and address
         self._minority_since: dict[str, float] = {}
         world.cloud.watchers.append(self)

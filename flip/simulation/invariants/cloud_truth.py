@@ -21,6 +21,7 @@ from flip.simulation.world import World
 
 MOST_REPAIRS = 5  # within an hour
 HOUR = 3600.0
+LONGEST_RECOVERY = 6.0  # seconds: the pause between urgent reads, and the reads that end a failure
 SLACK = 1.0  # seconds for the calls themselves, and for scheduling
 
 _Address = tuple[str, str]  # a node and an address
@@ -33,6 +34,7 @@ class CloudTruth(WorldObserver, CloudWatcher):
     *works* while it is also attentive, and no fault makes its reads fail or wait.
 
     :ivar after_sample: called with each attentive machine, and each of its `cloud_systems`.
+    :ivar coverage: what the invariants have put to the test so far.
     :ivar unconfirmed: by node and address, the assignments since a read last found it there.
     :ivar accepted: those of them that have succeeded.
     :ivar assigned_at: when the last of them ended, or else began.
@@ -40,6 +42,7 @@ class CloudTruth(WorldObserver, CloudWatcher):
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
         self.after_sample: list[Callable[[Machine, System], None]] = []
+        self.coverage: set[str] = set()
         self.unconfirmed = Counter[_Address]()
         self.accepted = Counter[_Address]()
         self.assigned_at: dict[_Address, float] = {}
@@ -73,15 +76,15 @@ class CloudTruth(WorldObserver, CloudWatcher):
                 self._forget(machine, kept=())
 
     def reconfigured(self, machine: Machine) -> None:
-        """Restart a machine's times, and forget the systems whose access or addresses change."""
+        """Restart a machine's times. It keeps the answers for what remains in the same cloud."""
         self._disturb(machine)
         before = self._truth.configs.previous(machine).systems
-        kept = [
-            system.name
-            for system in cloud_systems(machine)
-            if _identity(system) == _identity(before.get(system.name))
-        ]
+        systems = {system.name: system for system in cloud_systems(machine)}
+        kept = [name for name in systems if _access(systems[name]) == _access(before.get(name))]
         self._forget(machine, kept)
+        for name in kept:
+            if systems[name].points != before[name].points:
+                self._informed.pop((machine.id, name), None)
 
     def _disturb(self, machine: Machine) -> None:
         self._attentive_since[machine.id] = self._world.now
@@ -204,6 +207,11 @@ class CloudTruth(WorldObserver, CloudWatcher):
         confirmed_at = self._confirmed_at.get((machine.id, address), -math.inf)
         return held is not None and confirmed_at >= self._world.now - held
 
+    def is_unanswered(self, machine: Machine, address: str) -> bool:
+        """Return whether the cloud has accepted an assignment, and a node's API may not work."""
+        is_accepted = self.accepted[machine.id, address] > 0
+        return is_accepted and self.working_for(machine) < LONGEST_RECOVERY
+
     def is_capped(self, machine: Machine, system: str, address: str) -> bool:
         """Return whether a node has assigned an address often, and reports a withheld repair."""
         times = self._assignments[machine.id, address][-MOST_REPAIRS:]
@@ -256,8 +264,8 @@ def notice_bound(machine: Machine, system: System) -> float:
     return allowance(machine, system.cloud.interval)
 
 
-def _identity(system: System | None) -> object:
+def _access(system: System | None) -> object:
     """Return the settings without whose change a node keeps the answers about a system."""
     if system is None or system.cloud is None or system.disabled:
         return None
-    return system.cloud.api, system.cloud.run, system.points
+    return system.cloud.api, system.cloud.run, system.config.get("interface")
