@@ -71,7 +71,7 @@ class CloudTrial:
         for system in systems:
             for address, _, _ in addresses_of(system):
                 if fault := read.faults.get(address):
-                    text = f"the cloud cannot route {address} to {self._config.id}: {fault}"
+                    text = f"the cloud cannot route {address} to this host: {fault}"
                     self._add(system, "data", _advised(text, f"check the address, and see {GUIDE}"))
                 else:
                     usable.append((system, address))
@@ -83,7 +83,7 @@ class CloudTrial:
                 return
 
     def _failed(self, system: System, effect: str, reply: CloudReply, advice: str) -> None:
-        text = f"{self._config.id} {effect}: {reply.error}"
+        text = f"this host {effect}: {reply.error}"
         if not reply.is_lasting:
             self._failures.append(FailedCheck(system.name, "", text))
         elif system.cloud and system.cloud.api:
@@ -111,7 +111,7 @@ class CloudTrial:
         else:
             cause = f" ({echo.trouble})" if echo.trouble else ""
             text = (
-                f"{self._config.id} gets no answer to pings from {', '.join(witness.addresses)}"
+                f"this host gets no answer to pings from {', '.join(witness.addresses)}"
                 f"{cause}, so this pair cannot fail over; add an arbiter, which is a third host"
                 " that only votes, or choose a witness that answers"
             )

@@ -102,6 +102,7 @@ class Node(OrderedService):
             host=env.host,
             prober=self._try_out,
             apprise=env.apprise,
+            cloud=env.cloud,
         )
 
     @property

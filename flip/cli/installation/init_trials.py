@@ -119,7 +119,7 @@ def try_cloud(config: Config) -> list[str]:
         return []
     mistakes, doubts, context = cloud_review.review(config)
     if mistakes:
-        lines = [f"a failover to this host would fail, as tried {context}:"]
+        lines = [f"the trial of the cloud has failed {context}; correct this, and try again:"]
         lines += [escape_line(f"  {problem.message}") for problem in mistakes]
         if any(problem.place == "witness.ping" for problem in mistakes):
             lines.append(WITHOUT_WITNESS)

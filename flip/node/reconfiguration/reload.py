@@ -19,10 +19,10 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from ipaddress import ip_address
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
-from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import Deferred, DeferredLock, ensureDeferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.abbreviation import few
@@ -63,6 +63,7 @@ from flip.config.changes.rules import (
 )
 from flip.config.locations import ValidationIssue
 from flip.config.parsing.document import Document
+from flip.config.sections.cloud import uses_cloud
 from flip.errors import ConfigError, FlipError
 from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration.forecast import foresee
@@ -78,6 +79,9 @@ from flip.node.reconfiguration.inspection import (
 )
 from flip.node.reconfiguration.voter_readiness import unrenewable_leases
 from flip.reconciler.checks.prober import Prober
+
+if TYPE_CHECKING:
+    from flip.cloud.access import CloudLinkFactory
 
 _log = Logger()
 
@@ -97,6 +101,7 @@ class Reload:
     :param switch: activates a configuration, or raises and changes nothing.
     :param prober: makes the health checks of a configuration that is under review.
     :param apprise: returns why a URL of `send` is unusable, or ""; may block.
+    :param cloud: makes the link to a cloud that has to route the VIPs of a change.
     :ivar pending: the fingerprint of the file with which the node has started, while its edits are
         not in effect; otherwise empty. `FileWatch` maintains it.
     """
@@ -110,6 +115,7 @@ class Reload:
         host: HostAccess | None = None,
         prober: Callable[[ActiveConfig], Prober] | None = None,
         apprise: Callable[[str], str] = lambda url: "",
+        cloud: CloudLinkFactory | None = None,
     ) -> None:
         self.loaded = loaded
         self.in_thread = in_thread
@@ -119,6 +125,7 @@ class Reload:
         self._switch = switch
         self._prober = prober
         self._apprise = apprise
+        self._cloud = cloud
         self._valid: Document | None = None  # the last one that `read` has validated
         self._staged: Values | None = None  # see `staging`
         self._fingerprinted: Values | None = None  # the settings that `_fingerprint` belongs to
@@ -278,13 +285,27 @@ class Reload:
         return self._file if old.get("ip") == new.get("ip") else local(self._file)
 
     async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
-        """Return what this host could not serve under a revision, and the effect on it."""
+        """Return what this host could not serve under a revision, and the effect on it.
+
+        :raises ConfigError: the host cannot use it, or its cloud cannot route a new VIP to it.
+        """
         if revision.number == 1 or not revision.includes(self._id):
             return (), None
         loaded = await self.load(revision)
         with self._errors.converted():
             prober = None if self._prober is None else self._prober(loaded)
-            return await foresee(self._parts, self.host, self.in_thread, loaded, prober)
+            unroutable = ensureDeferred(self._unroutable_vips(loaded.config))
+            result = await foresee(self._parts, self.host, self.in_thread, loaded, prober)
+            if problems := await unroutable:
+                raise ConfigError(self.host.path, tuple(problems))
+            return result
+
+    async def _unroutable_vips(self, after: Config) -> list[Problem]:
+        if self._cloud is None or not uses_cloud(after):
+            return []
+        from flip.node.reconfiguration.added_vips import unroutable_vips
+
+        return await unroutable_vips(self._parts.clock, self._cloud, self.loaded.config, after)
 
     async def activity(self, systems: tuple[str, ...]) -> dict[str, SystemActivity]:
         """Return what this host runs of each of some systems."""

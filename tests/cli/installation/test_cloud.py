@@ -147,7 +147,7 @@ class ScriptedTests(CloudCase):
         self.replies = {"read": CloudReply(faults={VIP: fault})}
         assert_that(self.check(status=2), having(VIP, fault))
         self.move_to("127.0.0.1")
-        self.assert_refused(THREE, f"cannot route {VIP} to a: {fault}")
+        self.assert_refused(THREE, f"cannot route {VIP} to this host: {fault}")
 
     def test_outage_stops_neither(self):
         for replies, reason in (

@@ -1,8 +1,10 @@
 """The preview of a change to a system in a cloud."""
 
-from hamcrest import assert_that, empty, equal_to
+from dataclasses import replace
 
-from tests.node.reconfiguration.case import ReconfigurationCase, with_data, with_system
+from hamcrest import assert_that, contains_string, empty, equal_to
+
+from tests.node.reconfiguration.case import ReconfigurationCase, data_of, with_data, with_system
 from tests.scenarios.peer_probe_case import OTHER, VIP, described
 
 
@@ -13,9 +15,40 @@ class CloudPreviewTests(ReconfigurationCase):
     def test_node_that_cannot_use_the_api_gets_nothing_unless_the_change_may_help(self):
         world = self.running(with_system(described([VIP]), cloud="aws"))
         world.cloud.read_only.add("n0")
-        world.cloud.routes[VIP] = "n1"
+        world.cloud.route(VIP, "n1")
         world.run_until(lambda: ("ip", VIP) in world["n1"].served, 120)
         world.run(10)
         assert_that(self.moves(with_system(self.file, retry_after=9000)), empty())
         assert_that(self.moves(with_data(self.file, VIP, OTHER)), equal_to([(OTHER, "n1")]))
         assert_that(self.moves(with_system(self.file, cloud="hetzner")), equal_to([(VIP, "n0")]))
+
+    def running_without(self, *unknown):
+        """Start a cluster whose cloud lacks some addresses."""
+        cloud = self.running(with_system(described([VIP]), cloud="aws")).cloud
+        answer = cloud.answer
+        faults = dict.fromkeys(unknown, "there is no such address")
+
+        def with_faults(access, call):
+            reply = answer(access, call)
+            return reply if reply.error else replace(reply, faults=faults)
+
+        self.patch(cloud, "answer", with_faults)
+        return cloud
+
+    def test_vip_that_the_cloud_does_not_know_is_refused(self):
+        self.running_without(OTHER)
+        refusal = self.refused(self.apply, with_data(self.file, VIP, OTHER))
+        assert_that(refusal, contains_string(f"the cloud cannot route {OTHER}: there is no such"))
+        self.apply(with_data(self.file, VIP, "192.168.0.103"))
+
+    def test_former_vip_that_the_cloud_has_lost_blocks_no_change(self):
+        self.running_without(VIP)
+        self.apply(with_data(self.file, VIP, OTHER))
+        assert_that(data_of(self.committed()), equal_to([VIP, OTHER]))
+
+    def test_api_that_fails_or_hangs_blocks_no_change(self):
+        cloud = self.running_without(OTHER)
+        cloud.failing["n0"] = 1.0
+        cloud.slow["n1"] = 60.0
+        self.apply(with_data(self.file, VIP, OTHER))
+        assert_that(data_of(self.committed()), equal_to([VIP, OTHER]))
