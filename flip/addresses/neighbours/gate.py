@@ -240,11 +240,11 @@ class AnnouncementGate:
         ]
 
     def _is_vip(self, address: Address) -> bool:
-        """Return whether an address is a VIP; a link-local IP is one only on its own link."""
+        """Return whether an address is a VIP on a LAN; a link-local IP is one only on its link."""
         view = self._view.current
         ip = address.ip
         if ip not in view.link_local:
-            return ip in view.vips
+            return ip in view.vips and ip not in view.routed
         vip_on_same_link = listed_as(address, view.link_local[ip], self._kernel.links())
         return vip_on_same_link is not None
 

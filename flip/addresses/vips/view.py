@@ -19,16 +19,21 @@ class AddressView:
     """One configuration; immutable. The indexes that packets need are built at once.
 
     :param systems: this node's systems whose VIPs flip manages, by name.
-    :ivar single_owner: the names of those systems that are not replicated.
-    :ivar vips: the IPs of the systems in `single_owner`.
+    :ivar single_owner: the names of those that are not replicated, and whose clients follow ARP.
+    :ivar vips: the IPs of the systems that are not replicated.
+    :ivar routed: those of them that a cloud routes. Its network answers for any address.
     :ivar link_local: the `listings` of the link-local IPs among `vips`.
     """
 
     def __init__(self, config: Config, systems: Mapping[str, System]) -> None:
         self.config = config
         self.systems = systems
-        self.single_owner = {name for name, system in systems.items() if has_single_owner(system)}
+        on_lan = {name: system for name, system in systems.items() if not system.cloud}
+        self.single_owner = {name for name, system in on_lan.items() if has_single_owner(system)}
         self.vips = {ip for system in systems.values() for ip, _ in data_of(system)}
+        self.routed = {
+            ip for system in systems.values() if system.cloud for ip, _ in data_of(system)
+        }
         any_link_local = any(map(is_link_local, self.vips))
         self.link_local = listings(systems.values(), is_link_local) if any_link_local else {}
 
