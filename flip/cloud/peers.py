@@ -35,6 +35,12 @@ class CloudPeers:
             if point not in reported(roster[id].record, points=[point]).defects.without_route
         }
 
+    def report_diversion(self, point: Point) -> bool:
+        """Return whether a present peer has found that the cloud routes a data point to it."""
+        roster = self._membership.roster
+        records = (roster[id].record for id in roster.others if roster.present(id))
+        return any(point in reported(record, points=[point]).defects.diverted for record in records)
+
     def is_absent(self, id: str) -> bool:
         """Return whether a server is down, has left, or has not been heard from."""
         roster = self._membership.roster

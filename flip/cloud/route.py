@@ -65,7 +65,7 @@ def failure_after(
     return CallFailure(reply.error, reply.is_lasting, before.since, now, before.count + 1)
 
 
-class CloudRoute(msgspec.Struct):
+class CloudRoute(msgspec.Struct, omit_defaults=True):
     """The state of one address.
 
     :ivar is_here: whether the cloud routes it to this host, by the last answer of the API or of a

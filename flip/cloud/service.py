@@ -86,7 +86,7 @@ class CloudRouting:
             for kind, point in system.defects():
                 by_kind[kind].add(point)
         if self._old_owner is not None:
-            by_kind["lingering"].update(self._old_owner.still_routed())
+            by_kind["lingering"].update(self._old_owner.still_routed() - by_kind["diverted"])
         return Defects(**{kind: frozenset(points) for kind, points in by_kind.items()})
 
     def switch(self, config: Config, vips: LingeringVips | None) -> None:
@@ -202,7 +202,7 @@ class CloudRouting:
             self._was_routed[address] = bool(route.is_here)
             if route.is_here and was_routed is False:
                 arrived.append(address)
-            elif was_routed and not route.is_here:
+            elif was_routed and route.is_here is False:
                 lost.append(address)
         about = EventDetails(system.name)
         if arrived:
@@ -221,5 +221,7 @@ def name_of(key: CloudKey) -> str:
 
 def _is_settled(entry: _Open, now: float) -> bool:
     state = entry.session.state
-    is_decided = state.is_tested and not state.error and now >= entry.tested_by
-    return is_decided and all(route.is_here for route in state.routes.values() if route.is_held)
+    routes = state.routes.values()
+    has_error = state.error or any(route.error for route in routes)
+    is_decided = state.is_tested and not has_error and now >= entry.tested_by
+    return is_decided and all(route.is_here for route in routes if route.is_held)

@@ -17,7 +17,7 @@ from flip.base.alarms import AlarmCode, ReportAlarm
 from flip.base.points import Point
 from flip.cloud.access import addresses_of
 from flip.cloud.peers import CloudPeers
-from flip.cloud.route import MOST_REPAIRS, CloudRoute
+from flip.cloud.route import GRACE, MOST_REPAIRS, CloudRoute
 from flip.cloud.session import CloudSession
 from flip.cloud.standing import cloud_exclusion
 from flip.cluster.membership.service import Membership
@@ -78,6 +78,7 @@ class CloudSystem:
         self._node = node
         self._tested_by = tested_by
         self._routes = {address: session.state.routes[address] for address in self.data}
+        self._failing_since: float | None = None  # since when `error` has been set
         self._servers: dict[str, set[str]] = {}  # the peers last seen serving, by address
 
     def routes_of(self, datum: str) -> list[CloudRoute]:
@@ -101,14 +102,17 @@ class CloudSystem:
     def _follow_peers(self, address: str, route: CloudRoute) -> None:
         """Take the word of a peer that serves an address, unless this node has taken it from it."""
         peers = self._node.peers
-        servers = peers.servers((self.name, self.data[address]))
+        point = self.name, self.data[address]
+        servers = peers.servers(point)
         route.superseded = {id for id in route.superseded if id in servers or peers.is_absent(id)}
         new = servers - self._servers.get(address, set())
         self._servers[address] = servers
         if new and route.is_held:
             self.session.stir()
-        # A peer that was serving at the last read may not have noticed its loss yet.
-        if (new if route.is_held else servers) - route.superseded:
+        # A peer that was serving at the last read may be about to repair what that read has found.
+        believed = new if route.is_held else new | (servers - peers.failing())
+        is_blind = route.is_held and route.is_here and self.session.state.read_failure is not None
+        if believed - route.superseded or (is_blind and peers.report_diversion(point)):
             route.lose_to_peer(self._node.clock.seconds())
 
     def announce(self, datum: str) -> None:
@@ -155,8 +159,16 @@ class CloudSystem:
     def publish(self) -> None:
         """Update this node's eligibility and alarms."""
         error = self.error
-        message = error and f"{self.name}: this node cannot use the cloud's API: {error}"
-        self._node.alarm(AlarmCode.CLOUD_API_FAILED, message, self.name)
+        if error is None:
+            self._failing_since = None
+        elif self._failing_since is None:
+            self._failing_since = self._node.clock.seconds()
+        condition, remedy = "this node cannot use the cloud's API", None
+        if not self.session.state.error and any(route.fault for route in self._routes.values()):
+            condition = "the cloud cannot route a VIP to this node"
+            remedy = "Correct that in the cloud, or run 'flip data remove'"
+        message = error and f"{self.name}: {condition}: {error}"
+        self._node.alarm(AlarmCode.CLOUD_API_FAILED, message, self.name, remedy)
         self._exclude(self._exclusion(is_failing=error is not None))
         self._report_withheld()
 
@@ -167,8 +179,13 @@ class CloudSystem:
         self._node.alarm(AlarmCode.CLOUD_REPAIR_WITHHELD, None, self.name)
 
     def defects(self) -> Iterator[tuple[str, Point]]:
-        """Yield each claimed data point that is not known to be routed, with its kind of defect."""
-        for datum, phase in self._claims().items():
+        """Yield each data point whose claim does not show its route, with its kind of defect."""
+        claims = self._claims()
+        for address, datum in self.data.items():
+            is_diverted = self._routes[address].is_here and datum not in claims and not self.error
+            if is_diverted and self._servers.get(address):
+                yield "diverted", (self.name, datum)
+        for datum, phase in claims.items():
             missing = [route for route in self.routes_of(datum) if not route.is_here]
             if phase is Phase.UNSURE or not missing:
                 continue
@@ -198,15 +215,33 @@ class CloudSystem:
     def _exclusion(self, *, is_failing: bool) -> ExclusionCause | None:
         routes = self._routes.values()
         holds = any(route.is_held for route in routes)
-        if is_failing:
+        if is_failing and not self._awaits_peer_reads():
             return cloud_exclusion(
-                [route.answer for route in routes],
+                [self._prospect(route) for route in routes],
                 self._node.peers.best_state(self.name),
                 holds=holds,
                 is_ready=self._node.membership.ready,
             )
         is_waiting = not self.session.state.is_tested or self._awaits_predecessor()
         return ExclusionCause.UNCHECKED if is_waiting and not holds else None
+
+    def _awaits_peer_reads(self) -> bool:
+        """Return whether some addresses have only just failed, as they may for the peers too."""
+        state = self.session.state
+        is_partial = not (state.error or all(route.error for route in self._routes.values()))
+        since = self._failing_since
+        is_recent = since is not None and self._node.clock.seconds() < since + GRACE
+        return state.is_tested and is_partial and is_recent
+
+    def _prospect(self, route: CloudRoute) -> bool | None:
+        """Return the last answer, or None if only a fault of a different address hinders this node.
+
+        All nodes may share that fault, and then the healthy ones must still be preferred.
+        """
+        state = self.session.state
+        has_failed = any(other.failure and not other.fault for other in self._routes.values())
+        is_assignable = state.is_tested and not (state.error or has_failed or route.fault)
+        return None if is_assignable and not route.answer else route.answer
 
     def _awaits_predecessor(self) -> bool:
         """Return whether a preferred node may be about to pass its first test, and fail back."""

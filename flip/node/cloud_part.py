@@ -7,12 +7,15 @@ from typing import TYPE_CHECKING, ClassVar
 
 import msgspec
 
+from flip.base.log import Logger
 from flip.config.sections.cloud import uses_cloud
 from flip.monitoring.parts import NodeParts
 from flip.process.memories import Memory
 
 if TYPE_CHECKING:
     from flip.cloud.access import CloudLinkFactory
+
+_log = Logger()
 
 
 class CloudMemory(Memory, frozen=True):
@@ -73,5 +76,9 @@ class OnDemandCloud:
         parts = self._parts
         peers = CloudPeers(parts.membership, parts.reconciler.cluster_view)
         node = NodeAccess(parts.clock, parts.membership, parts.reconciler, peers, parts.alarms.set)
-        states = msgspec.json.decode(self._memory.states, type=dict[str, SessionState])
+        try:
+            states = msgspec.json.decode(self._memory.states, type=dict[str, SessionState])
+        except msgspec.DecodeError as error:
+            _log.warn("cannot resume the previous run's cloud: {error}", error=error)
+            states = {}
         parts.cloud = CloudRouting(node, parts.journal, self._connect, states, self._changed)

@@ -45,6 +45,7 @@ class SimulatedCloud:
     :ivar routes: the host to which each address is routed; only `route` changes it.
     :ivar failing: by node, the probability that a call fails, as in an outage or when throttled.
     :ivar read_only: the nodes whose writes are refused.
+    :ivar missing: the addresses that the cloud does not have.
     :ivar slow: by node, the seconds by which a write takes effect late, and any reply comes late.
     :ivar propagation: the seconds until an accepted assignment takes effect.
     :ivar quiet_at: when the last assignment so far has arrived and taken effect.
@@ -56,6 +57,7 @@ class SimulatedCloud:
         self.routes: dict[str, str] = {}
         self.failing: dict[str, float] = {}
         self.read_only: set[str] = set()
+        self.missing: set[str] = set()
         self.slow: dict[str, float] = {}
         self.propagation = 0.0
         self.quiet_at = 0.0
@@ -80,9 +82,11 @@ class SimulatedCloud:
             return CloudReply(error="service unavailable")
         if call.verb == "read":
             here = [ip for ip in access.addresses if self.routes.get(ip) == call.node]
-            return CloudReply(routed=here)
+            return CloudReply(routed=here, faults=dict.fromkeys(self.missing, "no such address"))
         if call.node in self.read_only:
             return CloudReply(error="forbidden", is_lasting=True)
+        if call.address in self.missing:
+            return CloudReply(error="no such address", is_lasting=True)
         if call.verb == "assign":
             self.agenda.after(self.propagation, partial(self.route, call.address, call.node))
             self.quiet_at = max(self.quiet_at, self.agenda.now + self.propagation)

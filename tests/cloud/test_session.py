@@ -1,6 +1,15 @@
 """When a node calls its cloud, and what it concludes from the replies."""
 
-from hamcrest import assert_that, close_to, empty, equal_to, has_length, is_, less_than
+from hamcrest import (
+    assert_that,
+    close_to,
+    empty,
+    equal_to,
+    greater_than,
+    has_length,
+    is_,
+    less_than,
+)
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -147,6 +156,27 @@ class AnswerTests(SessionCase):
         self.route.lose_to_peer(self.clock.seconds())
         assert_that(self.route.missed_since, is_(None))
 
+    def test_read_from_before_an_assignment_does_not_confirm_it(self):
+        self.route.acquire(1, set())
+        self.route.end_assignment(CloudReply(), began=2, now=3)
+        self.route.observe(True, None, began=2.5, now=4)
+        assert_that(self.route.is_confirmed, is_(False))
+
+    def accept_and_release(self):
+        self.link.replies["assign"] = CloudReply()
+        self.acquire()
+        self.release()
+
+    def test_next_read_decides_about_a_released_address(self):
+        self.accept_and_release()
+        self.run_for(5)
+        assert_that(self.route.answer, is_(False))
+
+    def test_peer_that_serves_ends_the_hope_for_an_assignment(self):
+        self.accept_and_release()
+        self.route.lose_to_peer(self.clock.seconds())
+        assert_that(self.route.answer, is_(False))
+
     def test_each_acquisition_is_a_takeover(self):
         self.acquire()
         self.release()
@@ -165,16 +195,26 @@ class AssignmentTests(SessionCase):
         assert_that(self.acquire(3 * STEP).count("assign"), equal_to(1))
         assert_that(self.route.is_confirmed, is_(True))
 
+    def test_late_assignment_is_confirmed_at_once_too(self):
+        self.is_permitted = False
+        self.acquire(100)
+        self.session.read_now()
+        self.run_for(STEP)
+        self.is_permitted = True
+        self.run_for(3 * STEP)
+        assert_that(self.route.is_confirmed, is_(True))
+
     def test_nothing_is_assigned_without_permission(self):
         self.is_permitted = False
         assert_that(self.acquire(10).count("assign"), equal_to(0))
 
     def test_release_withdraws_the_assignment(self):
         self.link.replies["assign"] = None
-        self.acquire()
+        self.acquire(100)
         self.release()
-        self.review()
+        calls = self.run_for(2)
         assert_that(self.link.cancelled, equal_to(["assign"]))
+        assert_that(calls.count("read"), greater_than(2))  # it may have arrived
 
     def test_loss_of_permission_withdraws_it(self):
         self.link.replies["assign"] = None

@@ -34,6 +34,7 @@ AWAY = 3.0  # seconds that one restart may delay anything, including the wait fo
 HANDOVER = 0.5  # seconds for which a handover may interrupt a resource
 # Events that any restart or start emits. Eligibility states are compared directly.
 OWN_EVENTS = {"restarting", "restarted", "started", "seen", "in-touch", "settled", "standing"}
+NEXT_READ = "CloudRouting.review_soon"  # a new run reads at once, and so begins a new period
 # The facts of a system that do not depend on its owners.
 LASTING = "checks on", "paused", "exclusion CHECK", "exclusion DRAINED", "exclusion LINK"
 
@@ -192,7 +193,7 @@ def timers(world):
         (id, call.getTime(), *purpose(call))
         for id, machine in running(world).items()
         for call in machine.reactor.getDelayedCalls()
-        if not isinstance(call.func, LoopingCall)
+        if not isinstance(call.func, LoopingCall) and purpose(call)[0] != NEXT_READ
     }
 
 

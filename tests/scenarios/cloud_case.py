@@ -2,6 +2,7 @@
 
 from hamcrest import assert_that, equal_to
 
+from flip.cloud.peers import CloudPeers
 from flip.monitoring.reports.status import status
 from flip.simulation.cloud import CloudWatcher
 from flip.simulation.faults.cloud import STRANGER
@@ -80,6 +81,15 @@ class CloudCase(AlertCase):
     def assigners(self):
         """Return the node of each assignment that was requested."""
         return [call.node for call in self.client.calls if call.verb == "assign"]
+
+    def route(self, id):
+        """Return what a node knows of the VIP."""
+        (state,) = self.node(id).parts.cloud.states.values()
+        return state.routes[VIP]
+
+    def peers(self, id):
+        parts = self.node(id).parts
+        return CloudPeers(parts.membership, parts.reconciler.cluster_view)
 
     def problems(self, id):
         troubles = status(self.node(id).parts)["troubles"]

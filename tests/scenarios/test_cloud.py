@@ -1,5 +1,7 @@
 """The promises about VIPs in a cloud, in the order of docs/guarantees.md."""
 
+from functools import partial
+
 from hamcrest import (
     all_of,
     assert_that,
@@ -19,11 +21,14 @@ from hamcrest import (
 )
 
 from flip.cloud.old_owner import LINGER, SETTLING
+from flip.cloud.peers import CloudPeers
 from flip.cloud.route import FIRST_BAR, INEFFECTIVE, MOST_REPAIRS
 from flip.cloud.session import READS_PER_REHEARSAL
+from flip.cloud.system import TAKEOVER, Withheld
 from flip.control.web.owner_metrics import _owners
 from flip.monitoring.reports.status import status
-from flip.simulation.faults import read
+from flip.node.reconfiguration.disable_progress import judge_start
+from flip.simulation.faults import read, schedule_faults
 from flip.simulation.faults.cloud import STRANGER
 from tests.control.requests import ask
 from tests.node.reconfiguration.case import with_data, with_system
@@ -50,12 +55,12 @@ class FailoverTests(CloudCase):
         self.routed()
         assert_that([self.warnings(), self.reports()], equal_to([[], []]))
 
-    def start_with(self, fault):
-        file = in_cloud()
-        world = self.cluster(file)
+    def start_with(self, *faults, seconds=8, **settings):
+        self.world = world = self.cluster(in_cloud(**settings))
         self.client = CloudClient(world)
-        read(f"{fault}@0").impose(world)
-        self.begin(world, file)
+        schedule_faults(world, [read(f"{fault}@0") for fault in faults])
+        world.schedule(0.01, world.start)
+        world.run(seconds)
 
     def test_start_waits_for_the_test_of_the_default_owner(self):
         self.start_with("slow-api n0:1000ms")
@@ -64,6 +69,21 @@ class FailoverTests(CloudCase):
     def test_start_does_not_wait_long(self):
         self.start_with("slow-api n0:14000ms")
         self.expect_server("n1")
+        assert_that(self.alarms("n0")["cloud-api-failed"], contains_string("not answered yet"))
+
+    def test_undecided_peer_counts_more_than_an_unhealthy_one(self):
+        self.start_with("slow-api n2:14000ms", "fail-check n1", check=CHECK, seconds=3)
+        assert_that(self.peers("n0").best_state("ip").name, equal_to("UNKNOWN"))
+
+    def test_pending_takeover_ends_with_the_quorum(self):
+        self.routed(cloud=FREQUENT, on_isolation="hold")
+        self.fail_api()
+        self.world.run(7)
+        self.inject("reboot n0", then=5)
+        self.inject("reboot n2", then=10)
+        self.cloud.failing.clear()
+        self.world.run(10)
+        assert_that((self.world["n1"].held(), self.cloud.routes), equal_to(({VIP}, {VIP: "n0"})))
 
     def test_start_during_an_outage_has_one_owner(self):
         self.routed()
@@ -123,6 +143,40 @@ class ServedTests(CloudCase):
         self.world.run_until(lambda: self.drain_progress()["state"] == "served", 15)
         self.expect_server("n1")
         assert_that(not has_address(self.world["n0"]))
+
+    def expect_unserved_after(self, seconds):
+        self.world.run(seconds)
+        assert_that(status(self.node("n2").parts)["data"]["ip"]["unserved"], equal_to([VIP]))
+        defects = [self.node(id).parts.cloud.defects() for id in sorted(NODES)]
+        assert_that([defect.unrouted for defect in defects], has_item({("ip", VIP)}))
+
+    def test_planned_move_that_takes_too_long_is_an_outage(self):
+        self.routed(exclusive=True)
+        self.cloud.propagation = 60
+        self.inject("drain n0")
+        self.expect_unserved_after(TAKEOVER + 2)
+
+    def test_planned_move_that_fails_is_an_outage(self):
+        self.routed(exclusive=True)
+        self.cloud.read_only.update(NODES)
+        self.inject("drain n0", then=1)
+        self.cloud.route(VIP, STRANGER)
+        self.expect_unserved_after(2)
+
+    def test_loss_just_after_a_planned_move_is_an_outage(self):
+        self.routed(cloud=FREQUENT, exclusive=True)
+        self.inject("drain n0", then=1)
+        self.inject("pause n1")
+        self.drift()
+        self.expect_unserved_after(3)
+
+    def test_old_owner_covers_only_what_is_routed_to_it(self):
+        self.routed(cloud=FREQUENT)
+        self.cloud.propagation = 60
+        self.inject("drain n0", then=1)
+        self.drift()
+        self.world.run(3)
+        assert_that(self.node("n0").parts.cloud.defects().lingering, empty())
 
     def test_slow_planned_move_is_no_news(self):
         self.routed()
@@ -208,6 +262,28 @@ class StandbyTests(CloudCase):
         assert_that(self.assigners(), equal_to(["n1"]))
 
 
+class MissingAddressTests(CloudCase):
+    def delete_address(self):
+        self.routed(check=CHECK, data=[VIP, OTHER_VIP], cloud=FREQUENT)
+        self.cloud.missing.add(OTHER_VIP)
+        self.cloud.route(OTHER_VIP, STRANGER)
+        ask(self.world, "n0", "retry")  # so that the owner is the first to notice
+
+    def test_it_is_unserved_at_once_and_named(self):
+        self.delete_address()
+        self.world.run(1)
+        assert_that(status(self.node("n1").parts)["data"]["ip"]["unserved"], equal_to([OTHER_VIP]))
+        assert_that(self.alarms("n1")["cloud-api-failed"], contains_string("cannot route a VIP"))
+        self.world.run(10)
+        assert_that(self.assigners(), empty())
+
+    def test_the_other_addresses_still_follow_the_health_check(self):
+        self.delete_address()
+        self.world.run(5)
+        self.inject("fail-check n0", then=5)
+        self.expect_server("n1")
+
+
 class OutageTests(CloudCase):
     def expect_undisturbed(self):
         assert_that((self.client.server, self.client.outage), equal_to(("n0", 0)))
@@ -219,6 +295,9 @@ class OutageTests(CloudCase):
         self.world.run(120)
         self.expect_undisturbed()
         self.expect_severities("warning")
+        codes = [problem["code"] for problem in status(self.node("n1").parts)["troubles"]]
+        assert_that(codes.count("cloud-api-failed"), equal_to(1))
+        assert_that(self.peers("n1").best_state("ip").name, is_not("FIT"))
 
     def test_owner_keeps_its_vip_without_the_api(self):
         self.routed()
@@ -246,6 +325,9 @@ class OutageTests(CloudCase):
         self.fail_api()
         self.inject("drain n0", then=60)
         self.expect_undisturbed()
+        self.cloud.failing.clear()
+        self.world.run(2 * INTERVAL + 20)
+        self.expect_severities("warning", "ok")
 
     def test_last_answer_stands_across_a_restart(self):
         self.routed()
@@ -261,6 +343,52 @@ class OutageTests(CloudCase):
         self.world.run(60)
         assert_that(self.node("n2").config.systems["ip"].cloud.timeout, equal_to(9))
         self.expect_undisturbed()
+
+    def test_enable_names_the_cloud(self):
+        self.routed()
+        self.inject("disable ip", 3, then=-1)
+        self.fail_api()
+        self.world.run(8)
+        progress = judge_start(self.node("n0").parts, self.node("n0").config.systems["ip"], 8)
+        assert_that(progress["text"], contains_string(f"the cloud to route {VIP} to n0"))
+
+    def test_setting_can_be_added_and_removed(self):
+        self.start(described(**PROVIDER))
+        without = self.file
+        self.fail_api()
+        self.apply(with_system(without, cloud="hetzner"))
+        assert_that(self.world["n0"].eligibility_state("ip").name, equal_to("FIT"))
+        self.world.run(10)
+        self.world.cloud.failing.pop("n0")
+        self.world.run(10)
+        self.apply(without)
+        self.world.run(2)
+        assert_that([self.problems(id) for id in NODES], only_contains({}))
+        self.apply(with_system(without, cloud="aws"))
+        assert_that(self.events("n0", "unrouted"), empty())
+
+    def test_standby_takes_the_word_of_the_owner(self):
+        """Its own last read may be from just before a repair."""
+        self.routed()
+        self.cloud.route(VIP, "n1")
+        ask(self.world, "n1", "retry")
+        self.world.run(0.2)
+        assert_that(self.route("n1").is_here, equal_to(False))
+
+    def test_peer_that_finds_the_vip_on_itself_replaces_an_owner_without_the_api(self):
+        self.routed(cloud=FREQUENT)
+        self.fail_api("n0")
+        self.world.run(8)
+        self.cloud.route(VIP, "n2")
+        self.await_server("n1", 3)
+
+    def test_returned_peer_is_believed_again(self):
+        self.routed()
+        self.inject("reboot n0", 10, then=-3)
+        self.fail_api("n1")
+        self.world.run(8)
+        self.expect_server("n0")
+        assert_that(self.route("n1").is_here, equal_to(False))
 
     def test_owner_that_reboots_takes_its_vip_back(self):
         self.routed()
@@ -382,6 +510,45 @@ class RepairTests(CloudCase):
         self.inject("confirm-down n1")
         self.await_server("n0", 2)
 
+    def test_half_of_a_pair_repairs_once_its_peer_has_stopped(self):
+        self.routed(pair_in_cloud(cloud=FREQUENT))
+        self.inject("leave n1", then=3)
+        self.drift()
+        self.await_server("n0", 3)
+
+    def test_majority_has_to_answer_again_and_is_asked_at_once(self):
+        self.routed()
+        self.world.run(0.3)  # between two routine probes
+        now = self.world["n0"].clock.seconds()
+        assert_that(not self.peers("n0").has_majority(now))
+        self.world.run(0.02)
+        assert_that(self.peers("n0").has_majority(now))
+
+    def withheld_by_n0(self):
+        self.routed()
+        system = self.node("n0").parts.cloud._systems["ip"]
+        self.route("n0").missed_since = 0.0
+        assert_that(system.withheld(VIP), equal_to(None))
+        return lambda: system.withheld(VIP)
+
+    def test_no_repair_beside_a_second_holder(self):
+        """That state lasts for only a round trip, so no fault can aim at it."""
+        withheld = self.withheld_by_n0()
+        self.patch(CloudPeers, "holders", lambda peers, point: ["n1"])
+        assert_that(withheld(), equal_to(Withheld.SILENTLY))
+
+    def test_no_repair_before_the_initial_sync(self):
+        withheld = self.withheld_by_n0()
+        self.patch(type(self.node("n0").parts.membership), "ready", False)
+        assert_that(withheld(), equal_to(Withheld.SILENTLY))
+
+    def test_reannouncement_is_followed_by_a_read(self):
+        """A second owner may have come and gone unnoticed."""
+        self.routed(pair_in_cloud())
+        self.inject("cut n0", 8, then=-3)
+        self.inject("reboot n1", 4)
+        self.await_server("n0", 5)
+
     def test_thawed_owner_of_a_partitioned_pair_takes_over_only_once(self):
         self.routed(pair_in_cloud())
         self.inject("cut n0")
@@ -460,10 +627,54 @@ class OldOwnerTests(CloudCase):
         assert_that(not has_address(self.world["n0"]))
 
     def test_former_primary_releases_first(self):
+        """Its role check may still pass when a second primary takes over."""
         self.drain_slowly(check=[ROLE], accept_unsafe=["role-without-standby"])
+        handover = self.node("n0").parts.cloud._old_owner
+        assert_that(not handover._may_answer(("ip", VIP)))
         self.inject("demote n0")
         self.inject("promote n1", then=3)
         assert_that(not has_address(self.world["n0"]))
+
+    def expect_prompt_removal(self, limit=10):
+        claim = partial(self.world["n0"].beliefs.claim, ("ip", VIP))
+        self.world.run_until(lambda: claim() is None, limit)
+        assert_that(not has_address(self.world["n0"]))
+
+    def test_owner_without_quorum_releases_first(self):
+        self.routed(on_isolation="release")
+        self.inject("cut n0")
+        self.expect_prompt_removal()
+
+    def test_owner_without_a_successor_releases_first(self):
+        file = in_cloud()
+        for id in ("n1", "n2"):
+            del file["servers"][id]["systems"]
+        self.routed(file)
+        self.inject("leave n0", then=2)
+        assert_that(not has_address(self.world["n0"]))
+
+    def test_address_that_is_routed_elsewhere_goes_at_once(self):
+        self.routed(cloud=FREQUENT)
+        self.inject("pause n0")
+        self.drift()
+        self.world.run(3)
+        self.inject("drain n0")
+        self.expect_prompt_removal()
+
+    def test_changed_address_goes_at_once(self):
+        self.routed(data=[{"id": "web", "members": [VIP, OTHER_VIP]}])
+        self.apply(with_data(self.file, {"id": "web", "members": [VIP, "192.0.2.22"]}))
+        assert_that(not has_address(self.world["n0"], OTHER_VIP))
+
+    def test_owner_that_yields_for_lack_of_the_api_keeps_answering(self):
+        self.routed(cloud=FREQUENT, data=[VIP, OTHER_VIP])
+        self.inject("pause n0")
+        self.cloud.route(OTHER_VIP, STRANGER)
+        self.world.run(3)
+        self.cloud.propagation = 3
+        self.fail_api("n0")
+        self.await_server("n1", 15)
+        assert_that(self.client.outage, equal_to(0))
 
     def test_unhealthy_owner_releases_first(self):
         self.routed(check=CHECK)

@@ -53,6 +53,7 @@ class Defects(NamedTuple):
     :ivar routing: the same, during a takeover that is on schedule.
     :ivar route_unknown: claimed, but its cloud has never said where it routes it.
     :ivar lingering: released, but the host still answers, and its cloud routed it there last.
+    :ivar diverted: not claimed, but its cloud routes it there, unknown to a holder without the API.
     """
 
     missing: frozenset[Point] = frozenset()
@@ -71,6 +72,7 @@ class Defects(NamedTuple):
     routing: frozenset[Point] = frozenset()
     route_unknown: frozenset[Point] = frozenset()
     lingering: frozenset[Point] = frozenset()
+    diverted: frozenset[Point] = frozenset()
 
     @property
     def without_route(self) -> frozenset[Point]:

@@ -9,7 +9,8 @@ from flip.cluster.journal.store import Event
 from flip.cluster.membership.member import Change
 from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.alerts import decode_notice
-from flip.cluster.wire.eligibility import has_failing_check
+from flip.cluster.wire.eligibility import ExclusionCause, has_failing_check
+from flip.cluster.wire.impairments import fails_cloud
 from flip.cluster.wire.messages import Record, Status
 from flip.config import Config
 from flip.monitoring.alerts.findings import Finding, Key, absence, outage, service_failure
@@ -24,7 +25,7 @@ _STOPPING = (Status.LEAVING, Status.LEFT)
 def failures_of(event: Event, config: Config, roster: Roster) -> Iterator[Finding]:
     """Yield the failures that an event shows, under the keys that a survey would give them."""
     failure = _named_failure(event, config)
-    if failure is None:
+    if failure is None or _is_move_for_cloud(event, config, roster):
         return
     yield failure
     system = failure.key.subject
@@ -34,6 +35,13 @@ def failures_of(event: Event, config: Config, roster: Roster) -> Iterator[Findin
         if roster.present(id) and has_failing_check(roster[id].record, system):
             message = f"{system}: a check or link failed on {id}"
             yield _failure(service_failure(id, system), message, node=id)
+
+
+def _is_move_for_cloud(event: Event, config: Config, roster: Roster) -> bool:
+    """Return whether this node has passed a VIP on for lack of the API, which has an alarm."""
+    system = config.systems.get(event.about.system or "")
+    is_move = event.kind == "taken" and event.about.reason == ExclusionCause.CLOUD.reason
+    return is_move and bool(system and system.cloud) and fails_cloud(roster[config.id].record)
 
 
 def _named_failure(event: Event, config: Config) -> Finding | None:

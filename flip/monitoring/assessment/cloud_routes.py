@@ -13,12 +13,17 @@ from flip.monitoring.assessment.outlook import NAMED, ServerView, data_in
 Hosts = Mapping[str, ServerView]
 
 
-def switching(hosts: Hosts, system: System, gaps: list[str], *, is_planned: bool) -> set[str]:
-    """Return the gaps that an old owner still covers, or that a planned takeover is closing.
+def switching(
+    hosts: Hosts, system: System, gaps: list[str], moving: Set[str], *, is_planned: bool
+) -> set[str]:
+    """Return the gaps that an old owner still covers, or that a planned move is closing.
 
+    :param moving: those that would count as moving without a cloud.
     :param is_planned: whether the system's latest acquisition was.
     """
-    found: set[str] = set()
+    found = set(moving)
+    for host in hosts.values():
+        found -= _held(host, system, data_in(system, host.impairments.defects.unrouted))
     for host in hosts.values():
         defects = host.impairments.defects
         found |= data_in(system, defects.lingering)
@@ -37,13 +42,17 @@ def unrouted(hosts: Hosts, system: System) -> dict[str, list[str]]:
 
 
 def api_failures(config: Config, hosts: Hosts) -> Iterator[Alarm]:
-    """Yield an alarm for each system with peers that cannot use the API of its cloud."""
-    failing = [id for id, host in hosts.items() if host.impairments.no_cloud and id != config.id]
+    """Yield an alarm for each system with peers that cannot use the API of its cloud.
+
+    If this node cannot either, its own alarm is enough, and has the error.
+    """
+    failing = [id for id, host in hosts.items() if host.impairments.no_cloud]
     if not failing:
         return
     for name, system in config.systems.items():
-        peers = few([id for id in failing if id in config.servers_of(name)], NAMED)
-        if system.cloud and not system.disabled and peers:
+        ids = [id for id in failing if id in config.servers_of(name)]
+        if system.cloud and not system.disabled and ids and config.id not in ids:
+            peers = few(ids, NAMED)
             text = f"{name}: {peers} cannot use the cloud's API"
             yield Alarm(
                 AlarmCode.CLOUD_API_FAILED, text, name, name, f"See 'flip health' on {peers}"

@@ -256,7 +256,7 @@ def _service(cluster: ClusterOutlook, system: System, transitions: Transitions) 
         incomplete = _incomplete(cluster, system, transitions, replicas, served)
     moving |= _initial(cluster, system, gaps, transitions)
     if system.cloud:
-        moving |= switching(cluster.hosts, system, gaps, is_planned=transitions.warming)
+        moving = switching(cluster.hosts, system, gaps, moving, is_planned=transitions.warming)
     unserved = [datum for datum in gaps if datum not in moving]
     # Without `verify`, an unconfirmed start may be a unit between two successful runs.
     failing = _failing(cluster, system, served, counts_starts=system.has_verify)

@@ -102,6 +102,7 @@ def _defects(node: NodeParts) -> Defects:
         routing=routes.routing,
         route_unknown=routes.route_unknown,
         lingering=routes.lingering,
+        diverted=routes.diverted,
         missing=frozenset(missing),
         failing=frozenset(failing),
         leftover=frozenset(leftover),

@@ -18,7 +18,12 @@ from flip.config.declarations import ONE_OWNER
 from flip.monitoring.assessment.failed_stops import peer_remedy, stop_remedy
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import step_allowance
-from flip.monitoring.progress.handover_progress import HandoverProgress, data_of, judge_handover
+from flip.monitoring.progress.handover_progress import (
+    HandoverProgress,
+    HandoverStage,
+    data_of,
+    judge_handover,
+)
 from flip.monitoring.reports.status import data_status, pause_caveat, server_view
 from flip.node.reconfiguration.disabled_review import describe_strays
 from flip.node.reconfiguration.move_command import FAILED, MOVING, SERVED, UNKNOWN, obstacle
@@ -169,6 +174,8 @@ def _awaited_start(
     parts: NodeParts, name: str, start: HandoverProgress, failing_to_stop: list[str]
 ) -> str | None:
     """Return the words that follow "waiting for", or None if the system is served."""
+    if start.stage in (HandoverStage.UNROUTED, HandoverStage.UNFINISHED):
+        return start.awaited_announcement
     if start.pending.vacant:
         text = f"the start of {few(data_of(start.pending.vacant))}"
         if failing_to_stop:

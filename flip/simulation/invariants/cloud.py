@@ -201,7 +201,7 @@ class AnswerStands(CloudInvariant):
     report those addresses as routed elsewhere or unknown.
 
     Nor does a node exclude itself once its API has worked for an interval and `RECOVERY`, and for
-    `FIRST_TEST`, unless no read has confirmed its last assignment.
+    `FIRST_TEST`, unless no read has confirmed its last assignment, or an address is missing.
     """
 
     def check(self, machine: Machine, system: System) -> None:
@@ -219,6 +219,7 @@ class AnswerStands(CloudInvariant):
                 )
         working = min(self.cloud.working_for(machine), self.cloud.writing_for(machine))
         has_failed = any(self.cloud.unconfirmed[machine.id, address] for _, address in own)
+        has_failed |= any(address in self.world.cloud.missing for _, address in own)
         bound = max(notice_bound(machine, system) + RECOVERY, allowance(machine, FIRST_TEST))
         if is_excluded and working > bound and not has_failed:
             raise self.violated(f"{machine.id} is no candidate, although it can use the API")
@@ -275,7 +276,7 @@ class RouteRestored(CloudInvariant):
     def _may_assign(self, machine: Machine, point: Point, address: str) -> bool:
         name, _ = point
         cloud, beliefs = self.world.cloud, machine.beliefs
-        if cloud.propagation or self.world.now < cloud.quiet_at:
+        if cloud.propagation or self.world.now < cloud.quiet_at or address in cloud.missing:
             return False
         if self.cloud.writing_for(machine) < allowance(machine, LASTING_RETRY):
             return False

@@ -116,7 +116,8 @@ class CloudTruth(WorldObserver, CloudWatcher):
         machine = self._world[call.node]
         delay = self._world.cloud.slow.get(call.node, 0.0)
         if not self._world.network.is_attached(machine.address):
-            delay = max(system.cloud.timeout for system in cloud_systems(machine) if system.cloud)
+            clouds = (system.cloud for system in cloud_systems(machine))
+            delay = max((cloud.timeout for cloud in clouds if cloud), default=0.0)
         if delay:
             self._slow_until[call.node] = max(self._slow_until[call.node], call.time + delay)
         if call.verb == "assign":

@@ -57,7 +57,8 @@ class ImpairmentTests(SynchronousTestCase):
 
     def test_every_data_point_in_a_cloud_is_named(self):
         points = frozenset(("ip", f"d{number}") for number in range(MOST_VIPS))
-        given = Impairments(defects=Defects(*[points] * KINDS)._replace(routing=(), unrouted=()))
+        defects = Defects(*[points] * KINDS)._replace(routing=(), unrouted=(), diverted=())
+        given = Impairments(defects=defects)
         decoded = reported(record(given.encode(SERVERS)), (), points).defects
         assert_that([decoded.route_unknown, decoded.lingering], equal_to([points, points]))
 

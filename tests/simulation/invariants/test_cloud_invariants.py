@@ -61,7 +61,7 @@ class CloudInvariantTests(ClusterTestCase):
         self.expect("RoutedIfServed", "as served", DRIFT)
 
     def test_move_that_never_ends(self):
-        self.patch(verdict, "switching", lambda hosts, system, gaps, is_planned: set(gaps))
+        self.patch(verdict, "switching", lambda hosts, system, gaps, *_, **__: set(gaps))
         self.expect("RoutedIfServed", "as moving", "pause n0@7", DRIFT, duration=45)
 
     def test_failure_that_is_not_reported(self):
