@@ -25,7 +25,7 @@ TOP ?= 20
 # HTTP, and the other code that relies on details of a library.
 LOWEST_TESTS ?= tests.control.web tests.reconciler.checks tests.cluster.wire tests.config tests.cli
 LOWEST_PROCESS_TESTS ?= tests.end_to_end.test_http tests.process tests.units.test_crashes
-HOSTS_TESTS ?= tests.hosts.scenarios tests.hosts.foreground tests.hosts.installations tests.hosts.upgrades tests.hosts.last_release tests.hosts.migration tests.hosts.procedures tests.hosts.servers tests.hosts.quick_start tests.hosts.proxy tests.hosts.proxy_draining tests.hosts.reboots tests.hosts.dns tests.hosts.gateway tests.hosts.scripts tests.hosts.units tests.hosts.unit_jobs tests.hosts.unit_hazards tests.hosts.services tests.hosts.database_hangs tests.hosts.shutdowns tests.hosts.last_report tests.hosts.secure_alerts tests.hosts.kills tests.hosts.safe_defaults tests.hosts.unsafe_setups tests.hosts.guarded_mounts tests.hosts.mount_points tests.hosts.held_disks tests.hosts.combined tests.hosts.database_upgrades tests.hosts.failback tests.hosts.firewalld tests.hosts.draining tests.hosts.older_systemd tests.hosts.ansible
+HOSTS_TESTS ?= tests.hosts.scenarios tests.hosts.foreground tests.hosts.installations tests.hosts.upgrades tests.hosts.last_release tests.hosts.migration tests.hosts.procedures tests.hosts.servers tests.hosts.quick_start tests.hosts.proxy tests.hosts.proxy_draining tests.hosts.reboots tests.hosts.dns tests.hosts.gateway tests.hosts.scripts tests.hosts.cloud tests.hosts.units tests.hosts.unit_jobs tests.hosts.unit_hazards tests.hosts.services tests.hosts.database_hangs tests.hosts.shutdowns tests.hosts.last_report tests.hosts.secure_alerts tests.hosts.kills tests.hosts.safe_defaults tests.hosts.unsafe_setups tests.hosts.guarded_mounts tests.hosts.mount_points tests.hosts.held_disks tests.hosts.combined tests.hosts.database_upgrades tests.hosts.failback tests.hosts.firewalld tests.hosts.draining tests.hosts.older_systemd tests.hosts.ansible
 CLOUD_TESTS ?= $(addprefix tests.cloud.,worker.hetzner worker.aws worker.neutron worker.debian providers)
 # A command that runs its arguments in a virtual machine with the kernel to test.
 KERNEL_WRAPPER ?=
@@ -175,12 +175,12 @@ models: $(STAMP) ## the protocols in a model checker (apt install spin gcc)
 chaos: $(STAMP)  ## the guarantees, in ROUNDS of faults on real nodes from SEED (about 8 minutes)
 	PYTHONPATH=. $(BIN)/python -m tests.chaos --rounds $(ROUNDS) --seed $(SEED) $(JOBS:%=--jobs %) $(PLANT:%=--plant %) $(if $(filter-out 0,$(DRAINING)),--draining) $(if $(filter-out 0,$(SERVICES)),--services)
 
-test-hosts: $(STAMP) deb  ## the package on hosts with a real systemd (apt install systemd-container debootstrap)
-	PYTHONPATH=. $(BIN)/trial $(HOSTS_TESTS)
+test-hosts: $(CLOUD)/.installed deb  ## the package on hosts with a real systemd (apt install systemd-container debootstrap)
+	PYTHONPATH=. $(CLOUD)/bin/trial $(HOSTS_TESTS)
 
 test-container: $(STAMP) deb  ## the image under Docker and Podman (as test-hosts; apt install podman docker-compose runc iptables dnsmasq-base)
 	set -e; for engine in $(TEST_ENGINES); do \
-		FLIP_TEST_ENGINE=$$engine PYTHONPATH=. $(BIN)/trial tests.container.guide tests.container.dns tests.container.alerts; \
+		FLIP_TEST_ENGINE=$$engine PYTHONPATH=. $(BIN)/trial tests.container.guide tests.container.dns tests.container.alerts tests.container.cloud; \
 	done
 
 test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topologies (about 10 minutes)

@@ -32,20 +32,23 @@ def add_packages(directory):
     (directory / "Packages").write_text(f"{index}\n")
 
 
-def add_wheels(directory):
-    """Download the locked libraries, and the version of setuptools that builds flip."""
+def add_wheels(directory, extras):
+    """Download the locked libraries, the version of setuptools that builds flip, and extras."""
     pip = [sys.executable, "-m", "pip", "download", "--quiet", f"--dest={directory}"]
-    pip += ["--no-deps", "--only-binary=:all:", f"--python-version={PYTHON_VERSION}"]
+    pip += ["--only-binary=:all:", f"--python-version={PYTHON_VERSION}"]
+    if extras:
+        output(*pip, *extras)
+    pip.append("--no-deps")
     output(*pip, "--requirement=debian/requirements.txt", cwd=ROOT)
     output(*pip, "--constraint=debian/build-requirements.txt", "setuptools", cwd=ROOT)
 
 
 @contextmanager
-def mirror(network):
+def mirror(network, extras=()):
     """Serve the packages and the wheels from the client of a `Network`."""
     with TemporaryDirectory() as directory:
         add_packages(Path(directory))
-        add_wheels(Path(directory))
+        add_wheels(Path(directory), extras)
         serve = [sys.executable, "-m", "http.server", f"--bind={GATEWAY}", str(MIRROR_PORT)]
         server = network.spawn(
             *serve, cwd=directory, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL

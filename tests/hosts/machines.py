@@ -86,11 +86,12 @@ def build_tree(packages, release=RELEASE):
     return derive_tree(packages, f"apt-get -qq update; {install}; apt-get clean", release)
 
 
-def build_tree_with_downloads(packages):
+def build_tree_with_downloads(packages, release=RELEASE):
     """Return the base with packages that are downloaded, so that a host can install them."""
     download = f"apt-get -qq --download-only install {' '.join(packages)}"
     upgrades = "apt-get -qq --download-only full-upgrade"
-    return derive_tree(["downloads", *packages], f"apt-get -qq update; {download}; {upgrades}")
+    script = f"apt-get -qq update; {download}; {upgrades}"
+    return derive_tree(["downloads", *packages], script, release)
 
 
 def build_upgradable_tree():
