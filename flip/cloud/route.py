@@ -48,7 +48,8 @@ class CallFailure(msgspec.Struct, frozen=True):
 
     def retry_at(self, longest: float) -> float:
         """Return the time of the next attempt, given the longest pause."""
-        return self.last + backoff(0 if self.successes else self.count - 1, FIRST_RETRY, longest)
+        due = self.last + backoff(0 if self.successes else self.count - 1, FIRST_RETRY, longest)
+        return due if self.counts else min(due, self.since + GRACE)
 
 
 def failure_after(

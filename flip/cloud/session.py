@@ -209,7 +209,7 @@ class CloudSession:
             return True
         period = (READS_PER_REHEARSAL - 0.5) * self.interval * state.calls
         is_old = self._clock.seconds() >= state.rehearsed_at + period
-        return is_old or state.rehearsal_failure is not None
+        return is_old or state.rehearsal_failure is not None or not state.is_tested
 
     def _record_rehearsal(self, reply: CloudReply, began: float) -> None:
         state = self.state

@@ -599,7 +599,8 @@ class Machine:
             return
         if point in self.lingering:  # it is acquired again, perhaps under a different name
             self.placement.vacate(address)
-            self._end_lingering(point)
+            if self.placement.point_of(address) == point or self.placement.gone(point):
+                self._end_lingering(point)
         self.serve(self.placement.point_of(address) or point)
 
     def _is_releasing_in_cloud(self, point: Point) -> bool:

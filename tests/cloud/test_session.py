@@ -114,6 +114,14 @@ class AnswerTests(SessionCase):
         self.run_for(GRACE - STEP)
         assert_that(self.state.error, is_(None))
 
+    def test_extra_reads_do_not_delay_the_verdict(self):
+        self.fail_all()
+        for _ in range(8):
+            self.session.read_now()
+            self.run_for(STEP)
+        self.run_for(GRACE)
+        assert_that(self.state.error, equal_to(DOWN.error))
+
     def test_lasting_error_counts_at_once(self):
         self.fail_all(FORBIDDEN)
         self.session.read_now()
@@ -259,6 +267,15 @@ class AssignmentTests(SessionCase):
         self.link.replies = {}
         self.run_for(10)
         assert_that((self.state.error, self.route.error), equal_to((None, None)))
+
+    def test_first_test_goes_on_after_an_accepted_assignment(self):
+        self.state.is_tested = False
+        self.link.replies["rehearse"] = DOWN
+        self.session.retry()
+        self.run_for(100)
+        self.link.replies = {}
+        self.acquire(5)
+        assert_that(self.state.is_tested, is_(True))
 
     def test_failed_assignment_is_followed_by_a_rehearsal(self):
         self.link.replies = {"assign": FORBIDDEN, "rehearse": FORBIDDEN}

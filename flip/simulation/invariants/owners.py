@@ -220,7 +220,8 @@ class Overlaps(Invariant):
         """Return the seconds that two nodes have to end an overlap, without `_backlog`."""
         (name, _), first, second = pair
         both = self.world.machines[first], self.world.machines[second]
-        systems = [machine.config.systems[name] for machine in both]
+        found = (self.truth.configs.system(machine, name) for machine in both)
+        systems = [system for system in found if system is not None]  # it may have been renamed
         rounds = max(1 + len(system.data) // system.hook_concurrency for system in systems)
         longest = max(machine.hook_time.longest for machine in both)
         delay = max(system.delay for system in systems)
