@@ -16,6 +16,7 @@ from flip.errors import CloudError, HookNotFound, NoExitStatus
 from flip.process.programs.hooks import find_hook
 
 QUOTE = "' "  # ends the command in the message of `NoExitStatus`
+LONGEST_ENDING = 200  # characters of standard error in a message
 
 
 class CloudProgram:
@@ -74,10 +75,20 @@ class CloudProgram:
         except NoExitStatus as error:
             raise CloudError(f"{verb}: {name} {error.details.rpartition(QUOTE)[2]}") from None
         if ended.returncode:
-            last_line = ended.stderr.strip().rpartition("\n")[2]
-            details = f": {last_line}" if last_line else ""
+            ending = _last_lines(ended.stderr)
+            details = f": {ending}" if ending else ""
             raise CloudError(f"{verb}: {name} exited with {ended.returncode}{details}")
         return ended.stdout
+
+
+def _last_lines(text: str) -> str:
+    """Return the last line, and the earlier ones that fit. A cut one could show half a secret."""
+    lines: list[str] = []
+    for line in reversed(text.strip().splitlines()):
+        if lines and len(" ".join([line, *lines])) > LONGEST_ENDING:
+            break
+        lines.insert(0, line.strip())
+    return " ".join(lines)
 
 
 def kill_programs(worker: int) -> None:

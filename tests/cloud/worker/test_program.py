@@ -37,10 +37,11 @@ class ProgramTests(WorkerCase):
         reply = self.worker("""echo '{"error": "denied"}'""").call("read")
         self.assert_fails(reply, "only addresses", is_lasting=True)
 
-    def test_failure_has_the_last_line_without_secrets(self):
+    def test_failure_has_the_last_lines_without_secrets(self):
         self.write_variables({"PIN": "1234"})
-        worker = self.worker('echo first >&2; echo "no: $PIN $1 ${1#*=}" >&2; exit 3', "--key=9876")
-        expected = "assign: ./cloud exited with 3: no: (hidden) (hidden) (hidden)"
+        script = r'printf "%0200d\n{\n  $PIN $1 ${1#*=}\n}\n" 0 >&2; exit 3'
+        worker = self.worker(script, "--key=9876")
+        expected = "assign: ./cloud exited with 3: { (hidden) (hidden) (hidden) }"
         assert_that(worker.call("assign", VIPS[0]).error, equal_to(expected))
 
     def test_missing_program_is_a_lasting_error(self):
