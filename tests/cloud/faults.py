@@ -186,6 +186,7 @@ class CloudCase(SynchronousTestCase):
         with self.row(f"API takes {self.slowness} s"):
             self.fail_calls(EVERYONE, delay=self.slowness)
             cluster.await_calls(FIRST, "read", 2)
+            self.watch()
             assert_that({cluster.health(id)[0] for id in cluster.hosts}, equal_to({"OK"}))
         self.assert_undisturbed()
         with self.row("the same, then a crash"):
@@ -204,7 +205,7 @@ class CloudCase(SynchronousTestCase):
         assert_that(self.moves, empty())
         with self.row("after the 429 has ended"):
             self.gateway.faults.clear()
-            cluster.await_owner(SECOND)
+            cluster.await_owner(SECOND, THIRD)
         assert_that(len(self.moves), less_than_or_equal_to(2))
 
     def wrong_credentials(self):

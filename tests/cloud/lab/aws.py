@@ -189,7 +189,7 @@ class ElasticIps(AwsApi):
 
 
 class Routes(AwsApi):
-    """Each VIP has a route in two tables. The client uses the last, which flip changes last."""
+    """Each VIP has a route in two tables. The client uses the first."""
 
     def add_vip(self, vip: str) -> None:
         if not hasattr(self, "tables"):
@@ -200,7 +200,7 @@ class Routes(AwsApi):
 
     def targets(self) -> dict[str, str | None]:
         hosts = {interface.id: host for host, interface in self.interfaces.items()}
-        return {vip: hosts.get(self.route(self.tables[-1], vip).interface.id) for vip in self.vips}
+        return {vip: hosts.get(self.route(self.tables[0], vip).interface.id) for vip in self.vips}
 
     def move(self, vip: str, host: str) -> None:
         for table in self.tables:

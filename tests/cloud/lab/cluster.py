@@ -151,17 +151,17 @@ class CloudCluster(AddressLan):
 
         self.wait(is_shown, 10, lambda: f"{id} is {word} {codes}, not {self.health(id)}", POLL)
 
-    def await_owner(self, id: str) -> None:
-        """Wait until a node holds the first VIP, has found it routed, and answers the client."""
+    def await_owner(self, *ids: str) -> None:
+        """Wait until one of these holds the first VIP, has found it routed, and answers."""
 
-        def serves() -> bool:
+        def serves(id: str) -> bool:
             status = self.status(id)
             if status is None or self.vip not in status["systems"][SYSTEM]["held"]:
                 return False
             is_confirmed = id not in status["data"][SYSTEM].get("unrouted", ())
             return is_confirmed and self.network.server_of(self.vip) == id
 
-        self.wait(serves, 15, f"{id} serves {self.vip}", POLL)
+        self.wait(lambda: any(map(serves, ids)), 15, f"one of {ids} serves {self.vip}", POLL)
 
     def await_healthy(self) -> None:
         """Wait until only the first node has the VIPs, and every node reports OK."""
