@@ -78,7 +78,7 @@ def run(args: argparse.Namespace) -> int:
         validate_urls(config)
         _validate_start(args.config, config)
         config = reviewed(config)
-        config = cloud_review.checked(config)
+        config, about_cloud = cloud_review.checked(config)
     except ConfigError as error:
         if args.json:
             _print_json(args.config, config, hooks={}, problems=error.problems)
@@ -95,7 +95,9 @@ def run(args: argparse.Namespace) -> int:
         return 0
     page = Page()
     _print_warnings(_warnings(config, valid=True), page)
-    page.line(Cell(f"{args.config} is valid", "bold green"), f" for {_purpose(config)}")
+    page.line(
+        Cell(f"{args.config} is valid", "bold green"), f" for {_purpose(config)}{about_cloud}"
+    )
     return 0
 
 

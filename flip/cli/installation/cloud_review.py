@@ -50,15 +50,19 @@ def _untried(reason: str) -> Problem:
     return Problem("", escape_line(f"the cloud cannot be tried: {reason}"))
 
 
-def checked(config: Config) -> Config:
+def checked(config: Config) -> tuple[Config, str]:
     """Return a configuration with the warnings about its cloud, if this is the node's host.
 
+    :returns: also the words that end the verdict of ``flip check``; empty without a trial.
     :raises ConfigError: the API has answered that it cannot route an address here.
     """
     # The trial reads the file again, which is not possible with a pipe.
     if not (uses_cloud(config) and is_local(config.me.ip) and config.path.is_file()):
-        return config
-    mistakes, doubts, _ = review(config)
+        return config, ""
+    mistakes, doubts, context = review(config)
     if faults := tuple(problem for problem in mistakes if problem.place.endswith(".data")):
         raise ConfigError(str(config.path), faults)
-    return replace(config, warnings=(*config.warnings, *mistakes, *doubts))
+    if not (mistakes or doubts):
+        return config, f"; the cloud's API works {context}"
+    warnings = (*config.warnings, *mistakes, *doubts)
+    return replace(config, warnings=warnings), "; but the trial of the cloud has FAILED"

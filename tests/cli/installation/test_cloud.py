@@ -52,13 +52,14 @@ class CloudCase(InitCommandCase):
         return self.err.getvalue()
 
     def check(self, status=0):
-        """Run ``flip check``, and return its lines about the cloud and the witness."""
+        """Run ``flip check``, and return its complaints about the cloud and the witness."""
         for stream in (self.out, self.err):
             stream.seek(0)
             stream.truncate()
         assert_that(self.flip("check", "-c", str(self.file)), equal_to(status), self.err.getvalue())
         lines = (self.out.getvalue() + self.err.getvalue()).splitlines()
-        return "\n".join(line for line in lines if "cloud" in line or "witness.ping" in line)
+        relevant = (line for line in lines if "cloud" in line or "witness.ping" in line)
+        return "\n".join(line for line in relevant if " is valid " not in line)
 
     def give_credentials(self, mode=0o600, **variables):
         self.file.parent.mkdir(exist_ok=True)
@@ -101,6 +102,7 @@ class ScriptedTests(CloudCase):
         written = read_document(self.file).value["cluster"]["system"]
         assert_that(written, equal_to({"ip": system | {"cloud": "hetzner"}}))
         assert_that(self.check(), empty())
+        assert_that(self.out.getvalue(), having(WORKS))
 
         self.succeed(f"{THREE} --vip {OTHER}")
         files, line = self.files(), self.out.getvalue().removeprefix("flip init ")
@@ -160,6 +162,7 @@ class ScriptedTests(CloudCase):
             printed = self.succeed(THREE)
             assert_that(printed, all_of(having("warning:", reason), is_not(having(WORKS))))
             assert_that(self.check(), having("warning:", reason))
+            assert_that(self.out.getvalue(), all_of(having("FAILED"), is_not(having(WORKS))))
 
     def test_check_for_a_different_host_calls_nothing(self):
         self.succeed(THREE)
