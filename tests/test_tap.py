@@ -315,7 +315,7 @@ class DaemonTests(TapTestCase):
     def test_hooks_get_the_announcement_gate_in_their_environment(self) -> None:
         """`ip_up` learns where to leave its announcements while the node has no quorum."""
         daemon = self.daemon()
-        assert_that(daemon._runner._environ[b"FLIP_GATE"].decode(), equal_to(daemon._hooked.name))
+        assert_that(daemon._runner._environ["FLIP_GATE"], equal_to(daemon._hooked.name))
 
     def test_descriptor_of_muted_vips_is_inherited_across_exec(self) -> None:
         daemon = self.daemon()

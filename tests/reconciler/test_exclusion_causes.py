@@ -60,6 +60,7 @@ EXPECTED = {
     "NO_VOTERS": (22, "EXCLUDED", "lapsed", "no answer from a majority of the lease voters"),
     "STOPPING": (23, "DRAINED", "stopped", "handing over before it stops"),
     "UNSAFE": (24, "EXCLUDED", "unfit", "a new node does not start with an unsafe set-up"),
+    "CLOUD": (25, "UNFIT", "unfit", "cannot use the cloud's API"),
 }
 
 

@@ -30,6 +30,7 @@ PLACES = {
     "servers": ["servers.ID."],
     "cluster": [SYSTEM],
     "check": [f"{SYSTEM}check.", f"{SYSTEM}verify."],
+    "cloud": [f"{SYSTEM}cloud."],
     "data": [f"{SYSTEM}data."],
     "keepalived_notify": [f"{SYSTEM}keepalived_notify."],
     "addresses": [

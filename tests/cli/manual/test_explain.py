@@ -119,7 +119,8 @@ class ExplainTests(CommandCase):
                 assert_that(self.titles(*spelling.split()), equal_to([title]), spelling)
 
     def test_name_with_several_meanings_shows_all(self):
-        expected = ["witness.interval", INTERVAL, "cluster.system.NAME.config.announce"]
+        others = ["cluster.system.NAME.cloud.interval", "cluster.system.NAME.config.announce"]
+        expected = ["witness.interval", INTERVAL, *others]
         assert_that(self.titles("interval"), equal_to(expected))
 
     def test_unknown_name_gets_suggestions_and_status_2(self):
