@@ -299,7 +299,7 @@ $(ARM_TREE): debian/requirements.txt tests/arm/tree.py | $(STAMP)
 # A separate environment, because each of its processes imports tests/coverage_startup.py.
 $(MEASURED)/.installed: setup.py
 	$(PYTHON) -m venv --clear $(MEASURED)
-	$(MEASURED)/bin/pip install --quiet --disable-pip-version-check -e '.[test]' coverage==7.18.1
+	$(MEASURED)/bin/pip install --quiet --disable-pip-version-check -e '.[test]' coverage==7.19.0
 	@$(MEASURED)/bin/twistd --help > /dev/null  # creates Twisted's plugin cache
 	cd $(MEASURED)/lib/*/site-packages && ln -s '$(CURDIR)/tests/coverage_startup.py' . && \
 		echo 'import coverage_startup' > coverage_startup.pth

@@ -29,12 +29,12 @@ BUILD = TemporaryDirectory(prefix="flip-build-")
 # Pinned, so that a new release of a checker cannot fail an unrelated change.
 TEST = [
     "PyHamcrest==2.1.0",
-    "hcloud==2.27.0",
-    "hypothesis==6.175.0",
+    "hcloud==2.28.0",
+    "hypothesis==6.179.0",
     "pyOpenSSL==26.5.1",
     "setuptools>=64",  # tests run setup.py; not in a new venv since Python 3.12
 ]
-CHECKERS = ["mypy==2.4.1", "mypy-zope==1.0.17", "ruff==0.17.7", "types-jsonschema==4.26.0.20261006"]
+CHECKERS = ["mypy==2.4.1", "mypy-zope==1.0.19", "ruff==0.17.9", "types-jsonschema==4.26.0.20261224"]
 
 
 class BuildWithManual(build_py):

@@ -16,7 +16,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 LOCK = Path(__file__).resolve().parent.parent / "debian" / "requirements.txt"
-PYTHONS = ("3.11", "3.12", "3.13", "3.14")  # debian/flip-ha.triggers lists them too
+PYTHONS = ("3.11", "3.12", "3.13", "3.14", "3.15")  # debian/flip-ha.triggers lists them too
 # Fixed, because pip would otherwise choose wheels by the C library of the build host.
 PLATFORMS = ("manylinux_2_28", "manylinux_2_17", "manylinux2014")
 

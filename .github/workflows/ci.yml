@@ -25,13 +25,13 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
-      image: debian:12
+      image: python:3.15-bookworm # Debian 12, with the version in .python-version
       # The tests create network namespaces, and need a process that reaps orphans.
       options: --privileged --init
     env:
       LANG: C.UTF-8
     steps:
-      - name: Install Git and Python
+      - name: Install Git and Debian's Python
         run: |
           apt-get update
           apt-get install --yes --no-install-recommends ca-certificates git netbase python3
@@ -40,5 +40,8 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade tests run earlier releases
           persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 26
       - run: .ci/install-packages
       - run: ${{ matrix.command }}

@@ -9,7 +9,16 @@ import socket
 import struct
 from typing import Any
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_entry, has_length, none
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_entry,
+    has_length,
+    matches_regexp,
+    none,
+)
 from twisted.internet.testing import MemoryReactorClock
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
@@ -102,7 +111,9 @@ class PingTests(SynchronousTestCase):
 
     def test_missing_interface_of_a_link_local_address_is_reported(self) -> None:
         self.ping.ask("fe80::1%absent0", 1)
-        assert_that(str(self.ping.trouble), contains_string("fe80::1%absent0: no interface"))
+        # Python's wording depends on its version.
+        reason = matches_regexp("fe80::1%absent0: (No such device|no interface)")
+        assert_that(str(self.ping.trouble), reason)
 
     def test_reply_from_an_interface_that_has_vanished_raises_no_error(self) -> None:
         assert_that(asked(("fe80::1", 0, 0, 2**30)), equal_to(f"fe80::1%{2**30}"))

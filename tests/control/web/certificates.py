@@ -38,6 +38,20 @@ def write_pem(
     start, end = (datetime.now(UTC) + timedelta(days=offset) for offset in days)
     certified = x509.DNSName(host) if host else x509.IPAddress(ip_address(address))
     names = x509.SubjectAlternativeName([certified])
+    # Python's default verification requires the key identifiers, and the usage of a CA's key.
+    own_id = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+    signer_id = x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key())
+    usage = x509.KeyUsage(
+        digital_signature=True,
+        key_encipherment=True,
+        key_cert_sign=issuer is None,
+        content_commitment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        crl_sign=False,
+        encipher_only=False,
+        decipher_only=False,
+    )
     certificate = (
         x509.CertificateBuilder()
         .subject_name(subject)
@@ -48,6 +62,9 @@ def write_pem(
         .not_valid_after(end)
         .add_extension(x509.BasicConstraints(ca=issuer is None, path_length=None), critical=True)
         .add_extension(names, critical=False)
+        .add_extension(own_id, critical=False)
+        .add_extension(signer_id, critical=False)
+        .add_extension(usage, critical=True)
         .sign(signer, SHA256())
     )
     encryption = BestAvailableEncryption(b"passphrase") if encrypted else NoEncryption()
