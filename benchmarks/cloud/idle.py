@@ -44,7 +44,9 @@ class IdleCluster(CloudCluster):
         time.sleep(max(0.0, end - time.monotonic()))
         calls = [call for call in self.network.gateway.calls if self._begin <= call.time < end]
         assert all(call.kind != "assign" for call in calls), "the cluster was not idle"
-        assert all(self.health(id)[0] == "OK" for id in self.hosts), "the cluster is not healthy"
+        for id in self.hosts:
+            verdict = self.health(id)
+            assert verdict[0] == "OK", f"{id} is not healthy: {verdict}"
         return len(calls) * 3600 / WINDOW
 
     def worker_memory(self) -> float:

@@ -23,6 +23,7 @@ from flip.cloud.worker.host import (
     lacks_private_address,
     own_entry,
     private_addresses,
+    unconfigured,
 )
 from flip.cloud.worker.messages import Access, CloudReply
 from flip.errors import CloudError
@@ -31,6 +32,7 @@ REFUSED = ("AuthFailure", "UnauthorizedOperation", "Blocked", "RequestExpired")
 LASTING = (*REFUSED, "PrivateIpAddressLimitExceeded")
 # A rehearsal makes a call for each route table. This many count as a further call of each read.
 TABLES_PER_CALL = 5
+RESERVED = (0, 1, 2, 3, -1)  # the places in a subnet whose addresses AWS keeps for itself
 
 
 class _Kinds(NamedTuple):
@@ -39,11 +41,13 @@ class _Kinds(NamedTuple):
     :ivar secondary: those in the subnet of this host's interface.
     :ivar elastic: the Elastic IPs, each with its allocation ID.
     :ivar tables: for each routed one, the IDs of the route tables that have a route for it.
+    :ivar faults: why some cannot move to any host. They are of none of the three kinds.
     """
 
     secondary: frozenset[str]
     elastic: dict[str, str]
     tables: dict[str, list[str]]
+    faults: dict[str, str]
 
     def knows(self, address: str) -> bool:
         return (
@@ -79,7 +83,11 @@ class Aws:
             read_timeout=access.timeout,
             retries={"total_max_attempts": 1},
         )
-        self._ec2 = session.client("ec2", region, endpoint_url=endpoint, config=config)
+        try:
+            self._ec2 = session.client("ec2", region, endpoint_url=endpoint, config=config)
+        except ValueError as error:
+            cause = str(error).removesuffix(".")
+            raise self._missing(f"{cause}; correct the region or the endpoint") from None
 
     def read(self) -> CloudReply:
         """Describe this host's interface, and the route tables if any VIP is routed."""
@@ -157,12 +165,16 @@ class Aws:
     def _fault(
         self, address: str, kinds: _Kinds, interface: Any, chosen: dict[str, str]
     ) -> str | None:
-        if address in kinds.secondary:
-            return None
+        if address in kinds.secondary or address in kinds.faults:
+            return kinds.faults.get(address)
         if address in kinds.elastic:
             if address in self._access.role_addresses:
                 return ROLE_FAULT
-            return None if address in chosen else lacks_private_address(self._id)
+            if address in chosen:
+                return None
+            access = self._access
+            unused = unconfigured(_attached(interface), host_identity(access), access.vips)
+            return lacks_private_address(self._id, unused)
         if not kinds.knows(address):
             return (
                 f"it is not in the subnet of {self._id}, is no Elastic IP of this region, and no"
@@ -230,15 +242,36 @@ class Aws:
         subnets = self._ec2.describe_subnets(SubnetIds=[self._interface["SubnetId"]])["Subnets"]
         subnet = ip_network(subnets[0]["CidrBlock"])
         addresses = self._access.addresses
-        secondary = frozenset(address for address in addresses if ip_address(address) in subnet)
-        others = [address for address in addresses if address not in secondary]
+        local = [address for address in addresses if ip_address(address) in subnet]
+        faults = self._primary_addresses(local)
+        for place in RESERVED:
+            faults[str(subnet[place])] = f"AWS reserves that address of {subnet}; choose a free one"
+        secondary = frozenset(local).difference(faults)
+        others = [address for address in addresses if address not in local]
         elastic = {}
         if ipv4 := [address for address in others if ":" not in address]:
             found = self._ec2.describe_addresses(Filters=_filter("public-ip", ipv4))["Addresses"]
-            elastic = {entry["PublicIp"]: entry["AllocationId"] for entry in found}
-        routes = self._routes([address for address in others if address not in elastic])
+            for entry in found:
+                if (private := entry.get("PrivateIpAddress")) in secondary:
+                    faults[entry["PublicIp"]] = f"it follows the VIP {private} anyway; omit it"
+                else:
+                    elastic[entry["PublicIp"]] = entry["AllocationId"]
+        routes = self._routes([address for address in others if address not in elastic | faults])
         tables = {address: list(by_table) for address, by_table in routes.items() if by_table}
-        return _Kinds(secondary, elastic, tables)
+        return _Kinds(secondary, elastic, tables, faults)
+
+    def _primary_addresses(self, addresses: list[str]) -> dict[str, str]:
+        """Return a fault for each of these that is the primary address of an interface."""
+        if not addresses:
+            return {}
+        filters = _filter("addresses.private-ip-address", addresses)
+        filters += _filter("subnet-id", [self._interface["SubnetId"]])
+        found = self._ec2.describe_network_interfaces(Filters=filters)["NetworkInterfaces"]
+        owners = {entry["PrivateIpAddress"]: entry["NetworkInterfaceId"] for entry in found}
+        return {
+            address: f"it is the primary address of {id}, which cannot move; choose a free one"
+            for address, id in owners.items()
+        }
 
     def _routes(self, addresses: list[str]) -> dict[str, dict[str, str | None]]:
         """Return the interface to which each route table of the VPC sends each address."""

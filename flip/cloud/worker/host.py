@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple, TypeVar
 
 from flip.cloud.worker.messages import Access
@@ -95,8 +95,21 @@ def private_addresses(
     return present | dict(zip(waiting, free, strict=False))
 
 
-def lacks_private_address(interface: str) -> str:
-    """Return the fault of a floating IP for which `private_addresses` has found none."""
+def unconfigured(
+    attached: Mapping[str, str | None], host: HostIdentity, vips: Collection[str]
+) -> list[str]:
+    """Return the free private addresses of an interface that only the cloud knows."""
+    free = (private for private, public in attached.items() if public is None)
+    return [private for private in free if private not in {*host.ips, *vips} and ":" not in private]
+
+
+def lacks_private_address(interface: str, unused: Sequence[str]) -> str:
+    """Return the fault of a floating IP for which `private_addresses` has found none.
+
+    :param unused: the result of `unconfigured`.
+    """
+    if unused:
+        return f"it needs a private address of its own; add {unused[0]} to this host's network"
     return (
         f"it needs a private address of its own, without a public one; add one to {interface} in"
         " the cloud and on this host"

@@ -20,6 +20,7 @@ from flip.cloud.worker.host import (
     lacks_private_address,
     own_entry,
     private_addresses,
+    unconfigured,
 )
 from flip.cloud.worker.messages import Access, CloudReply
 from flip.errors import CloudError
@@ -28,10 +29,14 @@ LASTING = (*DENIED, 400, 404)  # Neutron also answers 404 if no router leads to 
 
 
 class _Survey(NamedTuple):
-    """The project's floating IPs, and the private address on this host for each VIP; by address."""
+    """The project's floating IPs, and the private address on this host for each VIP; by address.
+
+    :ivar unused: the port's private addresses that this host lacks.
+    """
 
     floating_ips: dict[str, Any]
     chosen: dict[str, str]
+    unused: list[str]
 
 
 class Neutron:
@@ -119,8 +124,10 @@ class Neutron:
         # The node's own address comes last, because a floating IP changes its outgoing traffic.
         private = sorted(_fixed_ips(port), key=lambda ip: (ip == self._access.ip, ip))
         existing = floating_ips.keys() & self._access.addresses
-        chosen = private_addresses(existing, {ip: public.get(ip) for ip in private}, host)
-        self._last = survey = _Survey(floating_ips, chosen)
+        attached = {ip: public.get(ip) for ip in private}
+        chosen = private_addresses(existing, attached, host)
+        unused = unconfigured(attached, host, self._access.vips)
+        self._last = survey = _Survey(floating_ips, chosen, unused)
         return survey
 
     def _has_fault(self, survey: _Survey) -> bool:
@@ -131,7 +138,9 @@ class Neutron:
             return "the project has no such floating IP"
         if address in self._access.role_addresses:
             return ROLE_FAULT
-        return None if address in survey.chosen else lacks_private_address(f"port {self._port.id}")
+        if address in survey.chosen:
+            return None
+        return lacks_private_address(f"port {self._port.id}", survey.unused)
 
     def _usable(self, address: str) -> _Survey:
         """Return the last survey, or raise the fault of an address."""

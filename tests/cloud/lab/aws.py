@@ -5,6 +5,7 @@ This corrects moto where it differs from AWS's documentation:
 - It checks no credentials, and carries `ReplaceRoute` out despite `DryRun`.
 - It leaves a reassigned secondary address on both interfaces, and accepts a primary one.
 - It knows only one Elastic IP per interface, and a second one does not displace the first.
+- It describes each Elastic IP as attached to the primary address.
 
 The gateway also serves an instance role and a region, as the metadata service would.
 """
@@ -12,6 +13,7 @@ The gateway also serves an instance role and a region, as the metadata service w
 from __future__ import annotations
 
 import os
+import re
 from collections.abc import Iterable
 from ipaddress import ip_network
 from itertools import cycle
@@ -146,7 +148,18 @@ class AwsApi:
             (elastic,) = self.backend.address_by_allocation([fields["AllocationId"]])
             elastic.eni.public_ip = None
             self.associate(elastic.public_ip, fields["PrivateIpAddress"])
-        return HttpResponse(response.status_code, response.data, ())
+        body = response.data
+        if fields["Action"] == "DescribeAddresses":
+            body = self._with_private_addresses(body.decode()).encode()
+        return HttpResponse(response.status_code, body, ())
+
+    def _with_private_addresses(self, description: str) -> str:
+        description = re.sub("<privateIpAddress>[^<]*</privateIpAddress>", "", description)
+        for public, private in self.associations().items():
+            element = f"<publicIp>{public}</publicIp>"
+            added = f"<privateIpAddress>{private}</privateIpAddress>"
+            description = description.replace(element, element + added)
+        return description
 
     def refuse(self, refusal: Refusal) -> HttpResponse:
         return _error(*_REFUSALS[refusal])

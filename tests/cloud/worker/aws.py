@@ -47,6 +47,29 @@ class SecondaryIpTests(DriverContract, DriverCase):
         for environ, text in ((NO_KEYS, "role"), ({"AWS_REGION": None}, "AWS_REGION")):
             self.assert_fails(self.worker(environ=environ).call("read"), text, is_lasting=True)
 
+    def test_malformed_region_needs_an_operator(self):
+        reply = self.worker(environ={"AWS_REGION": "EU (Ireland)"}).call("read")
+        self.assert_fails(reply, "correct the region", is_lasting=True)
+
+    def test_addresses_that_aws_never_moves_are_faults(self):
+        subnet = self.api.interfaces[self.host.address].subnet
+        self.api.add_interface(subnet, "10.77.0.99")
+        reasons = {"10.77.0.99": "primary address", "10.77.0.255": "AWS reserves"}
+        worker = self.worker(addresses=[self.vip, *reasons])
+        faults = worker.do("read").faults
+        assert_that(faults.keys(), equal_to(reasons.keys()))
+        for address, reason in reasons.items():
+            self.assert_fails(worker.call("assign", address), reason, is_lasting=True)
+        assert_that(self.calls("assign"), empty())
+        worker.do("assign", self.vip)
+
+    def test_elastic_ip_is_not_taken_from_the_vip_that_it_follows(self):
+        self.gateway.move(self.vip, self.peer.address)
+        self.api.add_elastic_ip(UNMANAGED)
+        self.api.associate(UNMANAGED, self.vip)
+        faults = self.worker(addresses=[self.vip, UNMANAGED]).do("read").faults
+        assert_that(faults[UNMANAGED], contains_string(f"follows the VIP {self.vip}"))
+
     def test_interfaces_with_the_same_address_differ_by_mac_address(self):
         self.api.add_interface(self.api.add_subnet(), self.host.address)
         worker = self.worker()

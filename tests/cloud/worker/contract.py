@@ -196,6 +196,12 @@ class TranslationContract(DriverContract):
         expected = {UNMANAGED: self.host.address, self.vip: "10.77.0.21"}
         assert_that(self.api.associations(), equal_to(expected))
 
+    def test_private_address_that_only_the_cloud_has_is_named(self):
+        self.add_unmanaged(self.host.address)
+        self.api.add_private(self.host.address, "10.77.0.21")
+        fault = self.worker().do("read").faults[self.vip]
+        assert_that(fault, contains_string("add 10.77.0.21 to this host"))
+
     def test_unmanaged_address_that_no_read_has_seen_is_not_displaced(self):
         worker = self.worker()
         worker.routed()
