@@ -163,8 +163,9 @@ class CloudSystem:
             self._failing_since = None
         elif self._failing_since is None:
             self._failing_since = self._node.clock.seconds()
+        has_fault = any(route.fault for route in self._routes.values())
         condition, remedy = "this node cannot use the cloud's API", None
-        if not self.session.state.error and any(route.fault for route in self._routes.values()):
+        if self._is_partial or (has_fault and not self.session.state.error):
             condition = "the cloud cannot route a VIP to this node"
             remedy = "Correct that in the cloud, or run 'flip data remove'"
         message = error and f"{self.name}: {condition}: {error}"
@@ -227,11 +228,14 @@ class CloudSystem:
 
     def _awaits_peer_reads(self) -> bool:
         """Return whether some addresses have only just failed, as they may for the peers too."""
-        state = self.session.state
-        is_partial = not (state.error or all(route.error for route in self._routes.values()))
         since = self._failing_since
         is_recent = since is not None and self._node.clock.seconds() < since + GRACE
-        return state.is_tested and is_partial and is_recent
+        return self.session.state.is_tested and self._is_partial and is_recent
+
+    @property
+    def _is_partial(self) -> bool:
+        """Whether some address is free of the `error`."""
+        return not (self.session.state.error or all(route.error for route in self._routes.values()))
 
     def _prospect(self, route: CloudRoute) -> bool | None:
         """Return the last answer, or None if only a fault of a different address hinders this node.
@@ -240,7 +244,9 @@ class CloudSystem:
         """
         state = self.session.state
         has_failed = any(other.failure and not other.fault for other in self._routes.values())
-        is_assignable = state.is_tested and not (state.error or has_failed or route.fault)
+        is_proven = route.is_confirmed and route.failure is None  # when the other one failed
+        is_doubted = state.error or route.fault or (has_failed and not is_proven)
+        is_assignable = state.is_tested and not is_doubted
         return None if is_assignable and not route.answer else route.answer
 
     def _awaits_predecessor(self) -> bool:

@@ -14,6 +14,7 @@ from hamcrest import (
     has_item,
     has_key,
     has_length,
+    is_in,
     is_not,
     less_than,
     only_contains,
@@ -25,6 +26,7 @@ from flip.cloud.peers import CloudPeers
 from flip.cloud.route import FIRST_BAR, INEFFECTIVE, MOST_REPAIRS
 from flip.cloud.session import READS_PER_REHEARSAL
 from flip.cloud.system import TAKEOVER, Withheld
+from flip.cloud.worker.messages import CloudReply
 from flip.control.web.owner_metrics import _owners
 from flip.monitoring.reports.status import status
 from flip.node.reconfiguration.disable_progress import judge_start
@@ -282,6 +284,37 @@ class MissingAddressTests(CloudCase):
         self.world.run(5)
         self.inject("fail-check n0", then=5)
         self.expect_server("n1")
+
+
+class RefusedAddressTests(CloudCase):
+    """Only the assignment shows that the cloud will not route the new address."""
+
+    def add_refused_address(self):
+        self.routed(check=CHECK)
+        answer = self.cloud.answer
+        refusal = CloudReply(error="too many addresses", is_lasting=True)
+
+        def refuse(access, call):
+            is_refused = (call.verb, call.address) == ("assign", OTHER_VIP)
+            return refusal if is_refused else answer(access, call)
+
+        self.cloud.answer = refuse
+        self.apply(with_data(self.file, VIP, OTHER_VIP))
+        self.world.run(20)
+
+    def test_it_is_named_and_costs_the_other_address_nothing(self):
+        self.add_refused_address()
+        named = all_of(contains_string("cannot route a VIP"), contains_string(OTHER_VIP))
+        assert_that(self.alarms("n1")["cloud-api-failed"], named)
+        self.world.run(2 * FIRST_BAR)
+        assert_that(self.client.outage, equal_to(0))
+        assert_that(len(self.events("n0", "taken")), less_than(10))
+
+    def test_the_other_address_still_follows_the_health_check(self):
+        self.add_refused_address()
+        owner = self.client.server
+        self.inject(f"fail-check {owner}", then=5)
+        assert_that(self.client.server, is_in(NODES - {owner}))
 
 
 class OutageTests(CloudCase):
