@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable
 from functools import cached_property
+from http import HTTPStatus
 from typing import Any, NamedTuple
 
 import openstack
@@ -26,6 +27,7 @@ from flip.cloud.worker.messages import Access, CloudReply
 from flip.errors import CloudError
 
 LASTING = (*DENIED, 400, 404)  # Neutron also answers 404 if no router leads to a port
+NEVER_MET = {"If-Match": f"revision_number={2**31 - 1}"}
 
 
 class _Survey(NamedTuple):
@@ -74,9 +76,17 @@ class Neutron:
         self._update(survey.floating_ips[address].id, target)
 
     def rehearse(self, address: str) -> None:
-        """Write the description again; an empty update would detach the address."""
+        """Write the description again, on a condition that fails.
+
+        An empty update would detach the address. Neutron checks the permission first. It then
+        objects to the condition, or to a port with several addresses, and changes nothing.
+        """
         known = self._usable(address).floating_ips[address]
-        self._update(known.id, {"description": known.description or ""})
+        try:
+            self._update(known.id, {"description": known.description or ""}, NEVER_MET)
+        except HttpException as error:
+            if error.status_code not in (HTTPStatus.BAD_REQUEST, HTTPStatus.PRECONDITION_FAILED):
+                raise
 
     def explain(self, error: Exception) -> CloudError | None:
         """See `CloudDriver.explain`."""
@@ -96,10 +106,14 @@ class Neutron:
         names = ("password", "token", "application_credential_secret", "issued")
         return [str(given[name]) for name in names if given.get(name)]
 
-    def _update(self, id: str, fields: dict[str, str]) -> None:
+    def _update(
+        self, id: str, fields: dict[str, str], headers: dict[str, str] | None = None
+    ) -> None:
         """Write once. Debian 12's `update_ip` repeats a write that has timed out."""
         body = {"floatingip": fields}
-        response = self._connection.network.put(f"/floatingips/{id}", json=body, connect_retries=0)
+        response = self._connection.network.put(
+            f"/floatingips/{id}", json=body, headers=dict(headers or {}), connect_retries=0
+        )
         raise_from_response(response)
 
     @cached_property

@@ -165,6 +165,8 @@ class NeutronApi:
         if request.path != "/" and request.headers["X-Auth-Token"] != TOKEN:
             return self.refuse("unauthorized")
         headers = {"Host": request.headers["Host"], "X-Roles": "member,reader"}
+        if condition := request.headers.get("If-Match"):
+            headers["If-Match"] = condition
         return self._forward(request.method, request.path, request.body, headers)
 
     def refuse(self, refusal: Refusal) -> HttpResponse:

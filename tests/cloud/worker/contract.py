@@ -196,6 +196,15 @@ class TranslationContract(DriverContract):
         expected = {UNMANAGED: self.host.address, self.vip: "10.77.0.21"}
         assert_that(self.api.associations(), equal_to(expected))
 
+    def test_rehearsal_passes_while_the_owner_has_several_private_addresses(self):
+        self.prepare_several()
+        owner = self.worker()
+        owner.do("assign", self.vip)
+        before = self.api.associations()
+        for worker in (owner, self.worker(self.peer)):
+            worker.do("rehearse", self.vip)
+        assert_that(self.api.associations(), equal_to(before))
+
     def test_private_address_that_only_the_cloud_has_is_named(self):
         self.add_unmanaged(self.host.address)
         self.api.add_private(self.host.address, "10.77.0.21")

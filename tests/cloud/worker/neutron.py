@@ -53,8 +53,9 @@ class NeutronTests(TranslationContract, DriverCase):
         self.api.call("PUT", f"ports/{self.api.ports[self.host.address]}", port)
         worker.do("assign", self.vip)
 
-    def test_rehearsal_keeps_the_description(self):
+    def test_rehearsal_writes_nothing(self):
         path = f"floatingips/{self.api.floating_ips[self.vip]}"
         self.api.call("PUT", path, {"floatingip": {"description": "the shop"}})
+        before = self.api.call("GET", path)
         self.worker().do("rehearse", self.vip)
-        assert_that(self.api.call("GET", path)["floatingip"]["description"], equal_to("the shop"))
+        assert_that(self.api.call("GET", path), equal_to(before))
