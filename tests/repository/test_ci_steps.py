@@ -14,6 +14,8 @@ PASSING = "echo 'PASSED (successes=2)'"
 
 def run(*command):
     require("bash")
+    # trial's workers have their standard library in this variable, which breaks any other Python.
+    command = ("env", "-u", "PYTHONPATH", *command)
     return subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
 
 
