@@ -387,12 +387,12 @@ class Beliefs:
         return any((alarm.code, alarm.subject) == (code, subject) for alarm in alarms)
 
     def critical_problems(self) -> list[tuple[str, str]]:
-        """Return the code and the subject of each critical problem of ``flip health``."""
+        """Return the code and the subject of each problem that alerts have to call critical."""
         problems = status(self._parts)["troubles"]
         return [
             (problem["code"], problem["subject"])
             for problem in problems
-            if problem["severity"] == "critical"
+            if problem["severity"] == "critical" or problem["code"] == AlarmCode.SERVICE_DOUBTFUL
         ]
 
     def outages(self, systems: Iterable[str]) -> list[str]:

@@ -13,18 +13,19 @@ from flip.simulation.machine import Machine
 
 QUORUM_WAIT = 300.0  # seconds for which a cleanly started node may await quorum
 STARTUP = 15.0  # seconds within which a new run shows the problems of the previous one again
+OUTAGES = (AlarmCode.SERVICE_DOWN, AlarmCode.SERVICE_DOUBTFUL)  # besides `unserved`
 WITHOUT_QUORUM = (AlarmCode.NO_QUORUM, AlarmCode.UNSERVED)
 
 
 class CriticalProblem(NamedTuple):
-    """The identity of a problem; `unserved` and `service-down` of one system are the same."""
+    """The identity of a problem; `unserved` and the `OUTAGES` of one system are the same."""
 
     code: str
     subject: str
 
     @classmethod
     def of(cls, code: str, subject: str) -> CriticalProblem:
-        return cls(AlarmCode.UNSERVED.value if code == AlarmCode.SERVICE_DOWN else code, subject)
+        return cls(AlarmCode.UNSERVED.value if code in OUTAGES else code, subject)
 
     def __str__(self) -> str:
         return f"{self.code} of {self.subject}" if self.subject else self.code
