@@ -176,6 +176,8 @@ class CloudRoute(msgspec.Struct, omit_defaults=True):
             self.repetitions = []
         elif self.is_held:
             self._miss(began, now)
+        elif is_here and self.failure is not None and not self.failure.is_lasting:
+            self.failure = None  # the assignment was only late
         self.may_arrive = self.is_effect_due
 
     def _miss(self, began: float, now: float) -> None:

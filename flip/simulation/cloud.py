@@ -121,7 +121,8 @@ class SimulatedCloudLink:
 
         if cloud.network.is_attached(access.ip):
             cloud.agenda.after(LATENCY + outward, arrive)
-            cloud.quiet_at = max(cloud.quiet_at, call.time + outward)
+            if verb == "assign":
+                cloud.quiet_at = max(cloud.quiet_at, call.time + LATENCY + outward)
         self._timers.start(access.timeout, self._time_out, waiting)
         return waiting
 

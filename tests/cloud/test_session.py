@@ -260,6 +260,15 @@ class AssignmentTests(SessionCase):
             self.run_for(2)
             assert_that(self.route.error, is_(None))
 
+    def test_assignment_that_was_only_late_leaves_no_bar(self):
+        self.link.replies["assign"] = CloudReply(error="no answer: timed out")
+        self.acquire(2 * GRACE)
+        self.release()
+        assert_that(self.route.error, equal_to("no answer: timed out"))
+        self.link.routed.add(VIP)
+        self.run_for(INTERVAL)
+        assert_that(self.route.error, is_(None))
+
     def test_outage_that_explains_the_failure_leaves_no_bar(self):
         self.fail_all()
         self.acquire(10)

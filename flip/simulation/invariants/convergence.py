@@ -203,7 +203,7 @@ def _pending_routes(machine: Machine) -> Iterator[str]:
     if machine.lingering:
         yield f"{machine.id} still has {sorted(machine.lingering)}"
     for system in cloud_systems(machine):
-        if machine.world.now < machine.world.cloud.quiet_at:
+        if machine.world.now <= machine.world.cloud.quiet_at:
             yield "the cloud has yet to carry out an assignment"
         if machine.beliefs.has_alarm(AlarmCode.CLOUD_API_FAILED, system.name):
             yield f"{machine.id} has yet to notice that the API works"
