@@ -235,7 +235,7 @@ draining: $(STAMP)  ## failed requests in planned moves behind HAProxy and nginx
 	@$(BIN)/python -m compileall -q flip > /dev/null || true  # each move runs a command
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.draining
 
-cloud: $(CLOUD)/.installed  ## outages and API calls in stand-ins for clouds, beside keepalived (about 16 minutes)
+cloud: $(CLOUD)/.installed  ## outages and API calls in stand-ins for clouds, beside keepalived (about 20 minutes)
 	PYTHONPATH=. $(CLOUD)/bin/python -m benchmarks.cloud
 
 pacemaker: $(STAMP) deb  ## flip beside Pacemaker, on hosts with systemd (about 15 minutes)
