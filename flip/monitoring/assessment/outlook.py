@@ -184,11 +184,14 @@ class ClusterOutlook:
         if not host.responds or (cause is ExclusionCause.LINK and system.provider):
             return set()
         defects = host.impairments.defects
+        lacking = data_in(system, defects.missing)
+        if system.cloud:
+            lacking |= data_in(system, defects.unrouted) | data_in(system, defects.routing)
         return {
             datum
             for datum, phase in host.claims.get(system.name, {}).items()
             if phase is Phase.HELD or (phase is Phase.RELEASING and releasing.get(datum) == id)
-        } - data_in(system, defects.missing | defects.unrouted | defects.routing)
+        } - lacking
 
     def placement(self, system: System) -> dict[str, list[str]]:
         """Return the data points that each server would be assigned."""
