@@ -386,13 +386,13 @@ class Beliefs:
         alarms = self._parts.alarms.active()
         return any((alarm.code, alarm.subject) == (code, subject) for alarm in alarms)
 
-    def critical_problems(self) -> list[tuple[str, str]]:
-        """Return the code and the subject of each problem that alerts have to call critical."""
+    def critical_problems(self, further_code: str) -> list[tuple[str, str]]:
+        """Return the code and the subject of each problem that is critical, or has a given code."""
         problems = status(self._parts)["troubles"]
         return [
             (problem["code"], problem["subject"])
             for problem in problems
-            if problem["severity"] == "critical" or problem["code"] == AlarmCode.SERVICE_DOUBTFUL
+            if problem["severity"] == "critical" or problem["code"] == further_code
         ]
 
     def outages(self, systems: Iterable[str]) -> list[str]:

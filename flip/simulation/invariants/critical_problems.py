@@ -103,5 +103,5 @@ class HealthHistory:
         if machine.beliefs.has_quorum:
             self._awaits_quorum_until = -math.inf
         awaited = WITHOUT_QUORUM if machine.world.now < self._awaits_quorum_until else ()
-        found = machine.beliefs.critical_problems()
+        found = machine.beliefs.critical_problems(AlarmCode.SERVICE_DOUBTFUL)  # as alerts judge it
         return [CriticalProblem.of(code, subject) for code, subject in found if code not in awaited]
