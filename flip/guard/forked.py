@@ -13,7 +13,6 @@ import selectors
 import signal
 import sys
 from collections.abc import Callable, Mapping
-from contextlib import suppress
 from typing import NoReturn
 
 from flip.base.sessions import kill_session, signal_session
@@ -27,10 +26,9 @@ from flip.process.programs.output import (
     THROTTLE_INTERVAL,
     HookOutput,
 )
-from flip.process.programs.spawning import discard_output
+from flip.process.programs.spawning import CANNOT_EXEC, discard_output, restore_signals
 
 PR_SET_PDEATHSIG = 1  # from <linux/prctl.h>
-CANNOT_EXEC = 127  # the exit status of a child that has not reached the hook, as in a shell
 _SHORTEST_ALARM = 0.001  # seconds; 0 would disable the timer
 
 # A callback, unrelated to the report of the same name in `flip.guard.messages`.
@@ -87,7 +85,7 @@ class ForkedHooks:
             write_ends = opened[1::2]
             pid = os.fork()
             if pid == 0:
-                self._exec(call, limit, argv, environ, write_ends, former_mask)
+                self._exec(call, limit, argv, environ, write_ends)
         except BaseException:
             for fd in opened:
                 os.close(fd)
@@ -108,9 +106,8 @@ class ForkedHooks:
         argv: list[bytes],
         environ: Mapping[bytes, bytes],
         pipes: list[int],
-        mask: set[int | signal.Signals],
     ) -> NoReturn:
-        """Set up the forked child and exec the hook; `mask` is the signal mask to restore.
+        """Set up the forked child and exec the hook.
 
         If that fails, the child writes the errno to the last pipe, which `_Child.close` reads.
         """
@@ -126,10 +123,7 @@ class ForkedHooks:
             self._prepare()
             for stream, fd in enumerate((self._null, out, err)):
                 os.dup2(fd, stream)
-            for signum in signal.valid_signals():
-                with suppress(OSError, ValueError):  # SIGKILL and SIGSTOP cannot be reset
-                    signal.signal(signum, signal.SIG_DFL)
-            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+            restore_signals()
             os.execve(argv[0], argv, environ)
         except OSError as error:
             os.write(exec_error, str(error.errno or 0).encode())

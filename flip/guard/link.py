@@ -149,7 +149,7 @@ def _start(
     fd = above_standard_streams(os.dup(guard_socket.fileno()))
     try:
         # The guard inherits standard output and error, and logs there once the daemon has exited.
-        pid = spawn(argv, variables, [(os.POSIX_SPAWN_DUP2, fd, 0)])
+        pid = spawn(argv, variables, [fd])
     finally:
         os.close(fd)
     realtime.precede(pid)  # immediately, because startup can take seconds on a busy host

@@ -43,7 +43,7 @@ class LogFile(SharedStream):
         self, path: Path, length: int | None, kept: int | None, leaving: threading.Event
     ) -> None:
         super().__init__(open_log(path, 0o666), leaving)
-        self._path = path
+        self._path = str(path)
         self._length = length
         self._kept = kept
 
@@ -70,6 +70,6 @@ class LogFile(SharedStream):
             file.defaultMode = None
             with closing(file):
                 file.rotate()
-            self._path.chmod(stat.S_IMODE(os.fstat(self._fd).st_mode))
+            os.chmod(self._path, stat.S_IMODE(os.fstat(self._fd).st_mode))
         if not self._moved():
             self._length = None  # the directory is not writable, so let the file grow

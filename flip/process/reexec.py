@@ -8,7 +8,6 @@ import signal
 import sys
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
-from pathlib import Path
 from threading import Thread
 
 from flip.process import realtime
@@ -107,11 +106,11 @@ def _early_fallback(environment: Mapping[str, str]) -> dict[str, str]:
 
     Its `sitecustomize` module releases the resources if the next run exits before it reaches flip.
     """
-    directory = Path(__file__).with_name("early_fallback").resolve()
-    ignored = sys.flags.ignore_environment or sys.flags.no_site or os.pathsep in str(directory)
+    directory = os.path.realpath(os.path.join(os.path.dirname(__file__), "early_fallback"))
+    ignored = sys.flags.ignore_environment or sys.flags.no_site or os.pathsep in directory
     if ignored:
         return {}
-    entries = str(directory), environment.get("PYTHONPATH")
+    entries = directory, environment.get("PYTHONPATH")
     return {"PYTHONPATH": os.pathsep.join(filter(None, entries))}
 
 

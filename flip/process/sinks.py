@@ -11,7 +11,6 @@ import select
 import stat
 import sys
 import threading
-from pathlib import Path
 
 RETRY = 1.0  # seconds before retrying a full disk or a pipe without a reader
 STANDARD_ERROR = 2
@@ -73,7 +72,7 @@ class SharedStream:
         """If the file was renamed or removed, point the descriptor to a new one at its path."""
         if self._path is None or not self._moved():
             return
-        created = not self._path.exists()
+        created = not os.path.exists(self._path)
         try:
             fresh = open_log(self._path, 0o600)
             if created:  # keep the old file's permissions
@@ -94,13 +93,13 @@ class SharedStream:
         """Return whether the path no longer leads to the open file."""
         assert self._path is not None
         try:
-            status = self._path.stat()
+            status = os.stat(self._path)
         except OSError:
             return True
         return not os.path.samestat(status, os.fstat(self._fd))
 
 
-def open_log(path: Path, mode: int) -> int:
+def open_log(path: str | os.PathLike[str], mode: int) -> int:
     """Open a file for appending; `mode` applies if it is new."""
     return os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, mode)
 
@@ -112,12 +111,12 @@ def _same(first_fd: int, second_fd: int) -> bool:
         return False
 
 
-def _path_of(fd: int) -> Path | None:
+def _path_of(fd: int) -> str | None:
     """Return the path of an open regular file, or None if it has none or it is unknown."""
     try:
         if not stat.S_ISREG(os.fstat(fd).st_mode):
             return None
-        path = Path(os.readlink(f"/proc/self/fd/{fd}"))
-        return path if os.path.samestat(path.stat(), os.fstat(fd)) else None
+        path = os.readlink(f"/proc/self/fd/{fd}")
+        return path if os.path.samestat(os.stat(path), os.fstat(fd)) else None
     except OSError:
         return None

@@ -21,7 +21,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.guard.link import LIMIT, ProcessLink
 from flip.guard.messages import Begin, GuardPing, GuardPong, Report, encode
 from tests import waiting
-from tests.process.programs.sessions import expected_session
 from tests.waiting import wait_until
 
 
@@ -115,7 +114,7 @@ class ProcessLinkTests(SynchronousTestCase):
     def test_guard_leads_its_own_session(self) -> None:
         """Ctrl-C at the daemon's terminal must not reach it."""
         assert_that(os.getpgid(self.link.pid), equal_to(self.link.pid))
-        assert_that(os.getsid(self.link.pid), equal_to(expected_session(self.link.pid)))
+        assert_that(os.getsid(self.link.pid), equal_to(self.link.pid))
 
     def test_guard_inherits_no_descriptors(self) -> None:
         if not sys.platform.startswith("linux"):

@@ -523,7 +523,9 @@ class SizeTests(GuardTestCase):
         fields = dict(line.split(":", 1) for line in status.splitlines())
         assert_that(fields["Name"].strip(), equal_to("flip-guard"))
         # The interpreter and its library differ by megabytes between versions of Python.
-        script = "import ctypes, json, signal, socket, typing; typing.NamedTuple('A', [('a', int)])"
+        # From 3.14 on, a postponed annotation in a NamedTuple loads the module ast.
+        script = "import contextlib, ctypes, json, selectors, signal, socket, typing"
+        script += "; typing.NamedTuple('A', [('a', 'int')])"
         script += "; print(open('/proc/self/status').read(), end='')"
         status = subprocess.check_output([sys.executable, "-IS", "-c", script], text=True)
         bare = dict(line.split(":", 1) for line in status.splitlines())

@@ -1,4 +1,4 @@
-"""A hook's process, spawned in its own session without a fork.
+"""A hook's process, spawned in its own session.
 
 reactor.spawnProcess is not used because it cannot call setsid. Twisted could do that only in a
 forked child, and a fork costs five to ten times as much as posix_spawn (4 to 10 ms versus 0.8 ms)
@@ -30,8 +30,6 @@ from flip.process.programs.output import CHUNK, FREE_BYTES, STDERR, STDOUT, THRO
 from flip.process.programs.protection import expose
 from flip.process.programs.spawning import above_standard_streams, discard_output, spawn
 
-_STDIN = 0
-
 Received = Callable[[int, bytes], None]  # called with the stream number and the data
 Ended = Callable[[int | None], None]  # called with the exit code; see `Child.watch`
 
@@ -57,25 +55,19 @@ class Child:
         try:
             for _ in (STDOUT, STDERR):
                 opened += os.pipe()
-            if given:
-                opened.append(_input_file(given))
+            opened.append(_input_file(given) if given else os.open(os.devnull, os.O_RDONLY))
             # If the daemon was started with closed standard streams, these may be 0, 1 or 2.
             for index, fd in enumerate(opened):
                 opened[index] = above_standard_streams(fd)
-            stdout_read, stdout_write, stderr_read, stderr_write, *stdin_fds = opened
-            no_input = (os.POSIX_SPAWN_OPEN, _STDIN, os.devnull, os.O_RDONLY, 0)
-            streams = (
-                (os.POSIX_SPAWN_DUP2, stdin_fds[0], _STDIN) if stdin_fds else no_input,
-                (os.POSIX_SPAWN_DUP2, stdout_write, STDOUT),
-                (os.POSIX_SPAWN_DUP2, stderr_write, STDERR),
-            )
+            stdout_read, stdout_write, stderr_read, stderr_write, stdin = opened
+            streams = stdin, stdout_write, stderr_write
             self.pid = spawn(argv, environ, streams)
             expose(self.pid)
         except BaseException:
             for fd in opened:
                 os.close(fd)
             raise
-        for fd in (stdout_write, stderr_write, *stdin_fds):
+        for fd in streams:
             os.close(fd)
         self._reactor = reactor
         self._pipes = (_Pipe(reactor, STDOUT, stdout_read), _Pipe(reactor, STDERR, stderr_read))

@@ -7,9 +7,8 @@ starts, such as a database, would inherit that score, and other processes would 
 from __future__ import annotations
 
 from contextlib import suppress
-from pathlib import Path
 
-PROC = Path("/proc")
+PROC = "/proc"
 ORDINARY = "0"
 
 
@@ -17,6 +16,9 @@ def expose(pid: int | str = "self") -> None:
     """Reset a negative OOM score adjustment to 0; see proc_pid_oom_score_adj(5)."""
     score = f"{PROC}/{pid}/oom_score_adj"
     # Fails harmlessly outside Linux, or if the process has exited or switched users.
-    with suppress(OSError), open(score, "rb", buffering=0) as file:
-        if file.read(1) == b"-":
-            Path(score).write_text(ORDINARY)
+    with suppress(OSError):
+        with open(score, "rb", buffering=0) as file:
+            is_protected = file.read(1) == b"-"
+        if is_protected:
+            with open(score, "w", encoding="ascii") as text:
+                text.write(ORDINARY)

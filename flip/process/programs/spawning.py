@@ -1,4 +1,4 @@
-"""Starts processes with posix_spawn.
+"""Starts processes in sessions of their own, with posix_spawn where that can create one.
 
 The guard also imports this module, so it uses only the standard library.
 """
@@ -10,44 +10,90 @@ import os
 import select
 import signal
 from collections.abc import Mapping, Sequence
-from typing import Any
+from typing import NoReturn
 
 from flip.process.programs.call import DEFAULT_PATH
-from flip.process.programs.output import STDERR, STDOUT
+from flip.process.programs.output import STDERR
 
 # Python ignores SIGPIPE. A hook must not inherit ignored or blocked signals.
 SIGNALS = tuple(map(int, signal.valid_signals() - {signal.SIGKILL, signal.SIGSTOP}))
 # The shell exits at once, so that init inherits cat. It gives a background command /dev/null as
 # its standard input, unless that is redirected from a different descriptor.
-_DISCARD = (b"/bin/sh", b"-c", b"exec 3<&0; cat <&3 &")
+_DISCARD = (b"/bin/sh", b"-c", b"exec 3<&0 >/dev/null 2>&1; cat <&3 &")
+CANNOT_EXEC = 127  # the exit status of a child that has not reached its program, as in a shell
 
 
-def spawn(argv: Sequence[bytes], environ: Mapping[bytes, bytes], streams: Sequence[Any]) -> int:
+def spawn(argv: Sequence[bytes], environ: Mapping[bytes, bytes], streams: Sequence[int]) -> int:
     """Start a process that leads its own session, and return its PID.
 
-    :param streams: the posix_spawn file actions for the standard streams. No other descriptor is
-        inherited.
+    :param streams: the descriptors, all above 2, that become its first standard streams. It
+        inherits the remaining streams, and no other descriptor.
     :raises OSError: the process cannot be started.
     :raises ValueError: an argument contains a NUL byte.
     """
-    actions = [*streams, *((os.POSIX_SPAWN_CLOSE, fd) for fd in _inheritable())]
-
-    def start(**group: Any) -> int:
+    actions = [
+        *((os.POSIX_SPAWN_DUP2, fd, stream) for stream, fd in enumerate(streams)),
+        *((os.POSIX_SPAWN_CLOSE, fd) for fd in _inheritable()),
+    ]
+    try:
         return os.posix_spawn(
             argv[0],
             list(argv),
             environ,
             file_actions=actions,
+            setsid=True,
             setsigmask=(),
             setsigdef=SIGNALS,
-            **group,
         )
+    except NotImplementedError:  # portable builds of Python, such as conda-forge's, lack setsid
+        return _fork(argv, environ, streams)
 
+
+def _fork(argv: Sequence[bytes], environ: Mapping[bytes, bytes], streams: Sequence[int]) -> int:
+    """Do the work of `spawn` in a forked child, which reports a failure through a pipe."""
+    reader, writer = map(above_standard_streams, os.pipe())
+    with open(reader, "rb") as failure:
+        mask = signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)  # the child must run no handler
+        try:
+            pid = os.fork()
+            if pid == 0:
+                _exec(argv, environ, streams, writer)
+        finally:
+            signal.pthread_sigmask(signal.SIG_SETMASK, mask)
+            os.close(writer)
+        report = failure.read()
+    if not report:
+        return pid
+    os.waitpid(pid, 0)
+    if report.isdigit():
+        raise OSError(int(report), os.strerror(int(report)), argv[0])
+    raise ValueError(report.decode())
+
+
+def _exec(
+    argv: Sequence[bytes], environ: Mapping[bytes, bytes], streams: Sequence[int], failure: int
+) -> NoReturn:
     try:
-        return start(setsid=True)
-    except NotImplementedError:
-        # Some BSDs lack setsid here. A separate process group also shields the hook from Ctrl-C.
-        return start(setpgroup=0)
+        os.setsid()
+        for stream, fd in enumerate(streams):
+            os.dup2(fd, stream)
+        for fd in _inheritable():
+            os.close(fd)
+        restore_signals()
+        os.execve(argv[0], list(argv), environ)
+    except OSError as error:
+        os.write(failure, str(error.errno).encode())
+    except ValueError as error:
+        os.write(failure, str(error).encode())
+    finally:
+        os._exit(CANNOT_EXEC)
+
+
+def restore_signals() -> None:
+    """Give all signals their default action and unblock them, in a forked child."""
+    for number in SIGNALS:
+        signal.signal(number, signal.SIG_DFL)
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())
 
 
 def discard_output(pipe: int) -> int | None:
@@ -63,14 +109,9 @@ def discard_output(pipe: int) -> int | None:
     poll.register(pipe, select.POLLIN)
     if any(events & select.POLLHUP for _, events in poll.poll(0)):
         return None
-    streams = (
-        (os.POSIX_SPAWN_DUP2, pipe, 0),
-        (os.POSIX_SPAWN_OPEN, STDOUT, os.devnull, os.O_WRONLY, 0),
-        (os.POSIX_SPAWN_DUP2, STDOUT, STDERR),
-    )
     try:
         os.set_blocking(pipe, True)
-        return spawn(_DISCARD, {b"PATH": DEFAULT_PATH.encode()}, streams)
+        return spawn(_DISCARD, {b"PATH": DEFAULT_PATH.encode()}, [pipe])
     except OSError:
         return None
 

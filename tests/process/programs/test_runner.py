@@ -44,7 +44,6 @@ from flip.process.programs.runner import HookRunner
 from flip.process.programs.running_hooks import RunningHooks
 from tests.matchers import all_of, has_entries, has_item, is_not, not_
 from tests.process.programs.protection import protect
-from tests.process.programs.sessions import expected_session
 from tests.waiting import wait_in_reactor, wait_until
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -216,7 +215,7 @@ class ProcessTests(TestCase):
             ),
         )
         assert_that(environ, not_(has_item("NOTIFY_SOCKET")))
-        assert_that((stdin, group, session), equal_to(("", pid, expected_session(pid))))
+        assert_that((stdin, group, session), equal_to(("", pid, pid)))
         assert_that(fds, has_length(4), "0, 1, 2 and that of the listing")
 
     async def test_notify_program_may_read_or_ignore_a_large_input(self) -> None:

@@ -1,0 +1,66 @@
+"""A process starts in the same state whether or not Python's posix_spawn can create a session."""
+
+import errno
+import os
+import signal
+from pathlib import Path
+
+from hamcrest import assert_that, equal_to
+from twisted.trial.unittest import SynchronousTestCase
+
+from flip.process.programs.spawning import spawn
+
+
+class SpawnTests(SynchronousTestCase):
+    if not Path("/proc/self/status").exists():
+        skip = "needs /proc"
+
+    def output(self, *argv):
+        """Return the PID of a program, and what it has printed."""
+        reader, writer = os.pipe()
+        with open(os.devnull) as null, open(reader) as printed:
+            try:
+                pid = spawn([*map(os.fsencode, argv)], {}, [null.fileno(), writer])
+            finally:
+                os.close(writer)
+            text = printed.read()
+        os.waitpid(pid, 0)
+        return pid, text
+
+    def test_process_leads_a_session(self):
+        pid, stat = self.output("/bin/cat", "/proc/self/stat")
+        assert_that(stat.split()[4:6], equal_to([str(pid)] * 2))
+
+    def test_no_signal_stays_ignored_or_blocked(self):
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.getsignal(signal.SIGUSR1))
+        signal.signal(signal.SIGUSR1, signal.SIG_IGN)
+        former = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGUSR2])
+        self.addCleanup(signal.pthread_sigmask, signal.SIG_SETMASK, former)
+        _, status = self.output("/bin/cat", "/proc/self/status")
+        fields = dict(line.split(":", 1) for line in status.splitlines())
+        standard = [int(fields[name], 16) % 2**31 for name in ("SigIgn", "SigBlk")]
+        assert_that(standard, equal_to([0, 0]))
+        own = signal.pthread_sigmask(signal.SIG_BLOCK, [])
+        assert_that(own, equal_to({*former, signal.SIGUSR2}))
+
+    def test_no_other_descriptor_is_inherited(self):
+        with open(os.devnull) as other:
+            os.set_inheritable(other.fileno(), True)
+            _, listing = self.output("/bin/ls", "/proc/self/fd")
+        assert_that(listing.split(), equal_to(["0", "1", "2", "3"]), "3 is that of the listing")
+
+    def test_failure_is_raised_and_leaves_no_child(self):
+        children = Path(f"/proc/self/task/{os.getpid()}/children")
+        before = children.exists() and children.read_text()
+        error = self.assertRaises(OSError, self.output, "/nonexistent")
+        assert_that(error.errno, equal_to(errno.ENOENT))
+        self.assertRaises(ValueError, self.output, "/bin/echo", "\0")
+        assert_that(children.exists() and children.read_text(), equal_to(before))
+
+
+class PortableBuildTests(SpawnTests):
+    def setUp(self):
+        def lacking(*arguments, **options):
+            raise NotImplementedError("posix_spawn: setsid unavailable on this platform")
+
+        self.patch(os, "posix_spawn", lacking)
