@@ -162,6 +162,12 @@ class CloudRoute(msgspec.Struct, omit_defaults=True):
         # A holder reads again before it repairs, because the peer's record may be the older news.
         self.missed_since = None
 
+    def doubt(self) -> None:
+        """Forget that it was here, because a peer may have had it while this node was away."""
+        if self.answer:
+            self.is_here = None
+        self.may_arrive = self.is_effect_due = False
+
     def observe(self, is_here: bool, fault: str | None, began: float, now: float) -> None:
         """Record the result of a read that began at `began`."""
         self.fault = fault

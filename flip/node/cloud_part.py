@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, ClassVar
 import msgspec
 
 from flip.base.log import Logger
+from flip.cluster.wire.messages import RESTART_GRACE
 from flip.config.sections.cloud import uses_cloud
 from flip.monitoring.parts import NodeParts
 from flip.process.memories import Memory
@@ -19,11 +20,15 @@ _log = Logger()
 
 
 class CloudMemory(Memory, frozen=True):
-    """The last answers of the clouds, as `CloudRouting.states` in JSON."""
+    """The last answers of the clouds, as `CloudRouting.states` in JSON.
+
+    :ivar saved_at: when the run ended.
+    """
 
     lasting: ClassVar[bool] = True
 
     states: str = "{}"
+    saved_at: float = 0.0
 
 
 class OnDemandCloud:
@@ -57,11 +62,9 @@ class OnDemandCloud:
     def memory(self) -> CloudMemory:
         """Return the state for the next run."""
         cloud = self._parts.cloud
-        return (
-            self._memory
-            if cloud is None
-            else CloudMemory(msgspec.json.encode(cloud.states).decode())
-        )
+        if cloud is None:
+            return self._memory
+        return CloudMemory(msgspec.json.encode(cloud.states).decode(), self._parts.clock.seconds())
 
     def resume(self, memory: CloudMemory) -> None:
         """Keep the previous run's answers."""
@@ -81,4 +84,8 @@ class OnDemandCloud:
         except msgspec.DecodeError as error:
             _log.warn("cannot resume the previous run's cloud: {error}", error=error)
             states = {}
+        if parts.clock.seconds() > self._memory.saved_at + RESTART_GRACE:
+            for state in states.values():
+                for route in state.routes.values():
+                    route.doubt()
         parts.cloud = CloudRouting(node, parts.journal, self._connect, states, self._changed)
