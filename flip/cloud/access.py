@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from ipaddress import ip_address
 from typing import NamedTuple, Protocol
 
@@ -57,10 +57,16 @@ def addresses_of(system: System) -> Iterator[tuple[str, str, str]]:
                 yield str(ip_address(parsed.packed)), datum, member
 
 
+def vips_of(systems: Iterable[System]) -> dict[str, System]:
+    """Return the system of each VIP, in canonical form."""
+    return {address: system for system in systems for address, _, _ in addresses_of(system)}
+
+
 def access_for(config: Config, key: CloudKey, systems: Sequence[System]) -> Access:
     """Return what the worker of an entry of `systems_by_cloud` has to know."""
     provided = [system for system in config.systems.values() if system.provider]
     bare_roles = [system for system in systems if system.role_check and not system.runs_programs]
+    ids = {id for system in systems for id in config.servers_of(system.name)}
     return Access(
         api=key.api,
         run=[key.run] if isinstance(key.run, str) else list(key.run or ()),
@@ -70,11 +76,8 @@ def access_for(config: Config, key: CloudKey, systems: Sequence[System]) -> Acce
         interface=key.interface,
         directory=str(config.path.parent),
         hook_dir=None if config.hook_dir is None else str(config.hook_dir),
-        addresses=_sorted_addresses(systems),
-        role_addresses=_sorted_addresses(bare_roles),
-        vips=_sorted_addresses(provided),
+        addresses=sorted(vips_of(systems)),
+        role_addresses=sorted(vips_of(bare_roles)),
+        vips=sorted(vips_of(provided)),
+        servers=sorted(config.servers[id].ip for id in ids),
     )
-
-
-def _sorted_addresses(systems: Sequence[System]) -> list[str]:
-    return sorted({address for system in systems for address, _, _ in addresses_of(system)})

@@ -17,10 +17,10 @@ import msgspec
 from twisted.internet import defer, task
 from twisted.internet.interfaces import IReactorTime
 
-from flip.cloud.access import CloudLink, access_for, addresses_of, systems_by_cloud
+from flip.cloud.access import CloudLink, access_for, systems_by_cloud, vips_of
+from flip.cloud.examination import examine
 from flip.cloud.link import WorkerLink
-from flip.cloud.worker.credentials import FILE
-from flip.cloud.worker.messages import Access, CloudReply
+from flip.cloud.worker.messages import Access
 from flip.cluster.membership.ping import Pinger
 from flip.cluster.membership.witness import Echo
 from flip.config import Config, Problem, System, load
@@ -30,7 +30,6 @@ from flip.units.rehearsal import CHECK_LIMIT, FailedCheck, Rehearsal, own_user
 
 PINGS = 6
 PING_INTERVAL = 0.5  # seconds
-GUIDE = "'flip explain guides/cloud'"
 
 
 class CloudTrial:
@@ -62,38 +61,12 @@ class CloudTrial:
             link.close()
 
     async def _try_api(self, link: CloudLink, systems: Sequence[System]) -> None:
-        read = await link.call("read")
-        if read.error:
-            advice = f"check the credentials in {self._config.path.with_name(FILE)}"
-            self._failed(systems[0], "cannot use the cloud's API", read, advice)
-            return
-        usable = []
-        for system in systems:
-            for address, _, _ in addresses_of(system):
-                if fault := read.faults.get(address):
-                    text = f"the cloud cannot route {address} to this host: {fault}"
-                    self._add(system, "data", _advised(text, f"check the address, and see {GUIDE}"))
-                else:
-                    usable.append((system, address))
-        for system, address in usable:
-            reply = await link.call("rehearse", address)
-            if reply.error:
-                advice = f"give the credentials the permissions in {GUIDE}"
-                self._failed(system, f"can read, but cannot assign {address}", reply, advice)
-                return
-
-    def _failed(self, system: System, effect: str, reply: CloudReply, advice: str) -> None:
-        text = f"this host {effect}: {reply.error}"
-        if not reply.is_lasting:
-            self._failures.append(FailedCheck(system.name, "", text))
-        elif system.cloud and system.cloud.api:
-            self._add(system, "cloud", _advised(text, advice))
-        else:
-            self._add(system, "cloud", text)
-
-    def _add(self, system: System, setting: str, text: str) -> None:
-        path = ("cluster", "system", system.name, setting)
-        self._problems.append(ValidationIssue(path, text).problem)
+        vips = vips_of(systems)
+        async for finding in examine(link, self._config, vips, new=vips.keys()):
+            if finding.is_lasting:
+                self._problems.append(finding.problem)
+            else:
+                self._failures.append(FailedCheck(finding.system, "", finding.text))
 
     async def _try_witness(self, echo: Echo) -> None:
         """Ping the witness, because the gateways of many clouds do not answer."""
@@ -117,11 +90,6 @@ class CloudTrial:
             )
             self._problems.append(ValidationIssue(("witness", "ping"), text).problem)
         echo.stop()
-
-
-def _advised(text: str, advice: str) -> str:
-    """Add advice to a message, unless it ends with the worker's own."""
-    return text if "; " in text else f"{text}; {advice}"
 
 
 async def _main(reactor: Any, config: Config) -> None:

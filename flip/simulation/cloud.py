@@ -11,10 +11,13 @@ from twisted.internet.defer import Deferred
 
 from flip.base.timers import Timers
 from flip.cloud.worker.messages import Access, CloudReply, Verb
+from flip.cluster.leases.lease import DRIFT
 from flip.simulation.clock import Agenda
 from flip.simulation.network import Network
 
 LATENCY = 0.025  # seconds for a request, and for its reply
+SLOWEST_CLOCK = 1 / (1 - DRIFT)  # a reply is delayed by the clock of its node
+STRANGER = "a host outside the cluster"
 
 
 class CloudCall(NamedTuple):
@@ -49,6 +52,7 @@ class SimulatedCloud:
     :ivar slow: by node, the seconds by which a write takes effect late, and any reply comes late.
     :ivar propagation: the seconds until an accepted assignment takes effect.
     :ivar quiet_at: when the last assignment so far has arrived and taken effect.
+    :ivar answered_at: by when the last slow call so far has been answered.
     """
 
     def __init__(self, agenda: Agenda, network: Network, rng: random.Random) -> None:
@@ -61,6 +65,7 @@ class SimulatedCloud:
         self.slow: dict[str, float] = {}
         self.propagation = 0.0
         self.quiet_at = 0.0
+        self.answered_at = 0.0
         self.watchers: list[CloudWatcher] = []
         self._rng = rng
 
@@ -83,6 +88,9 @@ class SimulatedCloud:
         if call.verb == "read":
             here = [ip for ip in access.addresses if self.routes.get(ip) == call.node]
             return CloudReply(routed=here, faults=dict.fromkeys(self.missing, "no such address"))
+        if call.verb == "strangers":
+            taken = [ip for ip in access.addresses if self.routes.get(ip) == STRANGER]
+            return CloudReply(strangers=dict.fromkeys(taken, "a different server"))
         if call.node in self.read_only:
             return CloudReply(error="forbidden", is_lasting=True)
         if call.address in self.missing:
@@ -113,6 +121,9 @@ class SimulatedCloudLink:
         # The worst case of both: a write is carried out late, and the answer to a read is old.
         delay = cloud.slow.get(access.node, 0.0)
         outward, back = (delay, 0.0) if verb == "assign" else (0.0, delay)
+        if delay:
+            due = call.time + SLOWEST_CLOCK * (delay + 2 * LATENCY)
+            cloud.answered_at = max(cloud.answered_at, due)
 
         def arrive() -> None:
             reply = cloud.answer(access, call)

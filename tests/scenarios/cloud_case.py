@@ -4,8 +4,7 @@ from hamcrest import assert_that, equal_to
 
 from flip.cloud.peers import CloudPeers
 from flip.monitoring.reports.status import status
-from flip.simulation.cloud import CloudWatcher
-from flip.simulation.faults.cloud import STRANGER
+from flip.simulation.cloud import STRANGER, CloudWatcher
 from flip.simulation.observer import WorldObserver
 from tests.control.requests import ask
 from tests.monitoring.alerts.case import MAIL, AlertCase

@@ -30,8 +30,8 @@ from flip.cloud.worker.messages import CloudReply
 from flip.control.web.owner_metrics import _owners
 from flip.monitoring.reports.status import status
 from flip.node.reconfiguration.disable_progress import judge_start
+from flip.simulation.cloud import STRANGER
 from flip.simulation.faults import read, schedule_faults
-from flip.simulation.faults.cloud import STRANGER
 from tests.control.requests import ask
 from tests.node.reconfiguration.case import with_data, with_system
 from tests.scenarios.case import CHECK
@@ -368,6 +368,13 @@ class OutageTests(CloudCase):
         self.inject("upgrade n0", then=60)
         self.expect_undisturbed()
         assert_that(self.problems("n0"), is_not(has_key("cloud-route-unknown")))
+
+    def test_answer_does_not_outlast_a_restart_for_which_the_peers_have_not_waited(self):
+        self.routed()
+        self.lose_api()
+        self.inject("upgrade n0", 30, then=10)
+        self.expect_server("n0")
+        assert_that(self.problems("n0"), has_key("cloud-route-unknown"))
 
     def test_change_of_the_configuration_is_not_blocked(self):
         self.routed()

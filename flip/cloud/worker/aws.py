@@ -19,6 +19,7 @@ from flip.cloud.worker.credentials import FILE
 from flip.cloud.worker.driver import CONNECT_TIMEOUT, DENIED
 from flip.cloud.worker.host import (
     ROLE_FAULT,
+    held_by_strangers,
     host_identity,
     lacks_private_address,
     own_entry,
@@ -141,6 +142,22 @@ class Aws:
                 if code != "DryRunOperation" and not (is_objection and address in kinds.secondary):
                     raise
 
+    def strangers(self) -> dict[str, str]:
+        """See `CloudDriver.strangers`. A route always has a target, so that proves no mistake."""
+        access = self._access
+        kinds = self._kinds(access.addresses)
+        vpc = _filter("vpc-id", [self._interface["VpcId"]])
+        hosts = {
+            ip: _host_name(interface.get("Attachment", {}) | interface)
+            for interface in self._interfaces_with([*access.servers, *kinds.secondary], vpc)
+            for ip in _attached(interface)
+        }
+        holders = {address: hosts[address] for address in kinds.secondary & hosts.keys()}
+        for entry in self._elastic_ips(kinds.elastic):
+            if entry.get("NetworkInterfaceId"):
+                holders[entry["PublicIp"]] = _host_name(entry)
+        return held_by_strangers(holders, hosts, access)
+
     def explain(self, error: Exception) -> CloudError | None:
         """See `CloudDriver.explain`."""
         if not isinstance(error, ClientError):
@@ -213,13 +230,9 @@ class Aws:
     @cached_property
     def _interface(self) -> Any:
         host = host_identity(self._access)
-        ipv4 = sorted(ip for ip in host.ips if ":" not in ip)
-        found = self._ec2.describe_network_interfaces(
-            Filters=_filter("addresses.private-ip-address", ipv4)
-        )
         entries = (
             (interface, _attached(interface), [interface.get("MacAddress")])
-            for interface in found["NetworkInterfaces"]
+            for interface in self._interfaces_with(host.ips, [])
         )
         return own_entry(host, entries, "network interface")
 
@@ -230,6 +243,19 @@ class Aws:
     def _describe_interface(self) -> Any:
         found = self._ec2.describe_network_interfaces(NetworkInterfaceIds=[self._id])
         return found["NetworkInterfaces"][0]
+
+    def _interfaces_with(self, ips: Iterable[str], filters: list[dict[str, object]]) -> Any:
+        """Describe the interfaces that have one of some private IPv4 addresses."""
+        if not (ipv4 := _ipv4(ips)):
+            return []
+        filters = [*_filter("addresses.private-ip-address", ipv4), *filters]
+        return self._ec2.describe_network_interfaces(Filters=filters)["NetworkInterfaces"]
+
+    def _elastic_ips(self, addresses: Iterable[str]) -> Any:
+        """Describe those of some addresses that are Elastic IPs."""
+        if not (ipv4 := _ipv4(addresses)):
+            return []
+        return self._ec2.describe_addresses(Filters=_filter("public-ip", ipv4))["Addresses"]
 
     def _kinds(self, needed: Iterable[str]) -> _Kinds:
         """Return the kinds of all VIPs; look them up unless that of each `needed` one is known."""
@@ -249,24 +275,19 @@ class Aws:
         secondary = frozenset(local).difference(faults)
         others = [address for address in addresses if address not in local]
         elastic = {}
-        if ipv4 := [address for address in others if ":" not in address]:
-            found = self._ec2.describe_addresses(Filters=_filter("public-ip", ipv4))["Addresses"]
-            for entry in found:
-                if (private := entry.get("PrivateIpAddress")) in secondary:
-                    faults[entry["PublicIp"]] = f"it follows the VIP {private} anyway; omit it"
-                else:
-                    elastic[entry["PublicIp"]] = entry["AllocationId"]
+        for entry in self._elastic_ips(others):
+            if (private := entry.get("PrivateIpAddress")) in secondary:
+                faults[entry["PublicIp"]] = f"it follows the VIP {private} anyway; omit it"
+            else:
+                elastic[entry["PublicIp"]] = entry["AllocationId"]
         routes = self._routes([address for address in others if address not in elastic | faults])
         tables = {address: list(by_table) for address, by_table in routes.items() if by_table}
         return _Kinds(secondary, elastic, tables, faults)
 
     def _primary_addresses(self, addresses: list[str]) -> dict[str, str]:
         """Return a fault for each of these that is the primary address of an interface."""
-        if not addresses:
-            return {}
-        filters = _filter("addresses.private-ip-address", addresses)
-        filters += _filter("subnet-id", [self._interface["SubnetId"]])
-        found = self._ec2.describe_network_interfaces(Filters=filters)["NetworkInterfaces"]
+        subnet = _filter("subnet-id", [self._interface["SubnetId"]])
+        found = self._interfaces_with(addresses, subnet)
         owners = {entry["PrivateIpAddress"]: entry["NetworkInterfaceId"] for entry in found}
         return {
             address: f"it is the primary address of {id}, which cannot move; choose a free one"
@@ -297,6 +318,14 @@ def _status(error: ClientError) -> object:
 
 def _filter(name: str, values: list[str]) -> list[dict[str, object]]:
     return [{"Name": name, "Values": values}]
+
+
+def _ipv4(addresses: Iterable[str]) -> list[str]:
+    return sorted(address for address in addresses if ":" not in address)
+
+
+def _host_name(entry: Any) -> str:
+    return str(entry.get("InstanceId") or entry["NetworkInterfaceId"])
 
 
 def _destination_field(address: str) -> str:

@@ -30,6 +30,9 @@ class CloudDriver(Protocol):
     def rehearse(self, address: str) -> None:
         """Test the permission to assign an address, without moving it."""
 
+    def strangers(self) -> dict[str, str]:
+        """Return the name of the host outside the cluster that has each address, where one does."""
+
     def explain(self, error: Exception) -> CloudError | None:
         """Translate an exception of the SDK; return None for any other."""
 

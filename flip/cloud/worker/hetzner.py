@@ -10,14 +10,14 @@ import re
 from collections.abc import Callable, Iterable, Iterator
 from functools import cached_property
 from ipaddress import ip_address, ip_network
-from itertools import count
+from itertools import chain, count
 from typing import Any
 
 import hcloud
 
 from flip.cloud.worker.credentials import FILE
 from flip.cloud.worker.driver import CONNECT_TIMEOUT, DENIED
-from flip.cloud.worker.host import HostIdentity, host_identity, own_entry
+from flip.cloud.worker.host import held_by_strangers, host_identity, own_entry
 from flip.cloud.worker.messages import Access, CloudReply
 from flip.errors import CloudError
 
@@ -46,11 +46,11 @@ class Hetzner:
         """See `CloudDriver.read`."""
         server = self._server
         pages = list(self._pages("floating_ips"))
-        networks = {ip_network(entry["ip"]): entry for page in pages for entry in page}
+        floating_ips = self._by_address(chain.from_iterable(pages))
         routed = []
         faults = {}
         for address in self._access.addresses:
-            entry = next((networks[net] for net in networks if ip_address(address) in net), None)
+            entry = floating_ips.get(address)
             if entry is None:
                 faults[address] = "the project has no such floating IP"
                 continue
@@ -79,6 +79,20 @@ class Hetzner:
         """Send an update that changes nothing."""
         self._request("PUT", self._path(address), json={})
 
+    def strangers(self) -> dict[str, str]:
+        """See `CloudDriver.strangers`."""
+        floating_ips = self._by_address(self._entries("floating_ips"))
+        servers = list(self._entries("servers"))
+        names = {server["id"]: f"the server {server['name']}" for server in servers}
+        holders = {
+            address: names[entry["server"]]
+            for address, entry in floating_ips.items()
+            if entry["server"] in names
+        }
+        nodes = self._access.servers
+        hosts = {ip: names[server["id"]] for server in servers for ip in _ips(server, nodes)}
+        return held_by_strangers(holders, hosts, self._access)
+
     def explain(self, error: Exception) -> CloudError | None:
         """See `CloudDriver.explain`."""
         is_not_json = isinstance(error, hcloud.APIException)
@@ -91,10 +105,9 @@ class Hetzner:
     @cached_property
     def _server(self) -> Any:
         host = host_identity(self._access)
-        servers = (server for page in self._pages("servers") for server in page)
         entries = (
-            (server, _ips(server, host), [net["mac_address"] for net in server["private_net"]])
-            for server in servers
+            (server, _ips(server, host.ips), [net["mac_address"] for net in server["private_net"]])
+            for server in self._entries("servers")
         )
         return own_entry(host, entries, "server")
 
@@ -102,6 +115,19 @@ class Hetzner:
         if address not in self._ids and (fault := self.read().faults.get(address)):
             raise CloudError(fault, is_lasting=True)
         return f"/floating_ips/{self._ids[address]}"
+
+    def _by_address(self, floating_ips: Iterable[Any]) -> dict[str, Any]:
+        """Return the floating IP of each VIP that has one."""
+        networks = {ip_network(entry["ip"]): entry for entry in floating_ips}
+        return {
+            address: entry
+            for address in self._access.addresses
+            for network, entry in networks.items()
+            if ip_address(address) in network
+        }
+
+    def _entries(self, kind: str) -> Iterator[Any]:
+        return chain.from_iterable(self._pages(kind))
 
     def _pages(self, kind: str) -> Iterator[list[Any]]:
         for page in count(1):
@@ -127,11 +153,11 @@ def _raise_refusal(response: Any, **_: object) -> None:
     raise CloudError(text, is_lasting=response.status_code in LASTING)
 
 
-def _ips(server: Any, host: HostIdentity) -> list[str]:
-    """Return a server's private addresses, and those of this host that are its public ones."""
+def _ips(server: Any, candidates: Iterable[str]) -> list[str]:
+    """Return a server's private addresses, and its public ones among the `candidates`."""
     public = (server["public_net"].get(version) for version in ("ipv4", "ipv6"))
     networks = [ip_network(entry["ip"]) for entry in public if entry]
-    own = [ip for ip in host.ips if any(ip_address(ip) in network for network in networks)]
+    own = [ip for ip in candidates if any(ip_address(ip) in network for network in networks)]
     return [*own, *(net["ip"] for net in server["private_net"])]
 
 

@@ -78,6 +78,21 @@ def own_entry(
     return best[0]
 
 
+def held_by_strangers(
+    holders: Mapping[str, str], hosts: Mapping[str, str], access: Access
+) -> dict[str, str]:
+    """Return those of the addresses' `holders` that are no node.
+
+    Return none unless the cloud knows all nodes, whose addresses may be in a network of their own.
+
+    :param hosts: the host that has each of the nodes' addresses.
+    """
+    if not hosts.keys() >= {*access.servers}:
+        return {}
+    nodes = {hosts[ip] for ip in access.servers}
+    return {address: holder for address, holder in holders.items() if holder not in nodes}
+
+
 def private_addresses(
     floating: Iterable[str], attached: Mapping[str, str | None], host: HostIdentity
 ) -> dict[str, str]:

@@ -10,7 +10,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, field
 from typing import Literal
 
-Verb = Literal["read", "assign", "rehearse"]
+Verb = Literal["read", "assign", "rehearse", "strangers"]
 
 
 @dataclass(frozen=True)
@@ -26,6 +26,7 @@ class Access:
     :ivar role_addresses: those of them that must stop answering when they are released, because
         they follow a role check.
     :ivar vips: all VIPs of the cluster, which are not the host's own addresses.
+    :ivar servers: the own addresses of the nodes that may serve the VIPs.
     """
 
     api: str | None
@@ -39,6 +40,7 @@ class Access:
     addresses: Sequence[str]
     role_addresses: Sequence[str]
     vips: Sequence[str]
+    servers: Sequence[str]
 
 
 @dataclass(frozen=True)
@@ -59,6 +61,7 @@ class CloudReply:
     :ivar routed: after a read, the addresses that the cloud routes to this host.
     :ivar faults: after a read, why the cloud could not route an address here.
     :ivar calls: how many calls of the API a read takes.
+    :ivar strangers: the result of `CloudDriver.strangers`.
     """
 
     id: int = 0
@@ -67,6 +70,7 @@ class CloudReply:
     routed: Sequence[str] = ()
     faults: Mapping[str, str] = field(default_factory=dict)
     calls: int = 1
+    strangers: Mapping[str, str] = field(default_factory=dict)
 
 
 def line_of(message: Access | CloudRequest | CloudReply) -> bytes:

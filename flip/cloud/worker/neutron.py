@@ -17,6 +17,7 @@ from flip.cloud.worker.credentials import FILE
 from flip.cloud.worker.driver import DENIED
 from flip.cloud.worker.host import (
     ROLE_FAULT,
+    held_by_strangers,
     host_identity,
     lacks_private_address,
     own_entry,
@@ -88,6 +89,25 @@ class Neutron:
             if error.status_code not in (HTTPStatus.BAD_REQUEST, HTTPStatus.PRECONDITION_FAILED):
                 raise
 
+    def strangers(self) -> dict[str, str]:
+        """See `CloudDriver.strangers`."""
+        network = self._connection.network
+        holders = {
+            ip.floating_ip_address: ip.port_id
+            for ip in network.ips()
+            if ip.port_id and ip.floating_ip_address in self._access.addresses
+        }
+        if not holders:
+            return {}
+        names = {port.id: _host_name(port) for port in network.ports(id=[*{*holders.values()}])}
+        hosts = {
+            ip: _host_name(port)
+            for port in self._ports_with(self._access.servers)
+            for ip in _fixed_ips(port)
+        }
+        known = {address: names[id] for address, id in holders.items() if id in names}
+        return held_by_strangers(known, hosts, self._access)
+
     def explain(self, error: Exception) -> CloudError | None:
         """See `CloudDriver.explain`."""
         if isinstance(error, HttpException):
@@ -119,10 +139,12 @@ class Neutron:
     @cached_property
     def _port(self) -> Any:
         host = host_identity(self._access)
-        wanted = [f"ip_address={ip}" for ip in sorted(host.ips)]
-        ports = self._connection.network.ports(fixed_ips=wanted)
+        ports = self._ports_with(host.ips)
         entries = ((port, _fixed_ips(port), [port.mac_address]) for port in ports)
         return own_entry(host, entries, "port")
+
+    def _ports_with(self, ips: Iterable[str]) -> Any:
+        return self._connection.network.ports(fixed_ips=[f"ip_address={ip}" for ip in sorted(ips)])
 
     def _survey(self) -> _Survey:
         host = host_identity(self._access)
@@ -167,6 +189,10 @@ class Neutron:
         # Not every backend sets the status ACTIVE.
         target = floating_ip.port_id, floating_ip.fixed_ip_address
         return target == (self._port.id, private) and floating_ip.status != "ERROR"
+
+
+def _host_name(port: Any) -> str:
+    return f"the server {port.device_id}" if port.device_id else f"the port {port.id}"
 
 
 def _fixed_ips(port: Any) -> list[str]:

@@ -45,6 +45,10 @@ class CloudProgram:
         """See `CloudDriver.rehearse`."""
         self._run("rehearse", [address])
 
+    def strangers(self) -> dict[str, str]:
+        """Return nothing, because a program knows only whether an address is routed here."""
+        return {}
+
     def explain(self, error: Exception) -> CloudError | None:
         """See `CloudDriver.explain`."""
         if isinstance(error, HookNotFound):

@@ -60,6 +60,8 @@ class CloudServer:
     def _call(self, driver: CloudDriver, request: CloudRequest) -> CloudReply:
         if request.verb == "read":
             return driver.read()
+        if request.verb == "strangers":
+            return CloudReply(strangers=driver.strangers())
         if request.verb == "assign":
             driver.assign(request.address, partial(self._confirm, request.id))
         else:

@@ -2,55 +2,50 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Mapping
+from contextlib import closing, suppress
 
 from twisted.internet import defer
-from twisted.internet.interfaces import IReactorTime
 
-from flip.cloud.access import CloudLinkFactory, access_for, addresses_of, systems_by_cloud
-from flip.cloud.worker.messages import Access, CloudReply
+from flip.cloud.access import CloudLinkFactory, access_for, systems_by_cloud, vips_of
+from flip.cloud.examination import Finding, examine
+from flip.cloud.worker.messages import Access
 from flip.config import Config, Problem, System
-from flip.config.locations import ValidationIssue
+from flip.monitoring.parts import NodeParts
 
-READ_LIMIT = 5.0  # seconds; within the time for the probes of a review
+TRIAL_LIMIT = 5.0  # seconds; within the time for the probes of a review
 
 
 async def unroutable_vips(
-    clock: IReactorTime, connect: CloudLinkFactory, before: Config, after: Config
+    node: NodeParts, connect: CloudLinkFactory, before: Config, after: Config
 ) -> list[Problem]:
-    """Return a problem for each new VIP that the cloud says it could not route to this host.
+    """Return why this host could not, or must not, take over the VIPs that a change adds.
 
-    An error of the API proves nothing, and a former VIP has its alarm; neither blocks a change.
+    An outage of the API proves nothing, and a former VIP or failure has its alarm; none of these
+    blocks a change.
     """
     former = systems_by_cloud(before)
-    reads = []
-    for key, systems in systems_by_cloud(after).items():
-        if added := _addresses(systems) - _addresses(former.get(key, ())):
-            read = _read(clock, connect, access_for(after, key, systems))
-            reads.append((systems, added, read))
+    known = vips_of(system for system in before.systems.values() if system.cloud)
+    was_failing = node.cloud is not None and node.cloud.is_failing
     problems = []
-    for systems, added, read in reads:
-        reply = await read
-        for system in systems:
-            for address in sorted(_addresses([system]) & added & reply.faults.keys()):
-                reason = f"the cloud cannot route {address}: {reply.faults[address]}"
-                path = ("cluster", "system", system.name, "data")
-                problems.append(ValidationIssue(path, reason).problem)
+
+    async def collect(findings: AsyncIterator[Finding], *, judges_errors: bool) -> None:
+        async for finding in findings:
+            if finding.is_lasting and (judges_errors or not finding.is_error):
+                problems.append(finding.problem)
+
+    async def try_in_time(access: Access, added: Mapping[str, System]) -> None:
+        new = added.keys() - known.keys()
+        # A worker of its own, because the running one knows only the former VIPs.
+        with closing(connect(access)) as link, suppress(defer.TimeoutError):
+            findings = examine(link, after, added, new=new)
+            trial = collect(findings, judges_errors=bool(new) and not was_failing)
+            await defer.ensureDeferred(trial).addTimeout(TRIAL_LIMIT, node.clock)
+
+    trials = []
+    for key, systems in systems_by_cloud(after).items():
+        present = vips_of(former.get(key, ()))
+        if added := {vip: system for vip, system in vips_of(systems).items() if vip not in present}:
+            trials.append(defer.ensureDeferred(try_in_time(access_for(after, key, systems), added)))
+    await defer.gatherResults(trials)
     return problems
-
-
-def _addresses(systems: Sequence[System]) -> set[str]:
-    return {address for system in systems for address, _, _ in addresses_of(system)}
-
-
-def _read(
-    clock: IReactorTime, connect: CloudLinkFactory, access: Access
-) -> defer.Deferred[CloudReply]:
-    """Read with a worker of its own, because the running one knows only the former VIPs."""
-    link = connect(access)
-
-    def close(reply: object) -> CloudReply:
-        link.close()
-        return reply if isinstance(reply, CloudReply) else CloudReply()
-
-    return link.call("read").addTimeout(READ_LIMIT, clock).addBoth(close)

@@ -287,7 +287,7 @@ class Reload:
     async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
         """Return what this host could not serve under a revision, and the effect on it.
 
-        :raises ConfigError: the host cannot use it, or its cloud cannot route a new VIP to it.
+        :raises ConfigError: the host cannot use it, or could not take a new VIP over in its cloud.
         """
         if revision.number == 1 or not revision.includes(self._id):
             return (), None
@@ -305,7 +305,7 @@ class Reload:
             return []
         from flip.node.reconfiguration.added_vips import unroutable_vips
 
-        return await unroutable_vips(self._parts.clock, self._cloud, self.loaded.config, after)
+        return await unroutable_vips(self._parts, self._cloud, self.loaded.config, after)
 
     async def activity(self, systems: tuple[str, ...]) -> dict[str, SystemActivity]:
         """Return what this host runs of each of some systems."""

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, ClassVar, Self
 
 from flip.config import Config
 from flip.config.locations import shown, suggestion
+from flip.simulation.cloud import STRANGER
 from flip.simulation.faults import notation
 from flip.simulation.faults.clocks import Delay
 from flip.simulation.faults.fault import Fault, NodeFault, SingleEvent
@@ -16,8 +17,6 @@ from flip.simulation.faults.notation import number
 if TYPE_CHECKING:
     from flip.simulation.machine import Machine
     from flip.simulation.world import World
-
-STRANGER = "a host outside the cluster"
 
 
 @dataclass(frozen=True)

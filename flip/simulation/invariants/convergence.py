@@ -205,6 +205,8 @@ def _pending_routes(machine: Machine) -> Iterator[str]:
     for system in cloud_systems(machine):
         if machine.world.now <= machine.world.cloud.quiet_at:
             yield "the cloud has yet to carry out an assignment"
+        if machine.world.now <= machine.world.cloud.answered_at:
+            yield "the cloud has yet to answer a slow call"
         if machine.beliefs.has_alarm(AlarmCode.CLOUD_API_FAILED, system.name):
             yield f"{machine.id} has yet to notice that the API works"
         if not machine.beliefs.has_alarm(AlarmCode.CLOUD_REPAIR_WITHHELD, system.name):

@@ -97,7 +97,8 @@ class ScriptedTests(CloudCase):
         printed = self.succeed(f"{THREE} --vip {OTHER}")
         assert_that(printed, having(f"VIP {VIP} on eth0", WORKS, "no credentials"))
         assert_that(printed, is_not(contains_string("warning")))
-        assert_that(self.calls, equal_to([("read", ""), ("rehearse", VIP), ("rehearse", OTHER)]))
+        rehearsals = [("rehearse", VIP), ("rehearse", OTHER)]
+        assert_that(self.calls, equal_to([("read", ""), ("strangers", ""), *rehearsals]))
         system = {"provider": "address", "type": "failover", "data": [VIP, OTHER]}
         written = read_document(self.file).value["cluster"]["system"]
         assert_that(written, equal_to({"ip": system | {"cloud": "hetzner"}}))
@@ -218,6 +219,17 @@ class WorkerTests(CloudCase):
         invited = invitation.read([self.out.getvalue().encode()])
         public = f"{printed} {invited} {self.file.read_text()}"
         assert_that(public, is_not(contains_string(hetzner.TOKEN)))
+
+    def test_vip_of_a_server_outside_the_cluster_stops_init_but_not_check(self):
+        self.give_credentials(**self.variables)
+        *_, stranger = (self.gateway.api.add_server(f"127.0.0.{host}") for host in (2, 3, 4))
+        self.gateway.move(VIP, "127.0.0.4")
+        taken = f"{VIP} belongs to the server {stranger['name']}"
+        self.assert_refused(THREE, taken)
+        self.gateway.move(VIP, "127.0.0.2")
+        self.succeed(THREE)
+        self.gateway.move(VIP, "127.0.0.4")
+        assert_that(self.check(), having("warning:", taken))
 
     def test_read_only_token_and_an_unknown_address_are_both_named(self):
         self.give_credentials(**self.variables | {"HCLOUD_TOKEN": hetzner.READ_ONLY_TOKEN})

@@ -6,6 +6,7 @@ This corrects moto where it differs from AWS's documentation:
 - It leaves a reassigned secondary address on both interfaces, and accepts a primary one.
 - It knows only one Elastic IP per interface, and a second one does not displace the first.
 - It describes each Elastic IP as attached to the primary address.
+- Its filter for the private addresses of an interface sees only the primary one.
 
 The gateway also serves an instance role and a region, as the metadata service would.
 """
@@ -15,6 +16,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable
+from functools import partial
 from ipaddress import ip_network
 from itertools import cycle
 from typing import Any
@@ -35,6 +37,7 @@ _REFUSALS = {
     "unauthorized": (401, "AuthFailure", f"The credentials of {KEY_ID} are not valid."),
     "read-only": (403, "UnauthorizedOperation", "Not authorized. Encoded authorization: XYZ"),
 }
+_ATTACHMENT = r"<(privateIpAddress|networkInterfaceId)(/>|>[^<]*</\1>)"
 _METADATA = {
     "/latest/api/token": "metadata-token",
     "/latest/meta-data/placement/availability-zone/": "{region}a",
@@ -69,6 +72,8 @@ class AwsApi:
         self._region = next(_regions)
         self.backend = ec2_backends[DEFAULT_ACCOUNT_ID][self._region]
         self.backend.reset()
+        describe = self.backend.get_all_network_interfaces
+        self.backend.get_all_network_interfaces = partial(_with_secondary_addresses, describe)
         self._moto = create_backend_app("ec2").test_client()
         self._subnet = self.add_subnet()
         self.interfaces = {host: self.add_interface(self._subnet, host) for host in hosts}
@@ -84,6 +89,13 @@ class AwsApi:
         interface = self.backend.create_network_interface(subnet, address)
         interface.source_dest_check = False
         return interface
+
+    def attach(self, *interfaces: Any) -> None:
+        """Attach some interfaces to a new instance."""
+        options = {"is_instance_type_default": True, "instance_type": "t3.nano"}
+        (instance,) = self.backend.run_instances("ami-1", 1, None, [], **options).instances
+        for index, interface in enumerate(interfaces, 1):
+            instance.attach_eni(interface, index)
 
     def add_vip(self, vip: str) -> None:
         """Create what the operator has to."""
@@ -154,10 +166,12 @@ class AwsApi:
         return HttpResponse(response.status_code, body, ())
 
     def _with_private_addresses(self, description: str) -> str:
-        description = re.sub("<privateIpAddress>[^<]*</privateIpAddress>", "", description)
+        description = re.sub(_ATTACHMENT, "", description)
         for public, private in self.associations().items():
             element = f"<publicIp>{public}</publicIp>"
+            (id,) = (entry.id for entry in self.interfaces.values() if _entries(entry, private))
             added = f"<privateIpAddress>{private}</privateIpAddress>"
+            added += f"<networkInterfaceId>{id}</networkInterfaceId>"
             description = description.replace(element, element + added)
         return description
 
@@ -237,6 +251,17 @@ def _destinations(vip: str) -> tuple[str | None, str | None]:
 def _entries(interface: Any, address: str) -> list[dict[str, Any]]:
     entries = interface.private_ip_addresses
     return [entry for entry in entries if entry["PrivateIpAddress"] == address]
+
+
+def _with_secondary_addresses(describe: Any, ids: Any = None, filters: Any = None) -> list[Any]:
+    """Call moto's search for interfaces, but let any private address match."""
+    others = dict(filters or {})
+    wanted = others.pop("addresses.private-ip-address", None)
+    return [
+        interface
+        for interface in describe(ids, others)
+        if wanted is None or any(_entries(interface, address) for address in wanted)
+    ]
 
 
 def error_body(code: str, message: str) -> str:

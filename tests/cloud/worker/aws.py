@@ -1,6 +1,15 @@
 """The driver for AWS, through boto3, against moto."""
 
-from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not, less_than
+from hamcrest import (
+    assert_that,
+    contains_string,
+    empty,
+    equal_to,
+    has_item,
+    is_not,
+    less_than,
+    starts_with,
+)
 
 from flip.cloud.session import READS_PER_REHEARSAL
 from tests.cloud.lab import aws
@@ -63,6 +72,13 @@ class SecondaryIpTests(DriverContract, DriverCase):
         assert_that(self.calls("assign"), empty())
         worker.do("assign", self.vip)
 
+    def test_second_interface_of_a_node_is_no_stranger(self):
+        _, peer, other = self.api.interfaces.values()
+        self.api.attach(peer, other)
+        self.gateway.move(self.vip, other.private_ip_address)
+        assert_that(self.strangers(self.peer.address), empty())
+        assert_that(self.strangers()[self.vip], starts_with("i-"))
+
     def test_elastic_ip_is_not_taken_from_the_vip_that_it_follows(self):
         self.gateway.move(self.vip, self.peer.address)
         self.api.add_elastic_ip(UNMANAGED)
@@ -116,6 +132,7 @@ class ElasticIpTests(TranslationContract, DriverCase):
 class RouteTests(DriverContract, DriverCase):
     api_class = aws.Routes
     read_calls = ("DescribeNetworkInterfaces", "DescribeRouteTables")
+    names_strangers = False
 
     def test_address_is_here_only_if_all_tables_agree(self):
         self.gateway.move(self.vip, self.host.address)

@@ -31,6 +31,7 @@ ACCESS = Access(
     addresses=[],
     role_addresses=[],
     vips=[],
+    servers=[],
 )
 
 

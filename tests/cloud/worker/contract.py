@@ -13,9 +13,14 @@ UNMANAGED = "198.51.100.66"
 
 
 class DriverContract:
-    """:cvar read_calls: the calls of a routine read."""
+    """For all kinds of address.
+
+    :cvar read_calls: the calls of a routine read.
+    :cvar names_strangers: whether an address on a host outside the cluster counts as taken.
+    """
 
     read_calls = ()
+    names_strangers = True
 
     def prepare_several(self):
         """Give the first host what it needs for all VIPs."""
@@ -71,6 +76,24 @@ class DriverContract:
         reply = worker.do("read")
         assert_that((reply.routed, list(reply.faults)), equal_to(([self.vip], [UNKNOWN])))
         self.assert_fails(worker.call("assign", UNKNOWN), reply.faults[UNKNOWN], is_lasting=True)
+
+    def strangers(self, *servers):
+        worker = self.worker(addresses=self.vips, servers=[self.host.address, *servers])
+        return worker.do("strangers").strangers
+
+    def test_address_of_a_host_outside_the_cluster_is_named(self):
+        own, foreign, _ = self.vips
+        assert_that(self.strangers(), empty())
+        self.gateway.move(own, self.peer.address)
+        self.gateway.move(foreign, self.network.hosts[2].address)
+        self.calls()
+        expected = [foreign] if self.names_strangers else []
+        assert_that(list(self.strangers(self.peer.address)), equal_to(expected))
+        assert_that(self.calls("assign"), empty())
+
+    def test_no_host_is_a_stranger_unless_the_cloud_knows_all_nodes(self):
+        self.gateway.move(self.vip, self.peer.address)
+        assert_that(self.strangers("172.31.7.2"), empty())
 
     def test_refusals_are_classified_and_never_retried(self):
         worker = self.worker()

@@ -21,6 +21,15 @@ class NeutronTests(TranslationContract, DriverCase):
     def worker_with(self, **environ):
         return self.worker(environ=dict.fromkeys(self.network.environment()) | environ)
 
+    def test_second_port_of_a_node_is_no_stranger(self):
+        _, peer, other = self.network.hosts
+        for host in (peer, other):
+            port = self.api.ports[host.address]
+            self.api.call("PUT", f"ports/{port}", {"port": {"device_id": "peer"}})
+        self.gateway.move(self.vip, other.address)
+        assert_that(self.strangers(peer.address), equal_to({}))
+        assert_that(self.strangers(), equal_to({self.vip: "the server peer"}))
+
     def test_credentials_come_from_clouds_yaml_and_stay_out_of_errors(self):
         auth = {f"application_credential_{name}": value for name, value in CREDENTIAL.items()}
         auth["auth_url"] = self.network.environment()["OS_AUTH_URL"]

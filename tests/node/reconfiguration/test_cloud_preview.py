@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from hamcrest import assert_that, contains_string, empty, equal_to
 
+from flip.simulation.cloud import STRANGER
 from tests.node.reconfiguration.case import ReconfigurationCase, data_of, with_data, with_system
 from tests.scenarios.peer_probe_case import OTHER, VIP, described
 
@@ -38,8 +39,29 @@ class CloudPreviewTests(ReconfigurationCase):
     def test_vip_that_the_cloud_does_not_know_is_refused(self):
         self.running_without(OTHER)
         refusal = self.refused(self.apply, with_data(self.file, VIP, OTHER))
-        assert_that(refusal, contains_string(f"the cloud cannot route {OTHER}: there is no such"))
+        assert_that(refusal, contains_string(f"the cloud cannot route {OTHER} to this host: there"))
         self.apply(with_data(self.file, VIP, "192.168.0.103"))
+
+    def test_vip_of_a_host_outside_the_cluster_is_refused(self):
+        cloud = self.running_without()
+        cloud.route(OTHER, STRANGER)
+        refusal = self.refused(self.apply, with_data(self.file, VIP, OTHER))
+        assert_that(refusal, contains_string(f"{OTHER} belongs to a different server"))
+        cloud.route(OTHER, "n1")
+        self.apply(with_data(self.file, VIP, OTHER))
+
+    def test_vip_that_the_credentials_may_not_assign_is_refused(self):
+        self.running_without().read_only.add("n1")
+        refusal = self.refused(self.apply, with_data(self.file, VIP, OTHER))
+        assert_that(refusal, contains_string(f"can read, but cannot assign {OTHER}"))
+
+    def test_enabling_takes_a_vip_back_and_needs_no_rehearsal(self):
+        cloud = self.running_without()
+        self.apply(with_system(self.file, disabled=True))
+        cloud.route(VIP, STRANGER)
+        cloud.read_only.add("n1")
+        self.apply(with_system(self.file, disabled=False), force=True)
+        self.world.run_until(lambda: cloud.routes[VIP] == "n0", 20)
 
     def test_former_vip_that_the_cloud_has_lost_blocks_no_change(self):
         self.running_without(VIP)
