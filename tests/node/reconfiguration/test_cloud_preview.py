@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from hamcrest import assert_that, contains_string, empty, equal_to
 
+from flip.cloud.worker.messages import CloudReply
 from flip.simulation.cloud import STRANGER
 from tests.node.reconfiguration.case import ReconfigurationCase, data_of, with_data, with_system
 from tests.scenarios.peer_probe_case import OTHER, VIP, described
@@ -55,12 +56,26 @@ class CloudPreviewTests(ReconfigurationCase):
         refusal = self.refused(self.apply, with_data(self.file, VIP, OTHER))
         assert_that(refusal, contains_string(f"can read, but cannot assign {OTHER}"))
 
-    def test_enabling_takes_a_vip_back_and_needs_no_rehearsal(self):
+    def test_force_takes_a_vip_from_a_host_outside_the_cluster(self):
+        cloud = self.running_without()
+        cloud.route(OTHER, STRANGER)
+        self.apply(with_data(self.file, VIP, OTHER), force=True)
+        self.world.run_until(lambda: cloud.routes[OTHER] == "n0", 20)
+
+    def test_node_that_reports_its_failure_blocks_no_new_vip(self):
+        self.running_without().read_only.add("n1")
+        self.world.run_until(lambda: self.node("n1").parts.cloud.is_failing, 400)
+        self.apply(with_data(self.file, VIP, OTHER))
+        assert_that(data_of(self.committed()), equal_to([VIP, OTHER]))
+
+    def test_enabling_takes_a_vip_back_although_a_standby_has_lost_its_access(self):
         cloud = self.running_without()
         self.apply(with_system(self.file, disabled=True))
         cloud.route(VIP, STRANGER)
-        cloud.read_only.add("n1")
-        self.apply(with_system(self.file, disabled=False), force=True)
+        answer = cloud.answer
+        denial = CloudReply(error="unauthorized", is_lasting=True)
+        cloud.answer = lambda access, call: denial if call.node == "n1" else answer(access, call)
+        self.result(self.node("n0").disable_command.commit({"system": "ip", "disabled": False}))
         self.world.run_until(lambda: cloud.routes[VIP] == "n0", 20)
 
     def test_former_vip_that_the_cloud_has_lost_blocks_no_change(self):
