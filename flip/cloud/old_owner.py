@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping
 
 from flip.addresses.assignment.lingering import LingeringVips
@@ -11,11 +12,13 @@ from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 
 # Both in seconds.
 LINGER = 30  # the most; the kernel enforces it, also after the daemon has exited
-SETTLING = 3.0  # after a peer's confirmation, because a cloud's network lags behind its API
+SETTLING = 3.0  # for which commands wait after a peer's confirmation
 
 
 class CloudHandover:
     """Chooses the released VIPs that linger, and ends that.
+
+    A cloud's network lags behind its API by an unknown time, so a confirmation ends only the wait.
 
     :param systems: a live view of the cloud systems, by name.
     """
@@ -34,6 +37,12 @@ class CloudHandover:
         """The data points that linger."""
         return self._vips.points()
 
+    @property
+    def switching(self) -> list[Point]:
+        """Those of `points` for which a drain or a stopping host has to wait."""
+        settled = self._node.clock.seconds() - SETTLING
+        return [point for point in self.points if self._switched_at.get(point, math.inf) > settled]
+
     def still_routed(self) -> frozenset[Point]:
         """Return those of `points` that the cloud routes here, by its last answer."""
         return frozenset(
@@ -44,17 +53,16 @@ class CloudHandover:
         )
 
     def review(self) -> None:
-        """Remove the VIPs that no client needs any more, or that must not answer."""
+        """Remove the VIPs that must not answer, and note which of the others a peer serves."""
+        for point in self.points:
+            if not self._may_answer(point):
+                self._vips.remove(point)
         now = self._node.clock.seconds()
-        points = self.points
         self._switched_at = {
             point: self._switched_at.get(point, now)
-            for point in points
-            if self._may_answer(point) and self._node.peers.servers(point)
+            for point in self.points
+            if self._node.peers.servers(point)
         }
-        for point in points:
-            if not self._may_answer(point) or now >= self._switched_at.get(point, now) + SETTLING:
-                self._vips.remove(point)
 
     def _seconds(self, point: Point) -> int:
         """Return for how long a data point that is being released lingers; 0 if it does not."""

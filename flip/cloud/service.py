@@ -75,9 +75,9 @@ class CloudRouting:
         return any(system.error for system in self._systems.values())
 
     @property
-    def lingering(self) -> list[Point]:
-        """The released data points for which this host still answers."""
-        return [] if self._old_owner is None else self._old_owner.points
+    def switching(self) -> list[Point]:
+        """The released data points whose clients may still need this host."""
+        return [] if self._old_owner is None else self._old_owner.switching
 
     def defects(self) -> Defects:
         """Return the data points whose claims do not show where the cloud routes them."""
@@ -176,7 +176,8 @@ class CloudRouting:
         if self._old_owner is not None:
             self._old_owner.review()
         now = self._node.clock.seconds()
-        if self.lingering or not all(_is_settled(entry, now) for entry in self._open.values()):
+        lingers = self._old_owner is not None and self._old_owner.points
+        if lingers or not all(_is_settled(entry, now) for entry in self._open.values()):
             self._timers.ensure(TICK, self._review)
 
     def _is_permitted(self, address: str) -> bool:

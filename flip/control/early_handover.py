@@ -177,5 +177,5 @@ def _remaining_steps(node: NodeParts, name: str) -> int:
     view = node.reconciler.cluster_view
     data = node.config.systems[name].data
     vacant = sum(Phase.HELD not in view.claims(name, datum).values() for datum in data)
-    switching = sum(system == name for system, _ in node.cloud.lingering) if node.cloud else 0
+    switching = sum(system == name for system, _ in node.cloud.switching) if node.cloud else 0
     return len(node.reconciler.systems[name].claims()) + vacant + switching

@@ -301,12 +301,12 @@ class CloudCase(SynchronousTestCase):
     # Planned moves.
 
     def slow_propagation(self):
-        self.gateway.router.propagation = 2
-        with self.row("drain, with 2 s of propagation"):
+        self.gateway.router.propagation = 5  # longer than the command waits
+        with self.row("drain, with 5 s of propagation"):
             self.drain()
+            self.cluster.await_owner(SECOND)
         self.gateway.router.propagation = 0
         assert_that(self.outage, equal_to(Outage(0, [FIRST, SECOND])))
-        assert_that(self.cluster.addresses(FIRST), empty())
 
     def release_first(self, name):
         """Drain a system that must not linger; then stop its new owner while the API hangs."""

@@ -144,7 +144,6 @@ class ServedTests(CloudCase):
         assert_that(self.drain_progress(), has_entries(state="moving", text=waiting))
         self.world.run_until(lambda: self.drain_progress()["state"] == "served", 15)
         self.expect_server("n1")
-        assert_that(not has_address(self.world["n0"]))
 
     def expect_unserved_after(self, seconds):
         self.world.run(seconds)
@@ -608,11 +607,22 @@ class OldOwnerTests(CloudCase):
         self.world.run(20)
         assert_that((self.client.server, self.client.outage), equal_to(("n1", 0)))
 
-    def test_old_owner_lets_go_soon_after_the_switch(self):
+    def test_drain_ends_soon_after_the_switch(self):
         self.drain_slowly()
         self.await_server("n1", 5)
-        seconds = self.world.run_until(lambda: not has_address(self.world["n0"]), 10)
+        seconds = self.world.run_until(lambda: self.drain_progress()["state"] == "served", 10)
         assert_that(seconds, all_of(greater_than(SETTLING), less_than(SETTLING + 2)))
+
+    def test_old_owner_answers_while_the_network_may_lag_behind_the_api(self):
+        self.routed()
+        self.inject("drain n0")
+        seconds = self.world.run_until(lambda: not has_address(self.world["n0"]), LINGER + 1)
+        assert_that(seconds, close_to(LINGER, 1))
+
+    def test_old_owner_whose_service_stops_answers_no_longer(self):
+        self.drain_slowly(check=CHECK)
+        self.inject("fail-check n0")
+        self.world.run_until(lambda: not has_address(self.world["n0"]), 5)
 
     def test_stop_does_not_wait_and_costs_nothing(self):
         self.routed()
@@ -644,7 +654,7 @@ class OldOwnerTests(CloudCase):
         self.routed()
         self.cloud.propagation = 4
         self.inject("move ip/n1", then=1)
-        self.expect_quiet_end(10)
+        self.expect_quiet_end(LINGER)
 
     def test_returning_owner_keeps_the_address(self):
         self.routed()

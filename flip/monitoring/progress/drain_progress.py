@@ -329,7 +329,7 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
     if handover.stage is not HandoverStage.SERVED:
         yield _awaited_step(node, handover)
     yield from _drained_owners(node, names)
-    if node.cloud and (data := [datum for name, datum in node.cloud.lingering if name in names]):
+    if node.cloud and (data := [datum for name, datum in node.cloud.switching if name in names]):
         yield f"the cloud's network to stop sending {few(data, NAMED)} here"
     # State hooks and notify scripts count: they often stop the service that belongs to a VIP.
     for alarm in node.alarms.active():

@@ -74,6 +74,11 @@ class CloudCluster(AddressLan):
         for id in ids or self.hosts:
             super().start(id, path=path, environ=inherited | self.environments[id], **options)
 
+    def served(self, id: str) -> set[str]:
+        """Return the VIPs that a host has, except those that linger."""
+        status = self.status(id)
+        return self.addresses(id).intersection(status["systems"][SYSTEM]["held"] if status else ())
+
     def await_start(self) -> None:
         self.await_healthy()
 
@@ -87,11 +92,13 @@ class CloudCluster(AddressLan):
 
     def crash(self, id: str) -> None:
         """Let a host fail."""
-        host = self.hosts[id]
-        self.network.power(host, is_on=False)
+        self.network.power(self.hosts[id], is_on=False)
         self.kill(id)
+        self._remove_vips(id)
+
+    def _remove_vips(self, id: str) -> None:
         for vip in self.data:
-            host.run("ip", "address", "flush", "to", vip)
+            self.hosts[id].run("ip", "address", "flush", "to", vip)
 
     def recover(self) -> None:
         """End all faults and drains, and wait until the first node serves in a healthy cluster."""
@@ -167,5 +174,7 @@ class CloudCluster(AddressLan):
         """Wait until only the first node has the VIPs, and every node reports OK."""
         self.await_settled({FIRST: self.data})
         self.await_owner(FIRST)
+        for id in self.hosts.keys() - {FIRST}:  # a lingering VIP could hide the next outage
+            self._remove_vips(id)
         for id in self.hosts:
             self.await_health(id, "OK")
