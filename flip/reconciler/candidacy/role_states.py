@@ -174,8 +174,8 @@ def rival(state: RoleState, view: RoleView) -> str | None:
     The first of these that applies is the rival:
 
     1. The owner of the latest term, while it counts as the primary.
-    2. Unless this node holds or is appointed: a peer that holds and has not stepped down, or, for
-       a stale node, any present primary.
+    2. Unless this node holds or is appointed: a peer that holds, and has neither stepped down nor
+       been replaced by this node, or, for a stale node, any present primary.
     3. For a stale node, the owner of the latest term, even if that has been removed from the
        configuration: this node lacks its writes.
     """
@@ -188,7 +188,8 @@ def rival(state: RoleState, view: RoleView) -> str | None:
     if view.holds or (term.appointed and term.owner == view.me):
         return replaced_by
     for id, peer in peers.items():
-        if peer.holds and peer.role not in STEPPED_DOWN:
+        is_replaced = peer.role is ServiceRole.STALE and term.owner == view.me
+        if peer.holds and peer.role not in STEPPED_DOWN and not is_replaced:
             return id
         if stale and peer.present and peer.role is ServiceRole.PRIMARY:
             return id

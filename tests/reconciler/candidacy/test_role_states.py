@@ -166,6 +166,10 @@ class RaceTests(SynchronousTestCase):
             state = step(state, now)
             assert_that((rival(state, now), state.barred), equal_to(("b", False)))
 
+    def test_returning_owner_does_not_defer_to_the_holder_that_it_has_replaced(self):
+        now = view(b=RolePeer(STALE, self.OWNER.term, holds=True))
+        assert_that(rival(step(self.OWNER, now), now), none())
+
     def test_stale_primary_gives_way_to_a_promoted_node(self):
         now = view(b=RolePeer(STANDBY, self.LATER), c=RolePeer(PRIMARY, self.LATER))
         assert_that(rival(step(self.OWNER, now), now), equal_to("c"))
