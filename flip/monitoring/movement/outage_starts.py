@@ -14,6 +14,7 @@ from dataclasses import dataclass
 
 from flip.cluster.membership.member import NO_CLAIMS, Change, State
 from flip.cluster.membership.service import Membership
+from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import ExclusionCause, changed_systems, exclusion_cause
 from flip.cluster.wire.faults import fault_age, has_fault
 from flip.cluster.wire.impairments import reported
@@ -89,7 +90,9 @@ class OutageStarts:
             return None
         if change.state is State.DOWN:
             return self._last_sign_of_life(change.member, after)
-        return self._release_start(change)
+        phases = change.claims.get(system, {})
+        has_expired = any(phases.get(datum) is Phase.UNSURE for datum in data)  # during a stall
+        return None if has_expired else self._release_start(change)
 
     def last_contact(self, member: str) -> float:
         """Estimate when a member that is down last ran."""
