@@ -28,6 +28,7 @@ from flip.errors import CannotMove, EditConflict, FlipError
 from flip.node.reconfiguration.config_commands import IN_FORCE
 from flip.node.reconfiguration.disable_progress import STOPPED
 from flip.node.reconfiguration.file_watch import summary
+from flip.simulation.cloud import NOBODY, STRANGER
 from flip.simulation.daemon import SimulatedNode
 from flip.simulation.environment import Environment
 from flip.simulation.machine import Machine
@@ -149,6 +150,8 @@ class Administrator:
         cluster_wide = None
         while cluster_wide is None:  # ask again if too few nodes have responded
             cluster_wide = yield from self._ask(_confirmed_file)
+            if isinstance(cluster_wide, FlipError) and self._any_committed():
+                cluster_wide = None  # that node has missed the first revision
         if isinstance(cluster_wide, dict):  # otherwise it is the command's error
             self._file = {**cluster_wide, **local(self._file)}
             self._set_goal(cluster_wide)
@@ -227,6 +230,12 @@ class Administrator:
                 return
             if not self._any_committed():
                 yield from self._align()
+
+    def _unassign_strangers(self) -> None:
+        """Take the addresses in a cloud from hosts outside the cluster, as a refusal advises."""
+        cloud = self._world.cloud
+        for address in [address for address, host in cloud.routes.items() if host == STRANGER]:
+            cloud.route(address, NOBODY)
 
     def _align(self) -> Task:
         """Before the first revision, make all nodes run the deployed file."""
@@ -315,6 +324,8 @@ class Administrator:
             for refused in self._world.observers.refused:
                 refused(machine, reason)
         self._refusals.add(reason)
+        if "no node of this cluster" in str(failure.value):
+            self._unassign_strangers()
         return failure.value
 
     def _sleep(self, seconds: float) -> Task:

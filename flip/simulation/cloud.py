@@ -18,6 +18,7 @@ from flip.simulation.network import Network
 LATENCY = 0.025  # seconds for a request, and for its reply
 SLOWEST_CLOCK = 1 / (1 - DRIFT)  # a reply is delayed by the clock of its node
 STRANGER = "a host outside the cluster"
+NOBODY = "no host"
 
 
 class CloudCall(NamedTuple):
