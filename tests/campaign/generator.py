@@ -23,7 +23,7 @@ from flip.simulation.schedules.schedule import Schedule
 from tests.campaign.alerts import with_alerts
 from tests.campaign.changing import changing, tolerable, with_changes
 from tests.campaign.claim_races import claim_race
-from tests.campaign.clouds import CLOUD_CHANGES, cloud_cluster, cloud_faults
+from tests.campaign.clouds import CLOUD_CHANGES, SECOND, cloud_cluster, cloud_faults
 from tests.campaign.clusters import (
     INTERFACE,
     PROBED,
@@ -218,6 +218,8 @@ def _with_cloud(seed: int, servers: int | None) -> Schedule:
     commands |= {draw.long_absence: 0.5, draw.long_partition: 0.3}
     faults += [command() for command, share in commands.items() if rng.random() < share]
     faults += cloud_faults(rng, config, duration, [*moments, *map(_begin, faults)])
+    if SECOND in config["cluster"]["system"]:  # which is ordinary, even beside an exclusive one
+        faults = [*tolerable(faults, [config])]
     schedule = Schedule(config, seed, duration, tuple(faults))
     if configured(config).systems["s"].role_check:
         holders = configured(config).servers_of("s")
