@@ -38,12 +38,15 @@ class CloudKey(NamedTuple):
     interface: str | None
 
 
-def systems_by_cloud(config: Config) -> dict[CloudKey, list[System]]:
-    """Return this node's enabled systems that have the setting `cloud`."""
+def systems_by_cloud(config: Config, *, disabled: bool = False) -> dict[CloudKey, list[System]]:
+    """Return this node's systems that have the setting `cloud`.
+
+    :param disabled: whether to include the disabled ones.
+    """
     found: dict[CloudKey, list[System]] = {}
     for name in sorted(config.me.systems):
         system = config.systems[name]
-        if system.cloud is not None and not system.disabled:
+        if system.cloud is not None and (disabled or not system.disabled):
             key = CloudKey(system.cloud.api, system.cloud.run, system.config.get("interface"))
             found.setdefault(key, []).append(system)
     return found
@@ -66,7 +69,6 @@ def access_for(config: Config, key: CloudKey, systems: Sequence[System]) -> Acce
     """Return what the worker of an entry of `systems_by_cloud` has to know."""
     provided = [system for system in config.systems.values() if system.provider]
     bare_roles = [system for system in systems if system.role_check and not system.runs_programs]
-    ids = {id for system in systems for id in config.servers_of(system.name)}
     return Access(
         api=key.api,
         run=[key.run] if isinstance(key.run, str) else list(key.run or ()),
@@ -79,5 +81,4 @@ def access_for(config: Config, key: CloudKey, systems: Sequence[System]) -> Acce
         addresses=sorted(vips_of(systems)),
         role_addresses=sorted(vips_of(bare_roles)),
         vips=sorted(vips_of(provided)),
-        servers=sorted(config.servers[id].ip for id in ids),
     )

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping, Set
+from collections.abc import AsyncIterator, Mapping, Sequence, Set
+from dataclasses import replace
 from typing import NamedTuple
 
-from flip.cloud.access import CloudLink
+from flip.cloud.access import CloudKey, CloudLink, access_for
 from flip.cloud.worker.credentials import FILE
-from flip.cloud.worker.messages import CloudReply
+from flip.cloud.worker.messages import FOREIGN, Access, CloudReply
 from flip.config import Config, Problem, System
 from flip.config.locations import ValidationIssue
 
@@ -31,6 +32,13 @@ class Finding(NamedTuple):
     @property
     def problem(self) -> Problem:
         return ValidationIssue(("cluster", "system", self.system, self.setting), self.text).problem
+
+
+def trial_access(config: Config, key: CloudKey, systems: Sequence[System]) -> Access:
+    """Return what the worker for `examine` has to know."""
+    ids = {id for system in systems for id in config.servers_of(system.name)}
+    servers = sorted(config.servers[id].ip for id in ids)
+    return replace(access_for(config, key, systems), servers=servers)
 
 
 async def examine(
@@ -58,10 +66,7 @@ async def examine(
             yield _failure(first, "cannot use the cloud's API", found, credentials)
             return
         for address in filter(found.strangers.get, elsewhere):
-            text = (
-                f"{address} belongs to {found.strangers[address]}, which is no node of this"
-                " cluster; check the address, or first assign it to a node in the cloud"
-            )
+            text = f"{address} belongs to {found.strangers[address]}, {FOREIGN}; check the address"
             yield Finding(vips[address].name, "cloud", text)
     for address in usable:
         reply = await link.call("rehearse", address)

@@ -9,6 +9,7 @@ from flip.addresses.assignment.lingering import LingeringVips
 from flip.base.points import Point
 from flip.cloud.system import CloudSystem, NodeAccess
 from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
+from flip.config import Config, System
 
 # Both in seconds.
 LINGER = 30  # the most; the kernel enforces it, also after the daemon has exited
@@ -28,6 +29,7 @@ class CloudHandover:
     ) -> None:
         self._node = node
         self._systems = systems
+        self._departed: dict[str, CloudSystem] = {}  # as they were before this node left them
         self._vips = vips
         self._switched_at: dict[Point, float] = {}
         vips.seconds = self._seconds
@@ -52,6 +54,17 @@ class CloudHandover:
             and all(route.is_here for route in self._systems[name].routes_of(datum))
         )
 
+    def switch(self, config: Config, former: Mapping[str, CloudSystem]) -> None:
+        """Remember the systems that go on unchanged without this node.
+
+        :param former: the cloud systems under the previous configuration.
+        """
+        self._departed = {
+            name: departed
+            for name, departed in {**self._departed, **former}.items()
+            if name not in config.me.systems and _goes_on(departed.system, config.systems.get(name))
+        }
+
     def review(self) -> None:
         """Remove the VIPs that must not answer, and note which of the others a peer serves."""
         for point in self.points:
@@ -61,7 +74,7 @@ class CloudHandover:
         self._switched_at = {
             point: self._switched_at.get(point, now)
             for point in self.points
-            if self._node.peers.servers(point)
+            if point[0] in self._departed or self._node.peers.servers(point)
         }
 
     def _seconds(self, point: Point) -> int:
@@ -71,9 +84,9 @@ class CloudHandover:
         if not self._may_answer(point) or not node.reconciler.readiness.check_quorum():
             return 0
         holding = node.reconciler.systems[name].holdings.get(datum)
-        if holding is None or holding.outdated is not None:  # its addresses have changed
-            return 0
-        routes = self._systems[name].routes_of(datum)
+        if holding is None or (holding.outdated is not None and name not in self._departed):
+            return 0  # its addresses have changed
+        routes = (self._systems.get(name) or self._departed[name]).routes_of(datum)
         may_be_routed = any(route.answer is not False for route in routes)
         has_successor = bool(node.reconciler.cluster_view.contenders(name))
         return LINGER if may_be_routed and has_successor else 0
@@ -81,10 +94,19 @@ class CloudHandover:
     def _may_answer(self, point: Point) -> bool:
         """Return whether a data point is an ordinary VIP whose service works on this host."""
         name, datum = point
-        if name not in self._systems or datum not in self._systems[name].system.points:
-            return False
-        system = self._systems[name].system
-        if system.exclusive or system.runs_programs or system.role_check:
+        known = self._systems.get(name) or self._departed.get(name)
+        if known is None or datum not in known.system.points or not _is_ordinary(known.system):
             return False
         state = self._node.reconciler.eligibility.state_without(name, ExclusionCause.CLOUD)
         return state <= EligibilityState.DRAINED
+
+
+def _is_ordinary(system: System) -> bool:
+    return not (system.exclusive or system.runs_programs or system.role_check)
+
+
+def _goes_on(before: System, after: System | None) -> bool:
+    """Return whether a changed system has the same ordinary VIPs in the same cloud."""
+    if after is None or after.disabled or not _is_ordinary(after):
+        return False
+    return after.cloud == before.cloud and after.points == before.points

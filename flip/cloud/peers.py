@@ -65,19 +65,23 @@ class CloudPeers:
             and exclusion_cause(record, system) is ExclusionCause.UNCHECKED
         }
 
-    def best_state(self, system: str) -> EligibilityState:
+    def best_state(self, system: str, *, holds: bool) -> EligibilityState:
         """Return the best eligibility among the peers that have not failed to use the API.
 
         One that has failed still counts while it precedes this node and is undecided. Otherwise all
         would become eligible at the same moment, and each would take itself for the only one.
+        So does one that holds the system while this node does not, because its VIPs may work.
         """
         roster = self._membership.roster
         states = self._view.eligibility_states(system)
-        undecided = self.undecided_predecessors(system)
+        counted = self.undecided_predecessors(system)
+        if not holds:
+            data = self._membership.config.systems[system].data
+            counted.update(id for datum in data for id in self.holders((system, datum)))
         able = [
             state
             for id, state in states.items()
-            if id != roster.me and (id in undecided or not fails_cloud(roster[id].record))
+            if id != roster.me and (id in counted or not fails_cloud(roster[id].record))
         ]
         can_serve = [state for state in able if state <= EligibilityState.DRAINED]
         if not can_serve and EligibilityState.UNKNOWN in able:

@@ -108,6 +108,8 @@ class CloudRouting:
                     self._node, system, entry.session, entry.tested_by
                 )
         self._inherited = {}
+        if self._old_owner is not None:
+            self._old_owner.switch(config, former)
         for name in sorted(former.keys() - self._systems.keys()):
             former[name].retract()
         self._review()

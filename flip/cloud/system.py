@@ -219,7 +219,7 @@ class CloudSystem:
         if is_failing and not self._awaits_peer_reads():
             return cloud_exclusion(
                 [self._prospect(route) for route in routes],
-                self._node.peers.best_state(self.name),
+                self._node.peers.best_state(self.name, holds=holds),
                 holds=holds,
                 is_ready=self._node.membership.ready,
             )
@@ -234,8 +234,9 @@ class CloudSystem:
 
     @property
     def _is_partial(self) -> bool:
-        """Whether some address is free of the `error`."""
-        return not (self.session.state.error or all(route.error for route in self._routes.values()))
+        """Whether the `error` concerns some addresses, but not all."""
+        has_errors = {bool(route.error) for route in self._routes.values()}
+        return not self.session.state.error and has_errors == {True, False}
 
     def _prospect(self, route: CloudRoute) -> bool | None:
         """Return the last answer, or None if only a fault of a different address hinders this node.

@@ -17,8 +17,8 @@ import msgspec
 from twisted.internet import defer, task
 from twisted.internet.interfaces import IReactorTime
 
-from flip.cloud.access import CloudLink, access_for, systems_by_cloud, vips_of
-from flip.cloud.examination import examine
+from flip.cloud.access import CloudLink, systems_by_cloud, vips_of
+from flip.cloud.examination import examine, trial_access
 from flip.cloud.link import WorkerLink
 from flip.cloud.worker.messages import Access
 from flip.cluster.membership.ping import Pinger
@@ -45,7 +45,7 @@ class CloudTrial:
         """Try everything at once, for at most `CHECK_LIMIT`."""
         trials = [defer.ensureDeferred(self._try_witness(echo))]
         for key, systems in systems_by_cloud(self._config).items():
-            link = connect(access_for(self._config, key, systems))
+            link = connect(trial_access(self._config, key, systems))
             trials.append(defer.ensureDeferred(self._try_in_time(link, systems)))
         await defer.gatherResults(trials)
         return Rehearsal(tuple(self._problems), tuple(self._failures), own_user())

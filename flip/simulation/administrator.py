@@ -18,6 +18,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from flip.base.alarms import AlarmCode
+from flip.cloud.worker.messages import FOREIGN
 from flip.cluster.consensus.proposer import Outcome
 from flip.cluster.consensus.revision import Values, fingerprint, local, shared
 from flip.config.build import layout
@@ -232,7 +233,7 @@ class Administrator:
                 yield from self._align()
 
     def _unassign_strangers(self) -> None:
-        """Take the addresses in a cloud from hosts outside the cluster, as a refusal advises."""
+        """Take the addresses in a cloud from hosts outside the cluster, after a refusal."""
         cloud = self._world.cloud
         for address in [address for address, host in cloud.routes.items() if host == STRANGER]:
             cloud.route(address, NOBODY)
@@ -324,7 +325,7 @@ class Administrator:
             for refused in self._world.observers.refused:
                 refused(machine, reason)
         self._refusals.add(reason)
-        if "no node of this cluster" in str(failure.value):
+        if FOREIGN in str(failure.value):
             self._unassign_strangers()
         return failure.value
 

@@ -28,12 +28,13 @@ from flip.cloud.session import READS_PER_REHEARSAL
 from flip.cloud.system import TAKEOVER, Withheld
 from flip.cloud.worker.messages import CloudReply
 from flip.control.web.owner_metrics import _owners
+from flip.errors import FlipError
 from flip.monitoring.reports.status import status
 from flip.node.reconfiguration.disable_progress import judge_start
 from flip.simulation.cloud import STRANGER
 from flip.simulation.faults import read, schedule_faults
 from tests.control.requests import ask
-from tests.node.reconfiguration.case import with_data, with_system
+from tests.node.reconfiguration.case import with_data, with_servers, with_system
 from tests.scenarios.case import CHECK
 from tests.scenarios.cloud_case import (
     INTERVAL,
@@ -71,11 +72,12 @@ class FailoverTests(CloudCase):
     def test_start_does_not_wait_long(self):
         self.start_with("slow-api n0:14000ms")
         self.expect_server("n1")
-        assert_that(self.alarms("n0")["cloud-api-failed"], contains_string("not answered yet"))
+        reason = "cannot use the cloud's API: it has not answered yet"
+        assert_that(self.alarms("n0")["cloud-api-failed"], contains_string(reason))
 
     def test_undecided_peer_counts_more_than_an_unhealthy_one(self):
         self.start_with("slow-api n2:14000ms", "fail-check n1", check=CHECK, seconds=3)
-        assert_that(self.peers("n0").best_state("ip").name, equal_to("UNKNOWN"))
+        assert_that(self.peers("n0").best_state("ip", holds=False).name, equal_to("UNKNOWN"))
 
     def test_pending_takeover_ends_with_the_quorum(self):
         self.routed(cloud=FREQUENT, on_isolation="hold")
@@ -329,7 +331,7 @@ class OutageTests(CloudCase):
         self.expect_severities("warning")
         codes = [problem["code"] for problem in status(self.node("n1").parts)["troubles"]]
         assert_that(codes.count("cloud-api-failed"), equal_to(1))
-        assert_that(self.peers("n1").best_state("ip").name, is_not("FIT"))
+        assert_that(self.peers("n1").best_state("ip", holds=True).name, is_not("FIT"))
 
     def test_owner_keeps_its_vip_without_the_api(self):
         self.routed()
@@ -434,6 +436,24 @@ class OutageTests(CloudCase):
         self.lose_api()
         self.inject("reboot n0", 20)
         self.await_server("n0", 10)
+
+    def test_node_without_an_answer_does_not_displace_a_holder(self):
+        self.routed()
+        self.inject("reboot n0", 100, then=-90)
+        self.lose_api()
+        self.inject("reboot n1", 10, then=10)
+        self.expect_server("n1")
+        self.client.outage = 0
+        self.world.run(100)
+        assert_that((self.client.server, self.client.outage), equal_to(("n1", 0)))
+
+    def test_change_that_takes_the_system_from_its_owner_is_refused(self):
+        self.routed()
+        self.lose_api()
+        file = with_servers(self.file, n0={"systems": []})
+        refusal = self.assertRaises(FlipError, self.apply, file)
+        assert_that(str(refusal), contains_string(f"no node could serve {VIP}"))
+        self.expect_undisturbed()
 
     def test_pending_failover_completes(self):
         self.routed()
@@ -655,6 +675,24 @@ class OldOwnerTests(CloudCase):
         self.cloud.propagation = 4
         self.inject("move ip/n1", then=1)
         self.expect_quiet_end(LINGER)
+
+    def expect_free_departure(self, settings):
+        self.routed()
+        self.cloud.propagation = 4
+        self.apply(with_servers(self.file, n0=settings))
+        self.world.run_until(lambda: not has_address(self.world["n0"]), LINGER + 5)
+        assert_that((self.client.server, self.client.outage), equal_to(("n1", 0)))
+
+    def test_owner_that_leaves_the_system_costs_nothing(self):
+        self.expect_free_departure({"systems": []})
+
+    def test_owner_that_leaves_the_cluster_costs_nothing(self):
+        self.expect_free_departure(None)
+
+    def test_owner_that_leaves_a_system_as_it_becomes_exclusive_releases_first(self):
+        self.routed()
+        self.apply(with_servers(with_system(self.file, exclusive=True), n0={"systems": []}))
+        self.world.run_until(lambda: not has_address(self.world["n0"]), 2)
 
     def test_returning_owner_keeps_the_address(self):
         self.routed()

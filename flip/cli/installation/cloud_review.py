@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import NamedTuple
 
 from flip.base.escaping import escape_line
+from flip.cloud.worker.messages import FOREIGN
 from flip.config import Config, Problem
 from flip.config.identity import is_local
 from flip.config.locations import ValidationIssue
@@ -24,11 +25,13 @@ class CloudReview(NamedTuple):
 
     :ivar mistakes: what needs an operator.
     :ivar doubts: why the trial has had no result.
+    :ivar takeovers: the VIPs that a host outside the cluster has.
     :ivar context: as whom it ran, for a message.
     """
 
     mistakes: list[Problem]
     doubts: list[Problem]
+    takeovers: list[Problem]
     context: str
 
 
@@ -38,12 +41,14 @@ def review(config: Config) -> CloudReview:
     try:
         rehearsal = rehearse(unit, config.path, config.id, program=PROGRAM)
     except SystemdUnavailable as error:
-        return CloudReview([], [_untried(error.details)], "")
-    mistakes = [problem for problem in rehearsal.problems if problem.place]
+        return CloudReview([], [_untried(error.details)], [], "")
+    placed = [problem for problem in rehearsal.problems if problem.place]
+    takeovers = [problem for problem in placed if FOREIGN in problem.message]
+    mistakes = [problem for problem in placed if problem not in takeovers]
     doubts = [_untried(problem.message) for problem in rehearsal.problems if not problem.place]
     for system, _, reason in rehearsal.failures:
         doubts.append(ValidationIssue(("cluster", "system", system, "cloud"), reason).problem)
-    return CloudReview(mistakes, doubts, rehearsal.context(unit))
+    return CloudReview(mistakes, doubts, takeovers, rehearsal.context(unit))
 
 
 def _untried(reason: str) -> Problem:
@@ -59,10 +64,10 @@ def checked(config: Config) -> tuple[Config, str]:
     # The trial reads the file again, which is not possible with a pipe.
     if not (uses_cloud(config) and is_local(config.me.ip) and config.path.is_file()):
         return config, ""
-    mistakes, doubts, context = review(config)
+    mistakes, doubts, takeovers, context = review(config)
     if faults := tuple(problem for problem in mistakes if problem.place.endswith(".data")):
         raise ConfigError(str(config.path), faults)
-    if not (mistakes or doubts):
-        return config, f"; the cloud's API works {context}"
-    warnings = (*config.warnings, *mistakes, *doubts)
-    return replace(config, warnings=warnings), "; but the trial of the cloud has FAILED"
+    config = replace(config, warnings=(*config.warnings, *mistakes, *doubts, *takeovers))
+    if mistakes or doubts:
+        return config, "; but the trial of the cloud has FAILED"
+    return config, f"; the cloud's API works {context}"

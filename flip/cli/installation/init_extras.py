@@ -62,6 +62,11 @@ def add(parser: argparse.ArgumentParser) -> None:
         " put the credentials in cloud.env first",
     )
     option(
+        "--take-over",
+        action="store_true",
+        help="with --cloud, accept a VIP that a host outside the cluster has",
+    )
+    option(
         "--check",
         action="append",
         metavar="CHECK",

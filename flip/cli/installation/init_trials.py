@@ -110,24 +110,31 @@ def _about_system(system: System) -> Iterator[str]:
         )
 
 
-def try_cloud(config: Config) -> list[str]:
+def try_cloud(config: Config, *, may_take_over: bool) -> list[str]:
     """Try the node's cloud, if it has one, and return the lines about it. Blocks.
 
+    :param may_take_over: whether a VIP may belong to a host outside the cluster.
     :raises UnusableOption: the node could not take over until an operator acts.
     """
     if not uses_cloud(config):
         return []
-    mistakes, doubts, context = cloud_review.review(config)
+    mistakes, doubts, takeovers, context = cloud_review.review(config)
+    if not may_take_over:
+        mistakes += takeovers
     if mistakes:
         lines = [f"the trial of the cloud has failed {context}; correct this, and try again:"]
         lines += [escape_line(f"  {problem.message}") for problem in mistakes]
         if any(problem.place == "witness.ping" for problem in mistakes):
             lines.append(WITHOUT_WITNESS)
+        if takeovers and not may_take_over:
+            lines.append("If the cluster is to replace that host, add --take-over.")
         raise UnusableOption("\n".join(lines))
+    effect = "flip takes it from that host once the cluster has started"
+    lines = [escape_line(f"warning: {takeover.message}. {effect}") for takeover in takeovers]
     if not doubts:
-        return [f"  the cloud's API works {context}, and would assign the VIPs to this host"]
+        lines.append(f"  the cloud's API works {context}, and would assign the VIPs to this host")
     retry = "Until that works, this node cannot take over; 'flip check' tries it again"
-    return [escape_line(f"warning: {doubt.message}. {retry}") for doubt in doubts]
+    return lines + [escape_line(f"warning: {doubt.message}. {retry}") for doubt in doubts]
 
 
 def try_programs(config: Config) -> ProgramTrial:

@@ -20,6 +20,8 @@ _SECRET_NAME = re.compile("TOKEN|SECRET|PASSWORD|PASSCODE|KEY")
 _ASSIGNMENT = re.compile(r"(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)\s*=([^\0]*)")
 _PIECE = re.compile(r"""'([^']*)'|"((?:[^"\\]|\\.)*)"|\\(.)|([^\s'"\\])""")
 _QUOTED = re.compile(rf"\s*((?:{_PIECE.pattern})+)(?:\s+#.*)?")
+_LOGIN = re.compile(r"(?:\w+://)?[^:\s]*:(\S+)@")  # with the password, as of a proxy
+_URL_DELIMITER = re.compile("[/?#@:]")
 _USER_IN_URL = re.compile(r"(?<=://)[^/\s]*@")
 
 
@@ -90,8 +92,12 @@ def secrets_in(environ: Mapping[str, str], api: str | None, private: Iterable[st
     :param private: the variables from the private file. For a program, any of them may be secret.
     """
     if api is None:
-        return [environ[name] for name in private]
-    return [value for name, value in environ.items() if is_credential(name, api)]
+        secrets = [environ[name] for name in private]
+    else:
+        secrets = [value for name, value in environ.items() if is_credential(name, api)]
+    for login in filter(None, map(_LOGIN.match, environ.values())):
+        secrets += _URL_DELIMITER.split(login[1])  # a parser quotes the part that it has read
+    return secrets
 
 
 def public_text(text: str, secrets: Iterable[str]) -> str:

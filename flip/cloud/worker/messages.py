@@ -11,6 +11,7 @@ from dataclasses import asdict, dataclass, field
 from typing import Literal
 
 Verb = Literal["read", "assign", "rehearse", "strangers"]
+FOREIGN = "which is no server of this system"  # follows the name of a stranger in messages
 
 
 @dataclass(frozen=True)
@@ -26,7 +27,7 @@ class Access:
     :ivar role_addresses: those of them that must stop answering when they are released, because
         they follow a role check.
     :ivar vips: all VIPs of the cluster, which are not the host's own addresses.
-    :ivar servers: the own addresses of the nodes that may serve the VIPs.
+    :ivar servers: the own addresses of the nodes that may serve the VIPs; only for a trial.
     """
 
     api: str | None
@@ -40,7 +41,7 @@ class Access:
     addresses: Sequence[str]
     role_addresses: Sequence[str]
     vips: Sequence[str]
-    servers: Sequence[str]
+    servers: Sequence[str] = ()
 
 
 @dataclass(frozen=True)

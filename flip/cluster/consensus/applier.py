@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from twisted.internet.defer import Deferred, DeferredLock
 
@@ -34,6 +34,18 @@ AskEach = Callable[[list[str], ConsensusRequest], Awaitable[dict[str, ConsensusR
 _log = Logger()
 
 
+class Foresight(NamedTuple):
+    """The effect of a revision on this host.
+
+    :ivar unservable: the systems that it could not serve.
+    :ivar objections: the reasons against the change despite which it would serve.
+    """
+
+    unservable: tuple[Unservable, ...] = ()
+    forecast: Forecast | None = None
+    objections: tuple[str, ...] = ()
+
+
 class Configurable(Protocol):
     """The interface through which consensus examines and applies revisions on a node."""
 
@@ -47,11 +59,8 @@ class Configurable(Protocol):
     async def examine(self, revision: Revision) -> tuple[str, ...]:
         """Return the reasons why this host cannot run a revision."""
 
-    async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
+    async def foresee(self, revision: Revision) -> Foresight:
         """Answer a peer that reviews a revision before proposing it.
-
-        :returns: the systems that this host could not serve under it, and the
-            detailed forecast of its effect on this host.
 
         :raises ConfigError: it cannot be used here.
         """

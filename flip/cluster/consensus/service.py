@@ -488,10 +488,12 @@ class ConsensusService:
         is_usable = not any(map(prevents_serving, objections_in(answer)))
         if question.matter is RequestType.EXAMINE and is_usable:
             try:
-                unservable, forecast = await self._host.foresee(decode(question.document))
+                revision = decode(question.document)
+                unservable, forecast, objections = await self._host.foresee(revision)
             except ConfigError as error:
                 answer = with_objections(answer, map(str, error.problems))
             else:
+                answer = with_objections(answer, objections)
                 answer = replace(answer, unservable=unservable, forecast=forecast)
         if question.systems:
             answer = replace(answer, activity=await self._host.activity(question.systems))

@@ -2,50 +2,91 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
-from contextlib import closing, suppress
+from collections.abc import Mapping, Set
+from contextlib import closing
 
+from msgspec import structs
 from twisted.internet import defer
 
-from flip.cloud.access import CloudLinkFactory, access_for, systems_by_cloud, vips_of
-from flip.cloud.examination import Finding, examine
+from flip.base.abbreviation import few
+from flip.cloud.access import CloudLink, CloudLinkFactory, systems_by_cloud, vips_of
+from flip.cloud.examination import examine, trial_access
 from flip.cloud.worker.messages import Access
-from flip.config import Config, Problem, System
+from flip.cluster.wire.forecast import Forecast
+from flip.config import Config, System
 from flip.monitoring.parts import NodeParts
+from flip.node.reconfiguration.forecast import PROBE_LIMIT
 
-TRIAL_LIMIT = 5.0  # seconds; within the time for the probes of a review
 
+class AddedVipsTrial:
+    """Finds why this host could not, or must not, take over the VIPs that a change adds.
 
-async def unroutable_vips(
-    node: NodeParts, connect: CloudLinkFactory, before: Config, after: Config
-) -> list[Problem]:
-    """Return why this host could not, or must not, take over the VIPs that a change adds.
-
-    An outage of the API proves nothing, and a former VIP or failure has its alarm; none of these
+    An outage of the API proves nothing, and a former VIP or failure has its alarm. None of these
     blocks a change.
+
+    :ivar objections: the result of `run`.
     """
-    former = systems_by_cloud(before)
-    known = vips_of(system for system in before.systems.values() if system.cloud)
-    was_failing = node.cloud is not None and node.cloud.is_failing
-    problems = []
 
-    async def collect(findings: AsyncIterator[Finding], *, judges_errors: bool) -> None:
-        async for finding in findings:
-            if finding.is_lasting and (judges_errors or not finding.is_error):
-                problems.append(finding.problem)
+    def __init__(self, node: NodeParts, connect: CloudLinkFactory, after: Config) -> None:
+        self.objections: list[str] = []
+        self._node = node
+        self._connect = connect
+        self._after = after
+        self._was_failing = node.cloud is not None and node.cloud.is_failing
+        self._untried: dict[str, System] = {}  # by new VIP
 
-    async def try_in_time(access: Access, added: Mapping[str, System]) -> None:
-        new = added.keys() - known.keys()
+    async def run(self) -> None:
+        """Try all clouds at once, for at most `PROBE_LIMIT`."""
+        before = self._node.config
+        former = systems_by_cloud(before)
+        known = vips_of(system for system in before.systems.values() if system.cloud)
+        trials = []
+        for key, systems in systems_by_cloud(self._after, disabled=True).items():
+            vips = vips_of(systems)
+            new = vips.keys() - known.keys()
+            present = vips_of(former.get(key, ()))
+            added = {
+                vip: system
+                for vip, system in vips.items()
+                if vip in new or not (vip in present or system.disabled)
+            }
+            if added:
+                trial = self._try_in_time(trial_access(self._after, key, systems), added, new)
+                trials.append(defer.ensureDeferred(trial))
+        await defer.gatherResults(trials)
+
+    def with_warnings(self, forecast: Forecast) -> Forecast:
+        """Return a forecast that names the new VIPs about which the API has not answered."""
+        outlooks = dict(forecast.outlooks)
+        for name, outlook in forecast.outlooks.items():
+            if vips := [vip for vip, system in self._untried.items() if system.name == name]:
+                warning = (
+                    f"the cloud's API has given no result for {few(vips)}; make sure that no other"
+                    " host uses that, because flip would take it away"
+                )
+                outlooks[name] = structs.replace(outlook, warnings=(*outlook.warnings, warning))
+        return structs.replace(forecast, outlooks=outlooks)
+
+    async def _try_in_time(
+        self, access: Access, added: Mapping[str, System], new: Set[str]
+    ) -> None:
         # A worker of its own, because the running one knows only the former VIPs.
-        with closing(connect(access)) as link, suppress(defer.TimeoutError):
-            findings = examine(link, after, added, new=new)
-            trial = collect(findings, judges_errors=bool(new) and not was_failing)
-            await defer.ensureDeferred(trial).addTimeout(TRIAL_LIMIT, node.clock)
+        with closing(self._connect(access)) as link:
+            trial = defer.ensureDeferred(self._try(link, added, new))
+            try:
+                has_result = await trial.addTimeout(PROBE_LIMIT, self._node.clock)
+            except defer.TimeoutError:
+                has_result = False
+        if not has_result:
+            self._untried.update({vip: added[vip] for vip in sorted(new)})
 
-    trials = []
-    for key, systems in systems_by_cloud(after).items():
-        present = vips_of(former.get(key, ()))
-        if added := {vip: system for vip, system in vips_of(systems).items() if vip not in present}:
-            trials.append(defer.ensureDeferred(try_in_time(access_for(after, key, systems), added)))
-    await defer.gatherResults(trials)
-    return problems
+    async def _try(self, link: CloudLink, added: Mapping[str, System], new: Set[str]) -> bool:
+        """Collect the objections; return False after an error that is none."""
+        has_result = True
+        async for finding in examine(link, self._after, added, new=new):
+            is_excused = self._was_failing or not (new and finding.is_lasting)
+            if finding.is_error and is_excused:
+                has_result = False
+            else:
+                self.objections.append(str(finding.problem))
+        return has_result

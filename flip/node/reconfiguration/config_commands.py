@@ -47,7 +47,7 @@ from flip.cluster.consensus.successors import (
 )
 from flip.cluster.consensus.voters import awaits_leases
 from flip.cluster.leases.lease import majority
-from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
+from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause, eligibility_state
 from flip.cluster.wire.messages import RESTART_GRACE, ConsensusResponse
 from flip.config import Config
 from flip.config.changes.canonical import equivalent
@@ -294,16 +294,18 @@ class ConfigCommands:
             wanted = await reloader.in_thread(with_file, current, encode(current), file)
             if await reloader.examine(wanted):
                 return False
-            unservable, forecast = await reloader.foresee(wanted)
+            unservable, forecast, objections = await reloader.foresee(wanted)
         except (CannotAgree, ConfigError):
             return False
-        if unservable or forecast is None:
+        if unservable or objections or forecast is None:
             return False
         record = self._parts.membership.own.record
         for name, outlook in forecast.outlooks.items():
             was_able = eligibility_state(record, name) < EligibilityState.FAILING
             fails_anew = was_able and outlook.state >= EligibilityState.FAILING
-            if outlook.obstacles or fails_anew:
+            # An outage of a cloud's API blocks no change.
+            reasons = {obstacle.reason for obstacle in outlook.obstacles}
+            if reasons - {ExclusionCause.CLOUD.message} or fails_anew:
                 return False
         return True
 

@@ -78,6 +78,8 @@ from flip.reconciler.checks.prober import Prober
 from flip.units.findings import Survey
 
 PROBE_LIMIT = 7.0  # seconds; the whole exchange with the reviewer must end within 10
+# The causes with which a node cannot serve even as the last resort.
+INSURMOUNTABLE = ExclusionCause.KERNEL, ExclusionCause.UNGUARDED, ExclusionCause.CLOUD
 
 FailedChecks = Mapping[tuple[str, Check], FailingCheck]  # by system and check
 
@@ -504,7 +506,7 @@ class _Forecaster:
     def _acquisition_obstacles(self, system: System) -> Iterator[Impediment]:
         """Yield the reasons why this node could acquire nothing, not even as the last resort."""
         for excluded in self._exclusions.of(system):
-            if excluded.cause in (ExclusionCause.KERNEL, ExclusionCause.UNGUARDED):
+            if excluded.cause in INSURMOUNTABLE:
                 yield Impediment(excluded.message, ALL_DATA, fails=True)
         hooks = self._hooks[system.name]
         if not (hooks["alive"].runnable and hooks["down"].runnable):

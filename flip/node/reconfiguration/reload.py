@@ -42,6 +42,7 @@ from flip.cluster.consensus.active_config import (
     with_precedence,
     with_programs,
 )
+from flip.cluster.consensus.applier import Foresight
 from flip.cluster.consensus.host import HostAccess, LocalHost
 from flip.cluster.consensus.objections import Objection, ObjectionCode
 from flip.cluster.consensus.revision import Barrier, Revision, Values, decode, fingerprint, local
@@ -49,8 +50,7 @@ from flip.cluster.consensus.voters import blockers, follows, longer_leases
 from flip.cluster.leases.lease import kept
 from flip.cluster.wire.activity import SystemActivity
 from flip.cluster.wire.eligibility import ExclusionCause
-from flip.cluster.wire.forecast import Forecast
-from flip.cluster.wire.messages import ConsensusResponse, Unservable
+from flip.cluster.wire.messages import ConsensusResponse
 from flip.config import Config, Problem
 from flip.config.build import ABOVE_FILES, layout
 from flip.config.changes.canonical import equivalent
@@ -284,28 +284,23 @@ class Reload:
         new = revision.file["servers"].get(self._id, {})
         return self._file if old.get("ip") == new.get("ip") else local(self._file)
 
-    async def foresee(self, revision: Revision) -> tuple[tuple[Unservable, ...], Forecast | None]:
-        """Return what this host could not serve under a revision, and the effect on it.
-
-        :raises ConfigError: the host cannot use it, or could not take a new VIP over in its cloud.
-        """
+    async def foresee(self, revision: Revision) -> Foresight:
+        """Return the effect of a revision on this host; see `Configurable.foresee`."""
         if revision.number == 1 or not revision.includes(self._id):
-            return (), None
+            return Foresight()
         loaded = await self.load(revision)
         with self._errors.converted():
             prober = None if self._prober is None else self._prober(loaded)
-            unroutable = ensureDeferred(self._unroutable_vips(loaded.config))
-            result = await foresee(self._parts, self.host, self.in_thread, loaded, prober)
-            if problems := await unroutable:
-                raise ConfigError(self.host.path, tuple(problems))
-            return result
+            forecasting = foresee(self._parts, self.host, self.in_thread, loaded, prober)
+            if self._cloud is None or not uses_cloud(loaded.config):
+                return Foresight(*await forecasting)
+            from flip.node.reconfiguration.added_vips import AddedVipsTrial
 
-    async def _unroutable_vips(self, after: Config) -> list[Problem]:
-        if self._cloud is None or not uses_cloud(after):
-            return []
-        from flip.node.reconfiguration.added_vips import unroutable_vips
-
-        return await unroutable_vips(self._parts, self._cloud, self.loaded.config, after)
+            trial = AddedVipsTrial(self._parts, self._cloud, loaded.config)
+            trying = ensureDeferred(trial.run())
+            unservable, forecast = await forecasting
+            await trying
+            return Foresight(unservable, trial.with_warnings(forecast), tuple(trial.objections))
 
     async def activity(self, systems: tuple[str, ...]) -> dict[str, SystemActivity]:
         """Return what this host runs of each of some systems."""

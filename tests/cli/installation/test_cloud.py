@@ -226,10 +226,23 @@ class WorkerTests(CloudCase):
         self.gateway.move(VIP, "127.0.0.4")
         taken = f"{VIP} belongs to the server {stranger['name']}"
         self.assert_refused(THREE, taken)
-        self.gateway.move(VIP, "127.0.0.2")
-        self.succeed(THREE)
-        self.gateway.move(VIP, "127.0.0.4")
+        assert_that(self.err.getvalue(), having("add --take-over"))
+        assert_that(self.succeed(f"{THREE} --take-over"), having("warning:", taken))
+        line = self.out.getvalue().removeprefix("flip init ")
+        assert_that(self.succeed(line), having("warning:", taken))
         assert_that(self.check(), having("warning:", taken))
+        self.gateway.move(VIP, "127.0.0.2")
+        assert_that(self.check(), empty())
+
+    def test_password_in_a_malformed_url_is_not_shown(self):
+        for variables in (
+            {"http_proxy": "http://user:Passphrase#1@127.0.0.1:1"},
+            {"http_proxy": "http://user:Passphrase/1@127.0.0.1:1"},
+            {"HCLOUD_ENDPOINT": "user:Passphrase@127.0.0.1:1"},
+        ):
+            self.give_credentials(**self.variables | variables | {"no_proxy": "example.org"})
+            printed = self.succeed(THREE)
+            assert_that(printed, all_of(having("(hidden)"), is_not(having("Passphrase"))))
 
     def test_read_only_token_and_an_unknown_address_are_both_named(self):
         self.give_credentials(**self.variables | {"HCLOUD_TOKEN": hetzner.READ_ONLY_TOKEN})

@@ -31,7 +31,6 @@ ACCESS = Access(
     addresses=[],
     role_addresses=[],
     vips=[],
-    servers=[],
 )
 
 

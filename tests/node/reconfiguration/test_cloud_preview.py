@@ -48,6 +48,8 @@ class CloudPreviewTests(ReconfigurationCase):
         cloud.route(OTHER, STRANGER)
         refusal = self.refused(self.apply, with_data(self.file, VIP, OTHER))
         assert_that(refusal, contains_string(f"{OTHER} belongs to a different server"))
+        answer = self.apply(with_data(self.file, VIP, OTHER), dry=True)
+        assert_that([answer["releases"], answer["doubts"]], equal_to([[], []]))
         cloud.route(OTHER, "n1")
         self.apply(with_data(self.file, VIP, OTHER))
 
@@ -55,6 +57,13 @@ class CloudPreviewTests(ReconfigurationCase):
         self.running_without().read_only.add("n1")
         refusal = self.refused(self.apply, with_data(self.file, VIP, OTHER))
         assert_that(refusal, contains_string(f"can read, but cannot assign {OTHER}"))
+
+    def test_vip_of_a_disabled_system_is_tried_too(self):
+        self.running_without().route(OTHER, STRANGER)
+        self.result(self.node("n0").disable_command.commit({"system": "ip", "disabled": True}))
+        self.world.run(5)
+        refusal = self.refused(self.apply, with_data(self.file, VIP, OTHER))
+        assert_that(refusal, contains_string(f"{OTHER} belongs to a different server"))
 
     def test_force_takes_a_vip_from_a_host_outside_the_cluster(self):
         cloud = self.running_without()
@@ -87,5 +96,6 @@ class CloudPreviewTests(ReconfigurationCase):
         cloud = self.running_without(OTHER)
         cloud.failing["n0"] = 1.0
         cloud.slow["n1"] = 60.0
-        self.apply(with_data(self.file, VIP, OTHER))
+        (warning,) = self.apply(with_data(self.file, VIP, OTHER))["doubts"]
+        assert_that(warning, contains_string(f"the cloud's API has given no result for {OTHER}"))
         assert_that(data_of(self.committed()), equal_to([VIP, OTHER]))
