@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, ClassVar, Self
 
 from flip.config import Config
 from flip.config.locations import shown, suggestion
-from flip.simulation.cloud import STRANGER
 from flip.simulation.faults import notation
 from flip.simulation.faults.clocks import Delay
 from flip.simulation.faults.fault import Fault, NodeFault, SingleEvent
@@ -161,7 +160,8 @@ class Reassign(SingleEvent):
             yield f"no cloud routes {shown(self.datum)}{suggestion(self.datum, data)}"
 
     def impose(self, world: World) -> None:
-        from flip.simulation.placement import addresses_in  # deferred, to keep parsing light
+        from flip.simulation.cloud import STRANGER  # both are deferred, to keep parsing light
+        from flip.simulation.placement import addresses_in
 
         for (_, datum), address in addresses_in(world.base):
             if datum == self.datum:
