@@ -15,7 +15,7 @@ from flip.config.locations import ValidationIssue
 GUIDE = "'flip explain guides/cloud'"
 
 
-class Finding(NamedTuple):
+class CloudFinding(NamedTuple):
     """What is wrong with a system's cloud.
 
     :ivar setting: "data" if the cloud can never route an address here, and otherwise "cloud".
@@ -43,7 +43,7 @@ def trial_access(config: Config, key: CloudKey, systems: Sequence[System]) -> Ac
 
 async def examine(
     link: CloudLink, config: Config, vips: Mapping[str, System], *, new: Set[str]
-) -> AsyncIterator[Finding]:
+) -> AsyncIterator[CloudFinding]:
     """Yield what is wrong, up to the first call that fails.
 
     :param new: those of the `vips` to rehearse, and to look for on hosts outside the cluster.
@@ -58,7 +58,7 @@ async def examine(
         if fault := read.faults.get(address):
             text = f"the cloud cannot route {address} to this host: {fault}"
             advice = f"check the address, and see {GUIDE}"
-            yield Finding(system.name, "data", _advised(text, advice))
+            yield CloudFinding(system.name, "data", _advised(text, advice))
     usable = [address for address in vips if address in new and address not in read.faults]
     if elsewhere := [address for address in usable if address not in read.routed]:
         found = await link.call("strangers")
@@ -67,7 +67,7 @@ async def examine(
             return
         for address in filter(found.strangers.get, elsewhere):
             text = f"{address} belongs to {found.strangers[address]}, {FOREIGN}; check the address"
-            yield Finding(vips[address].name, "cloud", text)
+            yield CloudFinding(vips[address].name, "cloud", text)
     for address in usable:
         reply = await link.call("rehearse", address)
         if reply.error:
@@ -76,11 +76,11 @@ async def examine(
             return
 
 
-def _failure(system: System, effect: str, reply: CloudReply, advice: str) -> Finding:
+def _failure(system: System, effect: str, reply: CloudReply, advice: str) -> CloudFinding:
     text = f"this host {effect}: {reply.error}"
     if reply.is_lasting and system.cloud and system.cloud.api:
         text = _advised(text, advice)
-    return Finding(system.name, "cloud", text, reply.is_lasting, is_error=True)
+    return CloudFinding(system.name, "cloud", text, reply.is_lasting, is_error=True)
 
 
 def _advised(text: str, advice: str) -> str:
