@@ -43,8 +43,13 @@ class OutageStarts:
         self._seconds = seconds
         self._membership = membership
         self._suspected_at: dict[str, float] = {}  # by member: when it was first suspected
-        self._returned_at: dict[str, float] = {}  # by member: when it last ceased to be down
+        self._returned_at: dict[str, float] = {}  # by member: when it was last down or silent
         self._faults: dict[tuple[str, str], _Fault] = {}  # the latest, by member and system
+        # A silent member need not be suspected, for example while a third one restarts.
+        membership.quorum_tracker.on_reached(self._note_return)
+
+    def _note_return(self, member: str) -> None:
+        self._returned_at[member] = self._seconds()
 
     def learn(self, change: Change) -> None:
         """Apply a membership change."""
@@ -55,7 +60,7 @@ class OutageStarts:
         elif change.state_before is State.ALIVE:
             self._suspected_at[member] = now
         if change.state_before is State.DOWN and change.state.present:
-            self._returned_at[member] = now
+            self._note_return(member)
         before = change.record_before
         after = change.record
         if before is None or after is None:
@@ -139,7 +144,9 @@ class OutageStarts:
     def _is_old_news(self, change: Change) -> bool:
         """Return whether a change may have happened long before this node has learned of it."""
         has_returned = self._is_recent(self._returned_at.get(change.member, -math.inf))
-        return has_returned or change.state_before is not State.ALIVE or self._was_away()
+        is_silent = change.member in self._membership.quorum_tracker.silent_since
+        was_absent = has_returned or is_silent or change.state_before is not State.ALIVE
+        return was_absent or self._was_away()
 
     def _was_away(self) -> bool:
         membership = self._membership
