@@ -21,8 +21,9 @@ class PromptExit(Invariant):
 
     It has `NOTICE` seconds beyond that. After a fault, a change, or the start or end of a process,
     it may also wait for its grants to expire. The time restarts during a partition or packet loss,
-    and while configurations differ. With `vip_first`, a peer's `down` under such a claim counts
-    even before anything has started, because a voter cannot tell it from a real stop.
+    while configurations differ, and while a peer is away within the grace period of its restart,
+    because the owner still counts on that peer. With `vip_first`, a peer's `down` under such a
+    claim counts even before anything has started, because a voter cannot tell it from a real stop.
     """
 
     def process_changed(self, machine: Machine) -> None:
@@ -53,7 +54,11 @@ class PromptExit(Invariant):
         is_late = self.truth.is_unreliable(voter.id) or any(
             map(self.truth.is_system_unreliable, systems)
         )
-        if differ or is_late or not self.world.network.whole:
+        awaits_restart = any(
+            self.world.now < end and self.world[id].node is None
+            for id, end in self.truth.restarts.waits(voter).items()
+        )
+        if differ or is_late or awaits_restart or not self.world.network.whole:
             return True
         peers = (peer for peer in self.truth.running() if peer is not voter)
         return awaits_peer(self.world, voter) or any(map(self._stops_possible_stray, peers))

@@ -35,7 +35,7 @@ class OutagesReported(Invariant):
 
     The true outage begins when the last owner starts `down`, loses power, or lets an address
     expire. If that node has found itself unhealthy, it begins when the check or the link really
-    failed. It ends when the next owner's `alive` has succeeded.
+    failed. It ends when the next owner's `alive` has succeeded. A disabled system has no outage.
 
     A figure may fall short by the time that news takes: one rotation of probes and their timeout.
     No bound holds if packets were lost or late during the outage, or the reporting node was
@@ -111,7 +111,7 @@ class OutagesReported(Invariant):
             failed = self._unhealthy_since.get((machine.id, system), start)
             start = max(failed, acquired, self._last_left.get(point, -math.inf))
         self._last_left[point] = self.world.now
-        if not self._owners[point]:
+        if not self._owners[point] and not machine.config.is_disabled(system):
             self._vacant[point] = machine.id, start
 
     def _compare(self, machine: Machine, kind: str, about: EventDetails) -> None:
