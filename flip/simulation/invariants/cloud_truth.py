@@ -204,9 +204,9 @@ class CloudTruth(WorldObserver, CloudWatcher):
 
     def is_confirmed(self, machine: Machine, point: Point, address: str) -> bool:
         """Return whether a read has found an address on its holder since the acquisition."""
-        held = self.held_for(machine, point)
+        held_since = self._held_since.get((machine.id, point), self._world.now)
         confirmed_at = self._confirmed_at.get((machine.id, address), -math.inf)
-        return held is not None and confirmed_at >= self._world.now - held
+        return machine.beliefs.claim(point) is Phase.HELD and confirmed_at >= held_since
 
     def is_unanswered(self, machine: Machine, address: str) -> bool:
         """Return whether the cloud has accepted an assignment, and a node's API may not work."""
