@@ -20,6 +20,7 @@ FIRST_GAP = 0.25  # between the reads that follow a change; later ones are furth
 URGENT = 4.0  # the longest pause between calls while a failover waits for them
 LONGEST_RETRY = 30.0  # of an assignment that needs an operator
 READS_PER_REHEARSAL = 8
+FOLLOWERS = 2  # of an accepted assignment; after an outage, each round has that many times more
 
 
 class SessionState(msgspec.Struct):
@@ -238,11 +239,20 @@ class CloudSession:
         self._assignments[address] = self._call("assign", address, record)
 
     def _note_progress(self) -> None:
-        """Forget what an accepted assignment disproves. A cloud may accept only one at a time."""
+        """Forget what an accepted assignment disproves.
+
+        A cloud may accept only one at a time, so just `FOLLOWERS` of the failed ones start at once.
+        """
+        now = self._clock.seconds()
         self.state.rehearsal_failure = None
-        for route in self.state.routes.values():
-            if route.is_held and route.failure is not None and not route.failure.is_lasting:
-                route.failure = None
+        failed = [
+            (route, route.failure)
+            for route in self.state.routes.values()
+            if route.is_held and route.failure is not None and not route.failure.is_lasting
+        ]
+        for rank, (route, failure) in enumerate(failed):
+            waiting = CallFailure(failure.error, is_lasting=False, since=now, last=now)
+            route.failure = None if rank < FOLLOWERS else waiting
 
 
 def _ignore_cancellation(failure: Failure) -> None:

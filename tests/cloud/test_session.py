@@ -22,7 +22,7 @@ from flip.cloud.route import (
     REPAIR_WINDOW,
     CloudRoute,
 )
-from flip.cloud.session import URGENT, CloudSession, SessionState
+from flip.cloud.session import FOLLOWERS, URGENT, CloudSession, SessionState
 from flip.cloud.standing import cloud_exclusion
 from flip.cloud.worker.messages import CloudReply
 from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
@@ -332,6 +332,23 @@ class CostTests(SessionCase):
         self.fail_all()
         self.acquire()
         assert_that(self.hourly(), less_than(1000))
+
+    def test_pending_failover_of_many_addresses_is_quick_after_an_outage(self):
+        self.link.replies["assign"] = DOWN
+        self.acquire(2)
+        self.link.replies.clear()
+        self.run_for(URGENT + 2)
+        assert_that(self.link.routed, has_length(len(self.addresses)))
+
+    def test_accepted_assignment_does_not_repeat_all_that_have_failed(self):
+        """A cloud that carries out one at a time would refuse them again."""
+        self.link.replies["assign"] = DOWN
+        self.acquire(2)
+        del self.link.replies["assign"]
+        while not self.link.routed:
+            self.clock.advance(STEP)
+        self.link.replies["assign"] = DOWN
+        assert_that(self.run_for(STEP).count("assign"), equal_to(FOLLOWERS))
 
     def test_refused_assignments(self):
         self.link.replies = {"assign": FORBIDDEN, "rehearse": FORBIDDEN}
