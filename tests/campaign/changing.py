@@ -374,6 +374,8 @@ def _change_servers(rng: random.Random, description: Settings) -> None:
     if len(servers) > 3 and rng.random() < 0.5:
         del servers[rng.choice(list(servers))]
         return
+    if "witness" in description and len(servers) == 3:  # flip refuses a witness for four
+        return
     number = next(number for number in range(9) if f"n{number}" not in servers)
     servers[f"n{number}"] = {"ip": f"10.0.0.{number + 1}", "port": 2200}
     if rng.random() < 0.8:
