@@ -198,17 +198,31 @@ class AnswerStands(CloudInvariant):
 
     A node that must know that the cloud routes all of a system's addresses to it does not exclude
     itself because of the API, whatever fails later, and also after ``flip restart``. It does not
-    report those addresses as routed elsewhere or unknown.
+    report those addresses as routed elsewhere or unknown. That lapses while it cannot reach a peer
+    that last claimed to serve them, and until it has read again, because that peer may repair them.
 
     Nor does a node exclude itself once its API has worked for an interval and `RECOVERY`, and for
     `FIRST_TEST`, unless no read has confirmed its last assignment, or an address is missing.
     """
 
+    def __init__(self, world: World, truth: GroundTruth, cloud: CloudTruth) -> None:
+        super().__init__(world, truth, cloud)
+        self._misled_at: dict[tuple[str, str], float] = {}  # by node and system
+
+    def _is_misled(self, machine: Machine, system: System) -> bool:
+        key = machine.id, system.name
+        for point, _ in addresses(machine, system):
+            for id, phase in machine.beliefs.rival_claims(point).items():
+                if phase is Phase.HELD and not self.truth.mutual(machine.id, id):
+                    self._misled_at[key] = self.world.now
+        return key in self._misled_at and self._misled_at[key] >= self.cloud.informed_at(*key)
+
     def check(self, machine: Machine, system: System) -> None:
         """See the class."""
         own = addresses(machine, system)
         is_excluded = machine.beliefs.is_excluded_by_cloud(system.name)
-        if all(self.cloud.must_know_here(machine, system, address) for _, address in own):
+        is_known = all(self.cloud.must_know_here(machine, system, address) for _, address in own)
+        if not self._is_misled(machine, system) and is_known:
             self._note_outage(machine, system)
             doubts = machine.beliefs.points_without_route().intersection(dict(own))
             if is_excluded or doubts:

@@ -225,15 +225,19 @@ class CloudTruth(WorldObserver, CloudWatcher):
             return 0.0
         return self._world.now - self._left_at.get((machine.id, address), -math.inf)
 
+    def informed_at(self, id: str, system: str) -> float:
+        """Return the latest time at which a node must know what the routes of a system were."""
+        return self._informed.get((id, system), -math.inf)
+
     def must_know_here(self, machine: Machine, system: System, address: str) -> bool:
         """Return whether an address is routed to a node, which has had the time to read that."""
-        informed = self._informed.get((machine.id, system.name), -math.inf)
+        informed = self.informed_at(machine.id, system.name)
         is_here = self._world.cloud.routes.get(address) == machine.id
         return is_here and self._routed_at[address] <= informed
 
     def must_know_elsewhere(self, machine: Machine, system: System, address: str) -> bool:
         """Return whether a node has no reason to believe that an address is routed to it."""
-        informed = self._informed.get((machine.id, system.name), -math.inf)
+        informed = self.informed_at(machine.id, system.name)
         is_here = self._world.cloud.routes.get(address) == machine.id
         return not is_here and self._left_at.get((machine.id, address), -math.inf) <= informed
 
