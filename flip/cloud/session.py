@@ -216,6 +216,8 @@ class CloudSession:
         state = self.state
         now = self._clock.seconds()
         self._is_probing = False
+        if not reply.error:
+            self._forgive_refusals()
         state.rehearsal_failure = failure_after(state.rehearsal_failure, reply, began, now)
         state.rehearsed_at = began
         if reply.error and state.read_failure is not None:  # the API has not recovered yet
@@ -238,12 +240,20 @@ class CloudSession:
         route.begin_assignment(self._clock.seconds())
         self._assignments[address] = self._call("assign", address, record)
 
+    def _forgive_refusals(self) -> None:
+        """After a write has passed, forget the failures that a refused rehearsal explains."""
+        refusal = self.state.rehearsal_failure
+        if refusal is not None and refusal.is_lasting:
+            for route in self.state.routes.values():
+                route.failure = None
+
     def _note_progress(self) -> None:
         """Forget what an accepted assignment disproves.
 
         A cloud may accept only one at a time, so just `FOLLOWERS` of the failed ones start at once.
         """
         now = self._clock.seconds()
+        self._forgive_refusals()
         self.state.rehearsal_failure = None
         failed = [
             (route, route.failure)

@@ -350,6 +350,14 @@ class CostTests(SessionCase):
         self.link.replies["assign"] = DOWN
         assert_that(self.run_for(STEP).count("assign"), equal_to(FOLLOWERS))
 
+    def test_end_of_a_refusal_ends_it_for_all_addresses(self):
+        self.link.replies = {"assign": FORBIDDEN, "rehearse": FORBIDDEN}
+        self.acquire(60)
+        self.link.replies.clear()
+        while self.state.error:
+            self.clock.advance(STEP)
+        assert_that([route for route in self.state.routes.values() if route.error], empty())
+
     def test_refused_assignments(self):
         self.link.replies = {"assign": FORBIDDEN, "rehearse": FORBIDDEN}
         self.acquire()
