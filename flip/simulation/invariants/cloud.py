@@ -213,7 +213,8 @@ class AnswerStands(CloudInvariant):
         key = machine.id, system.name
         for point, _ in addresses(machine, system):
             for id, phase in machine.beliefs.rival_claims(point).items():
-                if phase is Phase.HELD and not self.truth.mutual(machine.id, id):
+                is_reached = self.world[id].running and self.truth.mutual(machine.id, id)
+                if phase is Phase.HELD and not is_reached:
                     self._misled_at[key] = self.world.now
         return key in self._misled_at and self._misled_at[key] >= self.cloud.informed_at(*key)
 
