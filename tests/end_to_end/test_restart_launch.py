@@ -31,8 +31,8 @@ with open("seen", "a") as file:
 """
 TERMINATE_AT_EXEC = """
 import os, sys, time
-def terminate(event, arguments):
-    if event == "os.exec":
+def terminate(event, arguments, daemon=os.getpid()):
+    if event == "os.exec" and os.getpid() == daemon:  # not in the child that becomes a hook
         os.kill(os.getpid(), 15)
         time.sleep(0.2)  # lets any thread that accepts the signal take it
 sys.addaudithook(terminate)
@@ -44,8 +44,8 @@ threading.Thread(target=time.sleep, args=(3600,), daemon=True).start()
 """
 ZOMBIE_AT_EXEC = """
 import os, pathlib, sys
-def leave_zombie(event, arguments):
-    if event == "os.exec":
+def leave_zombie(event, arguments, daemon=os.getpid()):
+    if event == "os.exec" and os.getpid() == daemon:
         pid = os.posix_spawnp("true", ["true"], os.environ)
         os.waitid(os.P_PID, pid, os.WEXITED | os.WNOWAIT)
         pathlib.Path("zombie").write_text(str(pid))

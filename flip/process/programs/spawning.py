@@ -79,6 +79,8 @@ def _exec(
             os.dup2(fd, stream)
         for fd in _inheritable():
             os.close(fd)
+        for number in signal.sigpending():  # the daemon's; see `keep_signals_across_forks`
+            signal.signal(number, signal.SIG_IGN)  # which discards it
         restore_signals()
         os.execve(argv[0], list(argv), environ)
     except OSError as error:

@@ -3,12 +3,24 @@
 import errno
 import os
 import signal
+import subprocess
+import sys
 from pathlib import Path
 
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.process.programs.spawning import spawn
+
+WITH_PENDING_SIGNAL = """
+import os, signal
+from flip.process.programs.spawning import _fork
+from flip.process.reexec import keep_signals_across_forks
+keep_signals_across_forks()
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+os.kill(os.getpid(), signal.SIGTERM)
+print(os.waitpid(_fork([b"/bin/true"], {}, []), 0)[1], len(signal.sigpending()))
+"""
 
 
 class SpawnTests(SynchronousTestCase):
@@ -64,3 +76,7 @@ class PortableBuildTests(SpawnTests):
             raise NotImplementedError("posix_spawn: setsid unavailable on this platform")
 
         self.patch(os, "posix_spawn", lacking)
+
+    def test_signal_that_the_daemon_has_deferred_does_not_reach_the_process(self):
+        printed = subprocess.check_output([sys.executable, "-c", WITH_PENDING_SIGNAL], text=True)
+        assert_that(printed.split(), equal_to(["0", "1"]))
