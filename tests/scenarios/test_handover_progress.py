@@ -37,6 +37,8 @@ CASES = (
     Blocked(HandoverStage.START_FAILING, 2, fault="fail-hook n1/alive"),
     Blocked(HandoverStage.START_FAILING, 2, defect="missing"),
     Blocked(HandoverStage.UNANSWERED, 2, defect="unanswered"),
+    Blocked(HandoverStage.UNROUTED, 2, defect="routing"),
+    Blocked(HandoverStage.UNFINISHED, 2, defect="unfinished"),
     Blocked(HandoverStage.ACQUIRING, 2, slow="n1"),
     Blocked(HandoverStage.CONFIRMING, 1, defect="unconfirmed"),
     Blocked(HandoverStage.SERVED, 0, "served", "served"),

@@ -27,6 +27,7 @@ from tests.cli.case import CommandCase
 from tests.matchers import all_of, has_entries, has_item, has_items, is_not
 from tests.scenarios.case import CHECK, EXAMPLE_CONFIG, system
 
+CLOUD_FAULTS = ("fail-api", "slow-api", "read-only-api", "slow-assign", "reassign")
 ADDRESS_FAULTS = (
     "fail-check", "hang-check", "flap-check", "link", "unplug", "vanish", "overrun", "conflict",
     "no-witness",
@@ -269,6 +270,7 @@ class OneRunTests(SimulateCase):
         role = ip | {"type": "failover", "check": ip["check"] | {"role": True}}
         systems = dict.fromkeys(ADDRESS_FAULTS, addresses) | dict.fromkeys(UNIT_FAULTS, service)
         systems |= {"promote": role, "demote": role}
+        systems |= dict.fromkeys(CLOUD_FAULTS, ip | {"type": "failover", "cloud": "hetzner"})
         for kind, cls in KINDS.items():
             if "guard" not in kind and kind != "apply" and cls.offered:
                 self.out.truncate(0)

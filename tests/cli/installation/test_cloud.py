@@ -242,7 +242,7 @@ class WorkerTests(CloudCase):
         ):
             self.give_credentials(**self.variables | variables | {"no_proxy": "example.org"})
             printed = self.succeed(THREE)
-            assert_that(printed, all_of(having("(hidden)"), is_not(having("Passphrase"))))
+            assert_that(printed, all_of(having("cannot use"), is_not(having("Passphrase"))))
 
     def test_read_only_token_and_an_unknown_address_are_both_named(self):
         self.give_credentials(**self.variables | {"HCLOUD_TOKEN": hetzner.READ_ONLY_TOKEN})
