@@ -37,10 +37,10 @@ ACCESS = Access(
 class Worker:
     """A worker process; `environ` is nearly its whole environment."""
 
-    def __init__(self, access, environ, prefix=()):
+    def __init__(self, access, environ, prefix=(), python=sys.executable):
         self._ids = count(1)
         self.process = subprocess.Popen(
-            [*prefix, sys.executable, *ARGUMENTS],
+            [*prefix, python, *ARGUMENTS],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
@@ -85,6 +85,8 @@ class Worker:
 class WorkerCase(SynchronousTestCase):
     """Has the directory of a configuration file."""
 
+    python = sys.executable
+
     def setUp(self):
         self.directory = Path(self.mktemp()).absolute()
         self.directory.mkdir()
@@ -92,7 +94,8 @@ class WorkerCase(SynchronousTestCase):
 
     def start(self, environ, prefix=(), **fields):
         """Start a worker; `fields` are those of `Access`."""
-        worker = Worker(replace(ACCESS, directory=str(self.directory), **fields), environ, prefix)
+        access = replace(ACCESS, directory=str(self.directory), **fields)
+        worker = Worker(access, environ, prefix, self.python)
         self.addCleanup(worker.close)
         return worker
 

@@ -22,3 +22,4 @@ class RouteTests(aws.RouteTests):
 
 class NeutronTests(neutron.NeutronTests):
     libraries = DISTRIBUTION
+    python = "/usr/bin/python3"  # this SDK needs an extension module that is built for it
