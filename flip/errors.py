@@ -170,6 +170,10 @@ class CheckFailed(FlipError):
     """A health check failed."""
 
 
+class DeadPort(CheckFailed):
+    """The service of a health check has crashed, and its port refuses connections."""
+
+
 class NoAnswer(CheckFailed):
     """A health check got no answer."""
 

@@ -213,6 +213,7 @@ class Assembly:
                     holds=lambda system: bool(reconciler.claims_in(system)),
                 ),
                 journal.run_file,
+                env.dead_ports,
             ),
             consensus=consensus,
             adopted=adopts,

@@ -21,7 +21,7 @@ import time
 from collections import ChainMap
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -140,6 +140,7 @@ class Daemon(MultiService):
         disk = StateDirectory(config.state_dir)
         history = RevisionHistory(config.state_dir / REVISIONS, self._in_thread)
         host_parts.import_unit_parts(config)
+        query = cache(partial(host_parts.make_unit_query, reactor))
         environment = NodeEnvironment(
             reactor=reactor,
             rng=random.SystemRandom(),
@@ -160,8 +161,9 @@ class Daemon(MultiService):
             history=history,
             switching=self._switching,
             before_switch=self._before_switch,
-            crash_source=partial(host_parts.make_crash_source, reactor),
-            unit_query=host_parts.make_unit_query(reactor),
+            crash_source=partial(host_parts.make_crash_source, reactor, "auto-restart"),
+            unit_query=lambda names: query().active(names),
+            dead_ports=partial(host_parts.make_dead_ports, reactor, self._in_thread, query),
             primary_passes=TmpfsRecord(config.state_dir / "primary"),
             route_lookup=host_route,
             apprise=tried_url_problem,

@@ -21,7 +21,7 @@ from flip.config import Config
 from flip.kernel.interface import Kernel, RouteLookup
 from flip.monitoring.alerts.on_demand import DestinationFactory
 from flip.process.programs.runner import HookProcesses
-from flip.reconciler.checks.prober import Prober
+from flip.reconciler.checks.prober import DeadPortSourceFactory, Prober
 from flip.reconciler.per_system.active_units import UnitQuery
 from flip.units.findings import CrashSourceFactory
 
@@ -46,6 +46,7 @@ class NodeEnvironment:
         or a previous run left some behind.
     :ivar ciphers: makes the cipher for a cluster key.
     :ivar crash_source: makes the listener for units that systemd restarts after a failure.
+    :ivar dead_ports: makes the watch for ports whose service has crashed.
     :ivar unit_query: asks systemd which units are active.
     :ivar primary_passes: tells the next run whether this one has just served as a primary.
     :ivar guard: makes the lease watchdog, given the configuration and its longest hook timeout.
@@ -80,6 +81,7 @@ class NodeEnvironment:
     left_armed: Callable[[Config], bool] = lambda config: False
     switching: Callable[[ActiveConfig], AbstractContextManager[object]] = nullcontext
     crash_source: CrashSourceFactory | None = None
+    dead_ports: DeadPortSourceFactory | None = None
     unit_query: UnitQuery | None = None
     primary_passes: BootRecord | None = None
     before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import os
 import random
+from collections.abc import Callable
 from contextlib import suppress
-from functools import cache, partial
+from functools import partial
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
+
+from twisted.internet.defer import Deferred
 
 from flip.base import log, volatile
 from flip.cluster.membership.witness import Echo
@@ -15,7 +18,7 @@ from flip.config import Config
 from flip.guard.fence import RECORD
 from flip.kernel.interface import Kernel
 from flip.process.programs.runner import HookRunner
-from flip.reconciler.per_system.active_units import UnitQuery
+from flip.reconciler.checks.prober import DeadPortObserver, DeadPortSource
 from flip.units.findings import CrashObserver, CrashSource
 
 if TYPE_CHECKING:
@@ -25,6 +28,7 @@ if TYPE_CHECKING:
     from flip.guard.remote import RemoteGuard
     from flip.monitoring.alerts.destinations.addresses import AddressBook
     from flip.monitoring.alerts.report import Destination
+    from flip.units.query import BusUnitQuery
 
 GUARD_LOCK = "guard"  # in the state directory
 
@@ -117,22 +121,30 @@ def import_unit_parts(config: Config) -> None:
             import_module("flip.units.query")
 
 
-def make_crash_source(reactor: Any, crashed: CrashObserver) -> CrashSource:
-    """Return a listener on the system bus, imported lazily."""
+def make_crash_source(reactor: Any, state: str, crashed: CrashObserver) -> CrashSource:
+    """Return a listener on the system bus, imported lazily; see `CrashListener` for `state`."""
     from flip.units.bus import system_socket
     from flip.units.crashes import CrashListener
 
-    return CrashListener(reactor, system_socket(os.environ), crashed)
+    return CrashListener(reactor, system_socket(os.environ), crashed, state)
 
 
-def make_unit_query(reactor: Any) -> UnitQuery:
-    """Return a query over the system bus, which is imported on first use."""
+def make_unit_query(reactor: Any) -> BusUnitQuery:
+    """Return a connection for queries over the system bus, imported lazily."""
+    from flip.units.bus import system_socket
+    from flip.units.query import BusUnitQuery
 
-    @cache
-    def load() -> UnitQuery:
-        from flip.units.bus import system_socket
-        from flip.units.query import BusUnitQuery
+    return BusUnitQuery(reactor, system_socket(os.environ))
 
-        return BusUnitQuery(reactor, system_socket(os.environ)).active
 
-    return lambda names: load()(names)
+def make_dead_ports(
+    reactor: Any,
+    in_thread: Callable[..., Deferred[Any]],
+    query: Callable[[], BusUnitQuery],
+    died: DeadPortObserver,
+) -> DeadPortSource:
+    """Return the watch for ports whose service has crashed, imported lazily."""
+    from flip.reconciler.checks.dead_ports import DeadPorts
+
+    failures = partial(make_crash_source, reactor, "failed")
+    return DeadPorts(reactor, in_thread, query, failures, died)

@@ -28,7 +28,7 @@ from flip.process.programs.call import HookCall, HookResult
 from flip.simulation.cloud import SimulatedCloudLink
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.guard import simulated_guard
-from flip.simulation.health import SimulatedProber
+from flip.simulation.health import SimulatedDeadPorts, SimulatedProber
 from flip.simulation.history import SimulatedHistory
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.host import PATH, SimulatedHost, found_hooks
@@ -97,6 +97,7 @@ class SimulatedNode(Node):
             switching=partial(_switching, machine),
             history=SimulatedHistory(machine.disk, machine.wall),
             crash_source=partial(SimulatedCrashSource, machine.services, reactor),
+            dead_ports=partial(SimulatedDeadPorts, machine, reactor),
             unit_query=lambda names: succeed(machine.services.active(names)),
             primary_passes=machine.primary_passes,
             destinations=lambda config, addresses: [

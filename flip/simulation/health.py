@@ -22,9 +22,11 @@ from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import SILENCE_PENALTY, EligibilityState, penalties
 from flip.cluster.wire.roles import ServiceRole, role_report
 from flip.config import Check, Config
+from flip.config.sections.checks import Port
 from flip.config.values import VERIFY_NAME
 from flip.errors import CheckFailed, CheckTimedOut, NoReaction, StandbyAnswer
 from flip.reconciler.checks.link import LinkProbe
+from flip.reconciler.checks.prober import DeadPortObserver
 from flip.simulation.distributions import Uniform
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
@@ -225,6 +227,23 @@ def _held(machine: Machine, system: str) -> list[tuple[str, str]]:
     """Return the data points of a system that the node claims to hold."""
     claims = machine.beliefs.claims.get(system, {})
     return [(system, datum) for datum, phase in claims.items() if phase is Phase.HELD]
+
+
+class SimulatedDeadPorts:
+    """The `DeadPortSource` of one process."""
+
+    def __init__(self, machine: Machine, reactor: VirtualReactor, died: DeadPortObserver) -> None:
+        self._reactor = reactor
+        self._died = died
+        self._watched: Collection[Port] = ()
+        machine.services.dead_port_observer = self._signal
+
+    def watch(self, ports: Collection[Port]) -> None:
+        self._watched = ports
+
+    def _signal(self, port: Port, reason: str) -> None:
+        if port in self._watched:
+            self._reactor.deliver(lambda: self._died(port, reason))
 
 
 class SimulatedProber:

@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from flip.base.points import Point
 from flip.hooks.units import NO_BLOCK
 from flip.process.programs.call import HookCall
+from flip.reconciler.checks.prober import DeadPortObserver
 from flip.simulation.clock import Clock
 from flip.simulation.distributions import Uniform
 from flip.simulation.reactor import VirtualReactor
@@ -86,6 +87,7 @@ class Services:
     :ivar may_kill: whether polkit lets flip kill units.
     :ivar boots: the number of power losses.
     :ivar crash_observer: is told of crashes; the most recently started process sets it.
+    :ivar dead_port_observer: the same for ports whose service has crashed for good.
     """
 
     def __init__(
@@ -100,6 +102,7 @@ class Services:
         self.may_kill = True
         self.boots = 0
         self.crash_observer: CrashObserver = lambda service, result: None
+        self.dead_port_observer: DeadPortObserver = lambda port, reason: None
         self._clock = clock
         self._rng = rng
         self._changed = changed

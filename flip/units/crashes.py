@@ -1,12 +1,12 @@
-"""Listens to systemd for services that it restarts after a failure.
+"""Listens to systemd for services that fail.
 
-A query cannot find these: systemd clears `Result` and the exit status with the next start, by
-default after 100 ms, and `NRestarts` also counts clean exits. flip's user may not read the journal.
+A query cannot find those that systemd restarts: it clears `Result` and the exit status with the
+next start, by default after 100 ms, and `NRestarts` also counts clean exits. flip's user may not
+read the journal.
 """
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection
 from typing import Any
 
@@ -25,8 +25,8 @@ from twisted.python.failure import Failure
 from flip.base.log import Logger
 from flip.units.bus import SYSTEMD, BusConnection
 from flip.units.findings import CrashObserver
+from flip.units.systemd import UNITS, unit_name
 
-UNITS = f"{SYSTEMD.object_path}/unit"
 MATCH = (
     f"type='signal',sender='{SYSTEMD.bus_name}',path_namespace='{UNITS}',"
     "interface='org.freedesktop.DBus.Properties',member='PropertiesChanged'"
@@ -39,9 +39,12 @@ class CrashListener:
     """The `CrashSource` of a real host.
 
     :param socket: the path of the system bus.
+    :param state: the `SubState` whose beginning after a failure is reported: "auto-restart" for a
+        service that systemd will start again, or "failed" for one that it may not.
     """
 
-    def __init__(self, reactor: Any, socket: str, crashed: CrashObserver) -> None:
+    def __init__(self, reactor: Any, socket: str, crashed: CrashObserver, state: str) -> None:
+        self._state = state
         self._endpoint = UNIXClientEndpoint(reactor, socket)
         self._crashed = crashed
         self._connection: BusConnection | None = None
@@ -70,8 +73,8 @@ class CrashListener:
         if was_needed and not self._warned:
             self._warned = True
             _log.warn(
-                "no connection to D-Bus ({reason}); until it is restored, the crash of a unit with"
-                " Restart= may not count towards a quarantine; check dbus.service",
+                "no connection to D-Bus ({reason}); until it is restored, flip notices the crash of"
+                " a unit later, and may not count it towards a quarantine; check dbus.service",
                 reason=reason.getErrorMessage(),
             )
         self._properties = {}  # signals will be missed, so these values go stale
@@ -88,7 +91,7 @@ class CrashListener:
         A reload of systemd signals every unit, and decoding all of those would delay gossip.
         """
         self._warned = False
-        name = _unit_name(path)
+        name = unit_name(path)
         properties = self._properties.get(name)
         if properties is None:
             return
@@ -97,8 +100,8 @@ class CrashListener:
         properties.update({key: value for key, (_signature, value) in changed.items()})
         state = properties.get("SubState")
         result = properties.get("Result", "success")
-        restart_began = state == "auto-restart" and state != previous_state
-        if restart_began and result != "success":
+        has_begun = state == self._state and state != previous_state
+        if has_begun and result != "success":
             self._crashed(name, result)
 
 
@@ -107,9 +110,3 @@ def _subscribe(connection: BusConnection) -> None:
     call = new_method_call(SYSTEMD, "Subscribe")
     call.header.flags |= MessageFlag.no_reply_expected
     connection.send(call)
-
-
-def _unit_name(path: str) -> str:
-    """Return the name of the unit at a D-Bus object path, in which ``_2e`` stands for a dot."""
-    escaped = path.removeprefix(f"{UNITS}/")
-    return re.sub(r"_([0-9a-f]{2})", lambda match: chr(int(match[1], 16)), escaped)

@@ -42,7 +42,7 @@ class RestartingUnit(NamedTuple):
 
 
 class CrashSource(Protocol):
-    """Tells a `CrashObserver` when systemd is about to restart a service that has failed."""
+    """Tells a `CrashObserver` when a service has failed."""
 
     def watch(self, services: Collection[str]) -> None:
         """Set the services to report. Call this periodically, and with none to stop."""

@@ -1,11 +1,11 @@
-"""Asks systemd over D-Bus which units are active, without a process and without blocking."""
+"""Asks systemd over D-Bus about units, without a process and without blocking."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
-from jeepney import Header, HeaderFields, Message, MessageType, new_method_call
+from jeepney import DBusAddress, Header, HeaderFields, Message, MessageType, new_method_call
 from twisted.internet.defer import Deferred
 from twisted.internet.protocol import ClientCreator
 from twisted.python.failure import Failure
@@ -13,9 +13,12 @@ from twisted.python.failure import Failure
 from flip.base.timers import Timers
 from flip.hooks.units import ACTIVE_STATES
 from flip.units.bus import SYSTEMD, BusConnection
+from flip.units.endings import lasting_crash
+from flip.units.systemd import unit_name, unit_path
 
 TIMEOUT = 25.0  # seconds; as long as systemctl waits
 _ACTIVE_STATE = 3  # its index in a row of ListUnitsByNames; see org.freedesktop.systemd1(5)
+_ALL_INTERFACES = ""
 
 
 class BusUnitQuery:
@@ -29,18 +32,31 @@ class BusUnitQuery:
         self._socket = socket
         self._timers = Timers(reactor)
         self._connection: BusConnection | None = None
-        # By serial number. Each fires with the `ActiveState` of every unit, or with none.
-        self._pending: dict[int, Deferred[list[str]]] = {}
+        # By serial number. Each fires with the reply's only value, or with None if there is none.
+        self._pending: dict[int, Deferred[Any]] = {}
 
     def active(self, names: Sequence[str]) -> Deferred[frozenset[str]]:
         """Return those of the units that are active; none if systemd cannot be asked."""
-        connection = self._connection or self._connect()
         call = new_method_call(SYSTEMD, "ListUnitsByNames", "as", (list(names),))
+        return self._ask(call).addCallback(_select_active, names)
+
+    def unit_of(self, group: str) -> Deferred[str | None]:
+        """Return the unit that has the control group at this path; None if systemd does not say."""
+        call = new_method_call(SYSTEMD, "GetUnitByControlGroup", "s", (group,))
+        return self._ask(call).addCallback(lambda path: path and unit_name(path))
+
+    def crash_of(self, name: str) -> Deferred[str | None]:
+        """Return the `lasting_crash` of a service."""
+        unit = DBusAddress(unit_path(name), SYSTEMD.bus_name, "org.freedesktop.DBus.Properties")
+        call = new_method_call(unit, "GetAll", "s", (_ALL_INTERFACES,))
+        return self._ask(call).addCallback(_without_types).addCallback(lasting_crash)
+
+    def _ask(self, call: Message) -> Deferred[Any]:
+        connection = self._connection or self._connect()
         serial = connection.send(call)
-        states = Deferred[list[str]]()
-        self._pending[serial] = states
+        reply = self._pending[serial] = Deferred[Any]()
         self._timers.start(TIMEOUT, self._finish, serial)
-        return states.addCallback(_select_active, names)
+        return reply
 
     def _connect(self) -> BusConnection:
         connection = BusConnection(self._received, self._lost)
@@ -56,8 +72,8 @@ class BusUnitQuery:
         if serial not in self._pending:
             return
         if header.message_type is MessageType.method_return:
-            (rows,) = Message.from_buffer(message).body
-            self._finish(serial, [row[_ACTIVE_STATE] for row in rows])
+            (value,) = Message.from_buffer(message).body
+            self._finish(serial, value)
         elif header.message_type is MessageType.error:
             self._finish(serial)
 
@@ -66,17 +82,21 @@ class BusUnitQuery:
         self._pending = {}
         self._connection = None
         self._timers.clear()
-        for states in unanswered.values():
-            states.callback([])
+        for reply in unanswered.values():
+            reply.callback(None)
 
-    def _finish(self, serial: int, states: Sequence[str] = ()) -> None:
+    def _finish(self, serial: int, value: Any = None) -> None:
         self._timers.cancel(self._finish, serial)
-        self._pending.pop(serial).callback(list(states))
+        self._pending.pop(serial).callback(value)
 
 
-def _select_active(states: list[str], names: Sequence[str]) -> frozenset[str]:
-    """Match states to names by position, because systemd replaces an alias with the real name."""
-    if len(states) != len(names):  # there is no answer, or systemd has skipped a name
+def _select_active(rows: Sequence[Sequence[Any]] | None, names: Sequence[str]) -> frozenset[str]:
+    """Match rows to names by position, because systemd replaces an alias with the real name."""
+    if rows is None or len(rows) != len(names):  # systemd may have skipped a name
         return frozenset()
-    pairs = zip(names, states, strict=True)
-    return frozenset(name for name, state in pairs if state in ACTIVE_STATES)
+    pairs = zip(names, rows, strict=True)
+    return frozenset(name for name, row in pairs if row[_ACTIVE_STATE] in ACTIVE_STATES)
+
+
+def _without_types(variants: Mapping[str, tuple[str, Any]] | None) -> dict[str, Any]:
+    return {name: value for name, (_signature, value) in (variants or {}).items()}

@@ -18,6 +18,7 @@ from flip.hooks.units import Unit, first_line
 ANY_INSTANCE = "flip_probe"  # stands for all instances of a template; systemd shows no template
 MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1")  # bus name, object path
 _BUS_NAME, _OBJECT_PATH = MANAGER
+UNITS = f"{_OBJECT_PATH}/unit"
 # What `busctl call` takes before the method, its D-Bus signature and its arguments.
 _CALLEE = (_BUS_NAME, _OBJECT_PATH, f"{_BUS_NAME}.Manager")
 _CALL_WITHOUT_PASSWORD = ("busctl", "--allow-interactive-authorization=no", "call")
@@ -80,8 +81,7 @@ class Systemd(NamedTuple):
         if self._is_root():
             return True
         # The manager's KillUnit fails for a unit that is not in memory; a unit's own path loads it.
-        label = re.sub(r"^\d|[^A-Za-z\d]", _escape_in_path, instance(name, ANY_INSTANCE))
-        callee = (_BUS_NAME, f"{_OBJECT_PATH}/unit/{label}", f"{_BUS_NAME}.Unit")
+        callee = (_BUS_NAME, unit_path(instance(name, ANY_INSTANCE)), f"{_BUS_NAME}.Unit")
         method = (*callee, "Kill", "si", "control", str(signal.SIGCONT.value))
         _, _, error = self._run((*_CALL_WITHOUT_PASSWORD, *method), self.user)
         return not any(phrase in error.lower() for phrase in DENIED)
@@ -136,8 +136,16 @@ class Systemd(NamedTuple):
         return result.returncode, result.stdout, result.stderr
 
 
-def _escape_in_path(match: re.Match[str]) -> str:
-    return f"_{ord(match[0]):02x}"
+def unit_path(name: str) -> str:
+    """Return the D-Bus object path of a unit, in which ``_2e`` stands for a dot."""
+    label = re.sub(r"^\d|[^A-Za-z\d]", lambda match: f"_{ord(match[0]):02x}", name)
+    return f"{UNITS}/{label}"
+
+
+def unit_name(path: str) -> str:
+    """Return the name of the unit at a D-Bus object path."""
+    label = path.removeprefix(f"{UNITS}/")
+    return re.sub(r"_([0-9a-f]{2})", lambda match: chr(int(match[1], 16)), label)
 
 
 def former_user_id(service: Unit) -> int | None:

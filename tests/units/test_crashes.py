@@ -39,7 +39,7 @@ class ListenerTests(SynchronousTestCase):
         self.reactor = MemoryReactor()
         self.crashes = []
         self.listener = CrashListener(
-            self.reactor, "bus", lambda *crash: self.crashes.append(crash)
+            self.reactor, "bus", lambda *crash: self.crashes.append(crash), "auto-restart"
         )
         self.listener.watch([SERVICE])
 
@@ -112,7 +112,9 @@ class RealBusTests(TestCase):
         self.addCleanup(daemon.kill)
         self.patch(crashes, "MATCH", crashes.MATCH.replace(SENDER, ""))  # busctl has no name
         found = []
-        listener = CrashListener(reactor, str(socket), lambda *crash: found.append(crash))
+        listener = CrashListener(
+            reactor, str(socket), lambda *crash: found.append(crash), "auto-restart"
+        )
         signal = (
             f"{PATH} org.freedesktop.DBus.Properties PropertiesChanged sa{{sv}}as a.b 6"
             " Job (uo) 7 /job Conditions a(sbbsi) 0 ExecStart a(sasbt) 1 sh 2 sh x true 9"

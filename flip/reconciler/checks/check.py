@@ -10,7 +10,7 @@ Rules for checks that probe:
 - The first result takes effect immediately; until then, a starting node acquires nothing. With
   `rise_on_start`, a starting node's check counts as failed instead.
 - After that, `fall` consecutive failures make the check fail, and `rise` consecutive successes make
-  it pass.
+  it pass. A *dead port* (see `flip.reconciler.checks.dead_ports`) makes it fail at once.
 - A failure during a stall of this node says nothing about the service and is ignored, but at most
   `fall` times in a row, so that constant stalls cannot hide a real failure.
 - While an operator has paused the system, results are void, except those of a role check and those
@@ -39,6 +39,7 @@ standby.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 
 from twisted.internet.defer import Deferred
@@ -52,7 +53,7 @@ from flip.cluster.journal.run_file import StoredReaction
 from flip.cluster.journal.store import EventDetails
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import Check
-from flip.errors import CheckFailed, CheckTimedOut, NoReaction, StandbyAnswer
+from flip.errors import CheckFailed, CheckTimedOut, DeadPort, NoReaction, StandbyAnswer
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
 from flip.reconciler.checks.prober import Prober, is_unanswered
 from flip.reconciler.checks.results import CheckMemory, CheckResults
@@ -120,6 +121,7 @@ class HealthCheck:
         self._reaction_changed = reaction_changed
         self._silence_changed = silence_changed
         self._note = note
+        self._port_died = -math.inf  # when that last happened
         self._excused = 0  # consecutive failures ignored because of stalls
         self._timers = Timers(clock)  # for the delays of a link check
         self._schedules = schedules or ProbeSchedules(clock, stalled)
@@ -309,8 +311,16 @@ class HealthCheck:
         """Run the probe once, for the schedule."""
         return self._prober.probe(self._system, self.check.name)
 
+    def port_died(self, reason: str) -> None:
+        """Count a refusal after the crash of the service, which ends the wait for `fall`."""
+        now = self._clock.seconds()
+        self._port_died = now
+        self.probe_ended(ProbeResult(now, DeadPort(reason), stalled=False))
+
     def probe_ended(self, result: ProbeResult) -> None:
         """Handle a probe's result."""
+        if result.began < self._port_died:  # a pass would contradict later evidence
+            return
         silence = self.condition.silence
         reaction = self.reaction
         error = self._note_reaction(result.error) if self.check.awaits_reaction else result.error
@@ -449,7 +459,7 @@ class HealthCheck:
         if not isinstance(error, CheckTimedOut):
             self.condition = self.condition._replace(denials=self.condition.denials + 1)
         counts = self.condition
-        needed = 1 if self._is_undecided else self.check.fall
+        needed = 1 if self._is_undecided or isinstance(error, DeadPort) else self.check.fall
         confirmed = counts.denials >= needed  # enough of the failures were not timeouts
         has_fallen = (counts.fit or counts.hung) and counts.failures >= needed
         if self._is_undecided or has_fallen:

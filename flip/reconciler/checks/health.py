@@ -22,11 +22,12 @@ from flip.cluster.membership.health import LagMonitor
 from flip.cluster.wire.silences import Silence
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
+from flip.config.sections.checks import Port, watched_port
 from flip.process.memories import Memory
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.checks.check import HealthCheck
 from flip.reconciler.checks.link import LinkStates
-from flip.reconciler.checks.prober import Prober
+from flip.reconciler.checks.prober import DeadPortSource, DeadPortSourceFactory, Prober
 from flip.reconciler.checks.results import CheckMemory, CheckResults
 from flip.reconciler.checks.schedule import Batch, ProbeSchedules
 from flip.reconciler.checks.silence import SilenceRanking
@@ -52,6 +53,7 @@ class HealthChecks:
     :param is_leaving: returns whether this node is shutting down.
     :param ranking: receives the state of the plain TCP checks.
     :param run_file: keeps their reactions for later runs.
+    :param dead_ports: is called when the first check with a `watched_port` starts.
     """
 
     def __init__(
@@ -67,7 +69,10 @@ class HealthChecks:
         is_leaving: Callable[[], bool] = lambda: False,
         ranking: SilenceRanking | None = None,
         run_file: RunFile | None = None,
+        dead_ports: DeadPortSourceFactory | None = None,
     ) -> None:
+        self._make_dead_ports = dead_ports
+        self._dead_ports: DeadPortSource | None = None
         self._ranking = ranking
         self._run_file = run_file
         self._is_leaving = is_leaving
@@ -186,6 +191,7 @@ class HealthChecks:
         self._lag_monitor.stop()
         self._watch_stalls()
         self._watch_links()
+        self._watch_ports()
 
     def _switch_system(self, name: str, running: list[HealthCheck]) -> list[HealthCheck]:
         """Give a system its configured checks; return the new ones, which have not started yet.
@@ -284,6 +290,7 @@ class HealthChecks:
             self._report_silences()
         self._timers.ensure(STORE_DELAY, self._store_reactions)  # the checks may have changed
         self._watch_links()
+        self._watch_ports()
 
     def report_overdue(self) -> None:
         """Report the failures that planned work no longer explains; call this periodically."""
@@ -295,6 +302,8 @@ class HealthChecks:
         self._lag_monitor.stop()
         self._links.stop()
         self._timers.stop()
+        if self._dead_ports is not None:
+            self._dead_ports.watch(())
         if self._ranking is not None:
             self._ranking.stop()
         for runner in self._all():
@@ -322,6 +331,19 @@ class HealthChecks:
             for runner in runners:
                 name = runner.check.target
                 runner.link_changed(self._links.problem(name), missing=not self._links.exists(name))
+
+    def _watch_ports(self) -> None:
+        ports = {port for runner in self._all() if (port := watched_port(runner.check))}
+        if ports and self._dead_ports is None and self._make_dead_ports is not None:
+            self._dead_ports = self._make_dead_ports(self._port_died)
+        if self._dead_ports is not None:
+            self._dead_ports.watch(ports)
+
+    def _port_died(self, port: Port, reason: str) -> None:
+        with self._batch():
+            for runner in list(self._all()):
+                if watched_port(runner.check) == port:
+                    runner.port_died(reason)
 
     def _stalled(self, since: float) -> bool:
         """Return whether the event loop has stalled at or after a time."""

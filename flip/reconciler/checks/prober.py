@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Protocol
 
 from twisted.internet.defer import Deferred
 
 from flip.config import Check
+from flip.config.sections.checks import Port
 from flip.errors import CheckFailed, NoAnswer, StandbyAnswer
 from flip.kernel.interface import AddressObserver, Link
 
@@ -45,6 +46,17 @@ class LinkSource(Protocol):
 
     def observe(self, observer: AddressObserver) -> None:
         """Register an observer of changes."""
+
+
+class DeadPortSource(Protocol):
+    """Tells a `DeadPortObserver` when a local port refuses connections after a lasting crash."""
+
+    def watch(self, ports: Collection[Port]) -> None:
+        """Set the ports to report; none to stop."""
+
+
+DeadPortObserver = Callable[[Port, str], None]  # receives the port and the reason
+DeadPortSourceFactory = Callable[[DeadPortObserver], DeadPortSource]
 
 
 class Prober(Protocol):

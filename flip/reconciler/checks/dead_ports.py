@@ -1,0 +1,143 @@
+"""Notices at once that the service behind a local port has crashed, and will not come back.
+
+The kernel names the control group of the port's listener, and systemd names that group's unit. A
+signal that the unit has failed only prompts a query, and the query only prompts a connection. The
+port is *dead* if that is refused. If any step lacks its answer, the periodic probes decide alone.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection
+from typing import TYPE_CHECKING, Any
+
+from twisted.internet import error
+from twisted.internet.defer import Deferred
+from twisted.internet.protocol import Factory, Protocol
+from twisted.python.failure import Failure
+
+from flip.base.log import Logger
+from flip.base.timers import Timers
+from flip.config.sections.checks import Port
+from flip.kernel.listeners import group_path, listener_group
+from flip.reconciler.checks.prober import DeadPortObserver
+from flip.reconciler.checks.tcp import endpoint, quiet
+from flip.units.findings import CrashSource, CrashSourceFactory
+
+if TYPE_CHECKING:
+    from flip.units.query import BusUnitQuery
+
+LOOK_INTERVAL = 2.0  # seconds between lookups of the listeners, which another unit may take over
+RENEW_INTERVAL = 30.0  # seconds between attempts to restore what has failed on the bus
+LOCALHOST = ("127.0.0.1", "::1")
+
+_log = Logger()
+
+
+class DeadPorts:
+    """The `DeadPortSource` of a real host.
+
+    :param query: returns the connection for queries. Like `failures`, it is called only once a
+        listener seems to belong to a service, so a host without systemd loads no D-Bus library.
+    :param failures: makes the listener for units that become failed.
+    """
+
+    def __init__(
+        self,
+        reactor: Any,
+        in_thread: Callable[..., Deferred[Any]],
+        query: Callable[[], BusUnitQuery],
+        failures: CrashSourceFactory,
+        died: DeadPortObserver,
+    ) -> None:
+        self._reactor = reactor
+        self._in_thread = in_thread
+        self._query = query
+        self._make_signals = failures
+        self._died = died
+        self._timers = Timers(reactor)
+        self._signals: CrashSource | None = None
+        self._ports: Collection[Port] = ()
+        self._groups: dict[Port, int] = {}  # of the latest listener that was looked up
+        self._units: dict[Port, str] = {}  # an entry outlasts its listener
+
+    def watch(self, ports: Collection[Port]) -> None:
+        """Set the ports to report; none to stop."""
+        self._ports = ports
+        self._groups = {port: group for port, group in self._groups.items() if port in ports}
+        self._units = {port: unit for port, unit in self._units.items() if port in ports}
+        self._subscribe()
+        if ports:
+            self._timers.start(0, self._look)
+        else:
+            self._timers.clear()
+
+    def _look(self) -> None:
+        self._timers.start(LOOK_INTERVAL, self._look)
+        for port in self._ports:
+            hosts = LOCALHOST if port.host == "localhost" else (port.host,)
+            group = next(filter(None, (listener_group(host, port.number) for host in hosts)), None)
+            if group is not None and group != self._groups.get(port):
+                self._groups[port] = group
+                Deferred.fromCoroutine(self._find_unit(port, group)).addErrback(_unexpected)
+
+    async def _find_unit(self, port: Port, group: int) -> None:
+        path = await self._in_thread(group_path, group)
+        may_be_service = path is not None and ".service" in path
+        unit = await self._query().unit_of(path) if may_be_service else None
+        if self._groups.get(port) != group:  # the listener or the configuration has changed
+            return
+        if unit is not None and unit.endswith(".service"):
+            self._remember(port, unit)
+        elif self._units.pop(port, None):
+            self._subscribe()
+        if may_be_service and unit is None:  # systemd has not answered
+            self._timers.start(RENEW_INTERVAL, self._forget_group, port)
+
+    def _forget_group(self, port: Port) -> None:
+        self._groups.pop(port, None)
+
+    def _remember(self, port: Port, unit: str) -> None:
+        if self._units.get(port) != unit:
+            _log.info(
+                "{unit} listens on port {port}; if it crashes, the port's checks fail at once",
+                unit=unit,
+                port=port.number,
+            )
+            self._units[port] = unit
+            self._subscribe()
+
+    def _subscribe(self) -> None:
+        if self._units:
+            self._signals = self._signals or self._make_signals(self._failed)
+            self._timers.start(RENEW_INTERVAL, self._subscribe)
+        if self._signals is not None:
+            self._signals.watch({*self._units.values()})
+
+    def _failed(self, unit: str, signalled_result: str) -> None:
+        self._query().crash_of(unit).addCallback(self._answered, unit).addErrback(_unexpected)
+
+    def _answered(self, result: str | None, unit: str) -> None:
+        if result is None:
+            return
+        for port in [port for port, owner in self._units.items() if owner == unit]:
+            factory = quiet(Factory.forProtocol(_HangUp))
+            connecting = endpoint(self._reactor, *port).connect(factory)
+            cause = f"{unit} has crashed ({result})"
+            connecting.addErrback(self._unconnected, port, cause).addErrback(_unexpected)
+
+    def _unconnected(self, failure: Failure, port: Port, cause: str) -> None:
+        if failure.check(error.ConnectionRefusedError) and port in self._ports:
+            self._died(port, f"{cause}, and port {port.number} refuses connections")
+
+
+class _HangUp(Protocol):
+    """Closes a connection that a surviving process has accepted."""
+
+    transport: Any
+
+    def connectionMade(self) -> None:
+        self.transport.loseConnection()
+
+
+def _unexpected(failure: Failure) -> None:
+    _log.failure("unexpected error watching the service behind a port", failure)
