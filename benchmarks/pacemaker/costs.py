@@ -69,8 +69,8 @@ def _read(host: Host, units: Sequence[str]) -> Reading:
     listings = [path.read_text() for group in groups for path in group.rglob("cgroup.procs")]
     return Reading(
         at=time.monotonic(),
-        daemons=sum(map(_cpu_seconds, groups)),
-        host=_cpu_seconds(payload),
+        daemons=sum(map(cpu_seconds, groups)),
+        host=cpu_seconds(payload),
         processes=frozenset(int(pid) for listing in listings for pid in listing.split()),
     )
 
@@ -86,7 +86,8 @@ def _cost(before: Reading, after: Reading) -> Cost:
     )
 
 
-def _cpu_seconds(group: Path) -> float:
+def cpu_seconds(group: Path) -> float:
+    """Return the CPU time of a control group, including processes that have exited."""
     return _counter(group / "cpu.stat", "usage_usec") / 1e6
 
 

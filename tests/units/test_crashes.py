@@ -67,6 +67,16 @@ class ListenerTests(SynchronousTestCase):
         self.end_run("timeout", states=["failed"])
         assert_that(self.crashes, empty())
 
+    def test_listener_for_failed_units_reports_those_instead(self):
+        self.listener = CrashListener(
+            self.reactor, "bus", lambda *crash: self.crashes.append(crash), "failed"
+        )
+        self.listener.watch([SERVICE])
+        self.connect()
+        self.end_run("signal")
+        self.end_run("core-dump", states=["failed", "failed"])
+        assert_that(self.crashes, equal_to([(SERVICE, "core-dump")]))
+
     def test_only_broadcasts_of_systemd_count(self):
         self.connect()
         self.end_run("signal", destination=":1.7")

@@ -1,7 +1,7 @@
 """The query for active units, on a bus in memory; tests.hosts.units has the real systemd."""
 
 from hamcrest import assert_that, empty, equal_to, has_length
-from jeepney import Parser, new_error, new_method_return
+from jeepney import HeaderFields, Parser, new_error, new_method_return
 from twisted.internet.error import ConnectError, ConnectionDone
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.python.failure import Failure
@@ -9,6 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.units.bus import LOGIN
 from flip.units.query import TIMEOUT, BusUnitQuery
+from tests.units.test_endings import KILLED
 
 NAMES = ["a.service", "b.service"]
 
@@ -38,6 +39,27 @@ class QueryTests(SynchronousTestCase):
         result = self.query.active(NAMES)
         self.connect()
         return result
+
+    def reply(self, signature, value):
+        self.protocol.dataReceived(
+            new_method_return(self.calls()[-1], signature, (value,)).serialise(1)
+        )
+
+    def test_control_group_leads_to_a_unit_and_the_unit_to_its_crash(self):
+        path = "/org/freedesktop/systemd1/unit/web_401_2eservice"
+        unit = self.query.unit_of("/system.slice/web@1.service")
+        self.connect()
+        self.reply("o", path)
+        crash = self.query.crash_of(self.successResultOf(unit))
+        assert_that(self.calls()[-1].header.fields[HeaderFields.path], equal_to(path))
+        signatures = {str: "s", int: "t", tuple: "(uo)"}
+        self.reply("a{sv}", {key: (signatures[type(each)], each) for key, each in KILLED.items()})
+        assert_that(self.successResultOf(crash), equal_to("signal"))
+
+    def test_without_an_answer_there_is_neither_a_unit_nor_a_crash(self):
+        results = [self.query.unit_of("/web.service"), self.query.crash_of("web.service")]
+        self.reactor.advance(TIMEOUT)
+        assert_that([*map(self.successResultOf, results)], equal_to([None, None]))
 
     def test_unit_that_is_starting_or_stopping_is_not_active(self):
         states = ["active", "reloading", "activating", "deactivating", "failed", "inactive"]

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
 
 LOOK_INTERVAL = 2.0  # seconds between lookups of the listeners, which another unit may take over
 RENEW_INTERVAL = 30.0  # seconds between attempts to restore what has failed on the bus
+ABSENCE = 10.0  # seconds without a listener after which a port no longer belongs to its unit
 LOCALHOST = ("127.0.0.1", "::1")
 
 _log = Logger()
@@ -58,7 +59,7 @@ class DeadPorts:
         self._signals: CrashSource | None = None
         self._ports: Collection[Port] = ()
         self._groups: dict[Port, int] = {}  # of the latest listener that was looked up
-        self._units: dict[Port, str] = {}  # an entry outlasts its listener
+        self._units: dict[Port, str] = {}
 
     def watch(self, ports: Collection[Port]) -> None:
         """Set the ports to report; none to stop."""
@@ -76,7 +77,11 @@ class DeadPorts:
         for port in self._ports:
             hosts = LOCALHOST if port.host == "localhost" else (port.host,)
             group = next(filter(None, (listener_group(host, port.number) for host in hosts)), None)
-            if group is not None and group != self._groups.get(port):
+            if group is None:
+                self._timers.ensure(ABSENCE, self._forget, port)
+                continue
+            self._timers.cancel(self._forget, port)
+            if group != self._groups.get(port):
                 self._groups[port] = group
                 Deferred.fromCoroutine(self._find_unit(port, group)).addErrback(_unexpected)
 
@@ -91,10 +96,15 @@ class DeadPorts:
         elif self._units.pop(port, None):
             self._subscribe()
         if may_be_service and unit is None:  # systemd has not answered
-            self._timers.start(RENEW_INTERVAL, self._forget_group, port)
+            self._timers.start(RENEW_INTERVAL, self._ask_again, port)
 
-    def _forget_group(self, port: Port) -> None:
+    def _ask_again(self, port: Port) -> None:
         self._groups.pop(port, None)
+
+    def _forget(self, port: Port) -> None:
+        self._groups.pop(port, None)
+        if self._units.pop(port, None):
+            self._subscribe()
 
     def _remember(self, port: Port, unit: str) -> None:
         if self._units.get(port) != unit:

@@ -1,0 +1,1 @@
+"""What clients lose when a service dies on a living host, and when it only restarts."""
