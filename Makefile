@@ -45,7 +45,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 .PHONY: help demo test test-slow test-all test-lowest deb dist lock test-deb test-hosts test-cutover
 .PHONY: test-arm test-cloud test-draining test-import test-kernel test-managers test-watchdog slowest slow-suite nodes-suite lan-suite timing-suite restart-suite package-suite $(SEED_RANGES)
 .PHONY: image test-container chaos schedules fuzz quiet models lint types format bench failover partial-failures many-systems draining pacemaker clean
-.PHONY: alerts cloud crash-loop docs test-docs pin coverage
+.PHONY: alerts cloud crash-loop dead-service docs test-docs pin coverage
 
 # Not a prerequisite, because other prerequisites could start to download beside it.
 ifneq ($(filter deb dist image test-deb test-hosts test-container pacemaker,$(MAKECMDGOALS)),)
@@ -230,6 +230,9 @@ many-systems: $(STAMP)  ## the cost of hundreds of systems, beside keepalived (a
 
 crash-loop: $(STAMP)  ## moves and failed connections while a service keeps crashing, beside keepalived (about 11 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.crash_loop
+
+dead-service: $(STAMP) deb  ## a service that dies or restarts, beside keepalived and the last release (about 35 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.dead_service
 
 draining: $(STAMP)  ## failed requests in planned moves behind HAProxy and nginx, beside keepalived (about 8 minutes)
 	@$(BIN)/python -m compileall -q flip > /dev/null || true  # each move runs a command

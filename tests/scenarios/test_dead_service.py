@@ -32,6 +32,7 @@ class DeadServiceTests(DelayCase):
         assert_that(event.text, contains_string(REASON))
         self.expect_nothing_for(2 * FULL_WAIT)
         self.world["n0"].check_faults.fails = set()
+        self.world.fault("the service of n0 is started")
         self.time_until_owner("n0")
 
     def test_each_form_of_a_check_names_its_port(self):
