@@ -127,19 +127,16 @@ class DeadPortTests(ProbeCase):
             self.reactor.advance(LOOK_INTERVAL)
             assert_that(self.systemd.watched, equal_to(expected))
 
-    def test_unit_is_forgotten_if_the_port_stays_without_a_listener(self):
+    def test_unit_is_forgotten_only_if_the_port_stays_without_a_listener(self):
         self.watch(WEB)
-        for listeners, seconds, expected in (
-            ({}, LOOK_INTERVAL, {NGINX}),
-            ({WEB: 1}, ABSENCE, {NGINX}),
-            ({}, ABSENCE + LOOK_INTERVAL, set()),  # it may be forwarded now
-            ({WEB: 1}, LOOK_INTERVAL, {NGINX}),
-        ):
-            self.listeners = listeners
-            for _ in range(round(seconds)):
-                self.reactor.advance(1)
-                assert self.systemd.watched >= expected or seconds == LOOK_INTERVAL
-            assert_that(self.systemd.watched, equal_to(expected))
+        self.listeners = {}
+        self.reactor.advance(LOOK_INTERVAL)
+        self.listeners = {WEB: 1}
+        self.reactor.pump([LOOK_INTERVAL, ABSENCE])
+        assert_that(self.systemd.renewals, equal_to(1))
+        self.listeners = {}  # the port may be forwarded now
+        self.reactor.pump([LOOK_INTERVAL, ABSENCE])
+        assert_that(self.systemd.watched, empty())
 
     def test_listener_outside_a_service_needs_no_bus(self):
         self.listeners[WEB] = 3  # as with socket activation
