@@ -48,7 +48,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)  # many tests wait for real processes
 .PHONY: alerts cloud crash-loop dead-service docs test-docs pin coverage
 
 # Not a prerequisite, because other prerequisites could start to download beside it.
-ifneq ($(filter deb dist image test-deb test-hosts test-container pacemaker,$(MAKECMDGOALS)),)
+ifneq ($(filter deb dist image test-deb test-hosts test-container pacemaker dead-service,$(MAKECMDGOALS)),)
 REFUSAL := $(shell $(PYTHON) tools/architecture.py)
 $(if $(REFUSAL),$(error $(REFUSAL)))
 endif

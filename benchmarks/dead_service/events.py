@@ -42,7 +42,7 @@ Type=simple
 PIDFile=
 ExecStop=
 ExecStart=
-ExecStart=sh -c 'trap "kill $$!; wait; exit {status}" TERM; nginx -g "daemon off;" & wait'
+ExecStart=sh -c 'nginx -g "daemon off;" & trap "kill $$!; wait; exit {status}" TERM; wait'
 """
 EXITS_143 = _WRAPPER.format(status=143)
 EXITS_1 = _WRAPPER.format(status=1)

@@ -2,7 +2,15 @@
 
 import math
 
-from hamcrest import assert_that, contains_string, equal_to, greater_than, is_not, less_than
+from hamcrest import (
+    assert_that,
+    contains_string,
+    equal_to,
+    greater_than,
+    is_not,
+    less_than,
+    string_contains_in_order,
+)
 from twisted.trial.unittest import SynchronousTestCase
 
 from benchmarks.dead_service.contenders import Flip
@@ -60,6 +68,8 @@ class Debian12Tests(SynchronousTestCase):
             assert_that(seconds, equal_to(math.inf), name)
         for name, seconds in self.outages(STOPS):
             assert_that(TWO_INTERVALS < seconds < math.inf, name)
+        endings = self.lab.home.run("journalctl -u nginx")
+        assert_that(endings, string_contains_in_order("status=143", "status=1/FAILURE"))
         assert_that(self.journal(), contains_string("haproxy.service listens on port 80"))
         assert_that(self.journal(), is_not(contains_string("has crashed")))
 

@@ -7,6 +7,15 @@ from flip.base.subprocesses import run_command
 from flip.base.unit_names import instance
 from flip.units import systemd
 
+# The properties of a service after SIGKILL, as the bus gives them.
+KILLED = {
+    "SubState": "failed",
+    "Job": (0, "/"),
+    "Result": "signal",
+    "ExecMainStatus": 9,
+    "ExecMainExitTimestampMonotonic": 500,
+    "ActiveExitTimestampMonotonic": 520,
+}
 # A later line overrides a property. A job appends NAME.VERB, and fails if that has "Fails".
 SYSTEMCTL = r"""#!/bin/sh
 cd "${0%/*}/units" || exit

@@ -4,15 +4,8 @@ from hamcrest import assert_that, equal_to, none
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.units.endings import lasting_crash
+from tests.units.fake import KILLED
 
-KILLED = {
-    "SubState": "failed",
-    "Job": (0, "/"),
-    "Result": "signal",
-    "ExecMainStatus": 9,
-    "ExecMainExitTimestampMonotonic": 500,
-    "ActiveExitTimestampMonotonic": 520,
-}
 DEACTIVATED_FIRST = {"ActiveExitTimestampMonotonic": 400}
 
 

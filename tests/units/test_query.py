@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.units.bus import LOGIN
 from flip.units.query import TIMEOUT, BusUnitQuery
-from tests.units.test_endings import KILLED
+from tests.units.fake import KILLED
 
 NAMES = ["a.service", "b.service"]
 
