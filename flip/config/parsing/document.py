@@ -18,11 +18,13 @@ from flip.config.parsing.encoding import decode, plain
 if TYPE_CHECKING:
     from flip.config.values import Problem
 
-MAX_SIZE = 64 * 1024 * 1024  # bytes
+MAX_SIZE = 16 * 1024 * 1024  # bytes; 10,000 systems with checks take 7 MiB, indented by four
 MAX_CONTAINERS = 2_000_000  # lists and objects, each of which needs far more memory than its text
 MAX_DEPTH = 64  # nesting levels of lists and objects
 _MAX_DIGITS = 400  # of an integer; more than the largest float has
 TOO_DEEP = f"lists and objects are nested more than {MAX_DEPTH} levels deep"
+TOO_LARGE = f"larger than the limit of {MAX_SIZE >> 20} MiB"
+SHRINK = "shorten its comments and indentation, or split the cluster"
 HALF = "contains an unpaired surrogate, which is not valid Unicode"
 
 
@@ -52,8 +54,8 @@ def read(path: str | int) -> Document:
     """
     try:
         with open(os.dup(path) if isinstance(path, int) else path, "rb") as file:
-            mode = os.fstat(file.fileno()).st_mode
-            content = file.read(MAX_SIZE + 1)
+            status = os.fstat(file.fileno())  # a pipe or a device has the size 0
+            content = b"" if status.st_size > MAX_SIZE else file.read(MAX_SIZE + 1)
     except FileNotFoundError:
         _fail(f"no such file; {Remedy.NO_FILE}")
     except IsADirectoryError:
@@ -62,8 +64,8 @@ def read(path: str | int) -> Document:
         _fail(f"permission denied for user {os.geteuid()}; {Remedy.READ_FILE}")
     except (OSError, ValueError) as error:
         _fail(f"cannot be read: {_reason(error)}")
-    if len(content) > MAX_SIZE:
-        _fail(f"larger than the limit of {MAX_SIZE // 1024 // 1024} MiB; is this the right file?")
+    if max(status.st_size, len(content)) > MAX_SIZE:
+        _fail(f"{TOO_LARGE}; if this is the right file, {SHRINK}")
     if content.count(b"[") + content.count(b"{") > MAX_CONTAINERS:
         _fail(f"has more than {MAX_CONTAINERS:,} lists and objects; is this the right file?")
     parsed = None
@@ -72,7 +74,7 @@ def read(path: str | int) -> Document:
     if parsed is None:
         _fail("has too many values for the available memory; is this the right file?")
     value, faults = parsed
-    return Document(value, faults, mode)
+    return Document(value, faults, status.st_mode)
 
 
 def parse(content: bytes) -> tuple[Any, tuple[ValidationIssue, ...]]:

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import json
 import re
+from collections.abc import Callable
+from io import StringIO
 
 # Possessive quantifiers (`*+`, `++`) prevent catastrophic backtracking on any input. A group is
 # repeated as `(?>(...)*)` instead of `(...)*+`, which matches incorrectly before Python 3.11.5.
+# Until such a group ends, each repetition needs memory, so it has at most 1000.
 # `TEXT` matches a JSON string literal, even one without its closing quote.
-TEXT = r'"(?>(?:[^"\\\n]++|\\.)*)"?+'
+TEXT = r'"(?>(?>(?:[^"\\\n]++|\\.){1,1000})*)"?+'
 
 
 def decode(content: bytes, errors: str = "strict") -> str:
@@ -33,11 +36,11 @@ _COMMENT = re.compile(
         [^"/\#]++
         | {TEXT}
         | /(?![/*])                     # a slash that begins no comment
-    )*))
+    ){{0,1000}}))
     (?P<comment>
         (?://|\#)[^\n]*+                # to the end of the line
-        | /\*(?>(?:[^*]++|\*(?!/))*)    # a block comment,
-          (?:\*/|(?P<endless>))         # which may lack its end
+        | /\*(?s:.*?)                   # a block comment,
+          (?:\*/|(?P<endless>)\Z)       # which may lack its end
     )?
     """,
     re.VERBOSE,
@@ -50,12 +53,12 @@ _COMMA = re.compile(
         | [\[{{:,]\s*+,                 # a comma that follows no item
         | [\[{{:]
         | ,(?!\s*+[\]}}])               # a comma that no closing bracket follows
-    )*))
-    (?P<trailing_comma>,)?
+    ){{0,1000}}))
+    (?P<trailing_comma>,(?=\s*+[\]}}]))?
     """,
     re.VERBOSE,
 )
-_NOT_NEWLINE = re.compile(r"[^\n]")
+_BLANKS = bytes(byte if byte == ord("\n") else ord(" ") for byte in range(256))
 
 
 def plain(text: str) -> str:
@@ -63,7 +66,7 @@ def plain(text: str) -> str:
 
     An unterminated comment and a comma that follows no item are left for the parser to report.
     """
-    return _COMMA.sub(_without_comma, _COMMENT.sub(_without_comment, text))
+    return _replaced(_COMMA, _without_comma, _replaced(_COMMENT, _without_comment, text))
 
 
 def comment_spans(text: str) -> list[tuple[int, int]]:
@@ -71,12 +74,21 @@ def comment_spans(text: str) -> list[tuple[int, int]]:
     return [match.span("comment") for match in _COMMENT.finditer(text) if match["comment"]]
 
 
+def _replaced(pattern: re.Pattern[str], replace: Callable[[re.Match[str]], str], text: str) -> str:
+    """Like `re.sub` for matches that cover the text, but without a list of all the pieces."""
+    result = StringIO()
+    result.writelines(map(replace, pattern.finditer(text)))
+    return result.getvalue()
+
+
 def _without_comment(match: re.Match[str]) -> str:
     before, comment = match.group("kept", "comment")
     if not comment or match["endless"] is not None:
         return match.group()
-    blanks = _NOT_NEWLINE.sub(" ", comment) if "\n" in comment else " " * len(comment)
-    return f"{before}{blanks}"
+    if "\n" not in comment:
+        return before + " " * len(comment)
+    one_byte_each = comment.encode("ascii", "replace")
+    return before + one_byte_each.translate(_BLANKS).decode()
 
 
 def _without_comma(match: re.Match[str]) -> str:

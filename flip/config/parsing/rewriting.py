@@ -14,6 +14,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from flip.config.parsing.document import MAX_SIZE, SHRINK, TOO_LARGE
 from flip.config.parsing.encoding import comment_spans, decode, plain
 from flip.config.parsing.formatting import WIDTH, format_value, label_of
 
@@ -55,6 +56,7 @@ def rewrite(content: bytes, value: dict[str, Any]) -> Rewritten:
     """Change a file to have `value`, in the same encoding and with the same kind of line breaks.
 
     :param content: a JSON object without duplicate keys, which may have comments.
+    :raises ValueError: the result would be too large to be read.
     """
     text = decode(content)
     rewriter = _Rewriter(text)
@@ -64,7 +66,10 @@ def rewrite(content: bytes, value: dict[str, Any]) -> Rewritten:
     encoding = json.detect_encoding(content)
     if "\r\n" in content.decode(encoding):
         result = result.replace("\n", "\r\n")
-    return Rewritten(result.encode(encoding), sorted(rewriter.lost_comments))
+    rewritten = result.encode(encoding)
+    if len(rewritten) > MAX_SIZE:
+        raise ValueError(f"it would be {TOO_LARGE}; {SHRINK}")
+    return Rewritten(rewritten, sorted(rewriter.lost_comments))
 
 
 def items_at(bare: str, opening: int) -> Iterator[ItemSpan]:

@@ -20,9 +20,9 @@ class SizeTests(CommandCase):
     """A file that is too large for a revision."""
 
     def test_oversized_file_is_refused_before_validation(self) -> None:
-        self.description["no such setting"] = "x" * 16 * 1024 * 1024
+        self.description["no such setting"] = "x" * 15 * 1024 * 1024
         assert_that(self.flip("apply", self.write()), equal_to(2))
-        assert_that(self.err.getvalue(), contains_string("16.0 MiB"))
+        assert_that(self.err.getvalue(), contains_string("15.0 MiB as compact JSON"))
         assert_that(self.err.getvalue().count("no such setting"), equal_to(0))
 
     def test_file_that_does_not_fit_into_memory_is_invalid(self) -> None:

@@ -63,14 +63,41 @@ class ReadTests(SynchronousTestCase):
         expected = f"permission denied for user {os.geteuid()}; use sudo, or give this user access"
         assert_that(self.problem("flip.json"), equal_to(expected))
 
-    def test_file_above_the_size_limit_is_rejected(self) -> None:
+    def test_file_above_the_size_limit_is_rejected_unread(self) -> None:
+        path = Path(self.mktemp())
+        path.touch()
+        os.truncate(path, MAX_SIZE + 1)
+        with path.open("rb", buffering=0) as file:
+            error = self.assertRaises(UnparsableDocument, read, file.fileno())
+            assert_that(file.tell(), equal_to(0))
         expected = (
-            f"larger than the limit of {MAX_SIZE // 1024 // 1024} MiB; is this the right file?"
+            "larger than the limit of 16 MiB; if this is the right file, shorten its comments and"
+            " indentation, or split the cluster"
         )
-        path = self.mktemp()
-        with open(path, "wb") as file:
-            file.truncate(MAX_SIZE + 2)
-        assert_that(self.problem(path), equal_to(expected))
+        assert_that(str(error.problem), equal_to(expected))
+
+    def test_endless_input_is_rejected(self) -> None:
+        assert_that(self.problem("/dev/zero"), starts_with("larger than the limit of 16 MiB"))
+
+    def test_file_at_the_size_limit_is_read(self) -> None:
+        path = Path(self.mktemp())
+        path.write_text("{}".ljust(MAX_SIZE))
+        assert_that(read(str(path)).value, equal_to({}))
+
+    def test_largest_clusters_need_less_than_half_of_the_size_limit(self) -> None:
+        systems = {
+            f"customer-service-{number}": {
+                "type": "failover",
+                "provider": "address",
+                "config": {"interface": "bond0.100"},
+                "check": {"http": f"http://127.0.0.1:8080/health/{number}"},
+                "data": [f"2001:db8:1234:5678::{number}"],
+            }
+            for number in range(10_000)
+        }
+        servers = {f"node{number}": {"systems": [*systems]} for number in range(5)}
+        text = json.dumps({"servers": servers, "cluster": {"system": systems}}, indent=4)
+        self.assertLess(len(text), MAX_SIZE / 2)
 
     def test_file_with_millions_of_lists_is_rejected(self) -> None:
         path = self.mktemp()

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import tracemalloc
+
 from hamcrest import assert_that, equal_to
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config.parsing.encoding import decode
+from flip.config.parsing.encoding import decode, plain
 
 TEXT = '{\n "größe": "日本"\n}'
 
@@ -44,3 +46,31 @@ class DecodeTests(SynchronousTestCase):
     def test_any_text_with_a_byte_order_mark_round_trips(self, text: str) -> None:
         for encoding in ("utf-8-sig", "utf-16", "utf-32"):
             assert_that(decode(text.encode(encoding)), equal_to(text))
+
+
+class LongTextTests(SynchronousTestCase):
+    def test_result_does_not_depend_on_where_a_match_ends(self) -> None:
+        items = '"a\\"#", [1,], {"b": [,]}, 2 /* c */, ' * 2000
+        expected = items.replace("1,]", "1 ]").replace("/* c */", " " * 7)
+        for shift in range(20):
+            assert_that(plain("[" * shift + items), equal_to("[" * shift + expected))
+        for start in ("[", "[["):
+            text = start + "1," * 5000 + "1]"
+            assert_that(plain(text), equal_to(text))
+
+    def test_removing_comments_needs_a_few_copies_of_the_text(self) -> None:
+        self.addCleanup(tracemalloc.stop)
+        for start, piece, end in (
+            ("", "#\n", ""),
+            ("/*", "x", "\n*/"),
+            ("/*", "*\n", "*/"),
+            ("[", '"",', "]"),
+            ("[", "[1,],", "]"),
+            ('"', "\\n", '"'),
+        ):
+            text = start + piece * 100_000 + end
+            tracemalloc.start()
+            plain(text)
+            _, peak = tracemalloc.get_traced_memory()
+            tracemalloc.stop()
+            self.assertLess(peak, 12 * len(text), piece)

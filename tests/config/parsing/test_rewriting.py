@@ -10,6 +10,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.changes.canonical import identical
+from flip.config.parsing import rewriting
 from flip.config.parsing.document import parse
 from flip.config.parsing.formatting import WIDTH
 from flip.config.parsing.rewriting import rewrite
@@ -117,3 +118,10 @@ class RewritingTests(SynchronousTestCase):
         missing = [number for number, line in lines if set(re.findall(r"c\d+", line)) - kept]
         assert_that(lost, equal_to(missing))
         assert_that(rewrite(content, new), equal_to((content, [])))
+
+
+class SizeTests(SynchronousTestCase):
+    def test_result_that_no_node_could_read_is_refused(self) -> None:
+        self.patch(rewriting, "MAX_SIZE", 20)
+        error = self.assertRaises(ValueError, rewrite, b'{"a": 1}', {"a": "x" * 20})
+        self.assertIn("it would be larger than the limit", str(error))
