@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from flip.base.abbreviation import LISTED
 from flip.base.plurals import quantity
 
 if TYPE_CHECKING:
@@ -32,19 +33,30 @@ class FlipError(Exception):
 class ConfigError(FlipError):
     """The configuration is invalid.
 
-    :ivar problems: all validation errors.
+    :ivar problems: the first `LISTED` errors, and any advice about them.
+    :ivar omitted: the number of further errors.
     """
 
-    def __init__(self, path: str, problems: tuple[Problem, ...]) -> None:
+    def __init__(self, path: str, problems: tuple[Problem, ...], omitted: int = 0) -> None:
         super().__init__(path)
+        advice = [problem for problem in problems[LISTED:] if problem.is_advice]
         self.path = path
-        self.problems = problems
+        self.problems = (*problems[:LISTED], *advice)
+        self.omitted = omitted + len(problems) - len(self.problems)
+
+    @property
+    def lines(self) -> list[str]:
+        """The `problems` as text, with the number of omitted ones."""
+        lines = [str(problem) for problem in self.problems]
+        if self.omitted:
+            lines.insert(LISTED, f"and {self.omitted} more; correct these first")
+        return lines
 
     def __str__(self) -> str:
         if len(self.problems) == 1 and not self.problems[0].place:
             return f"{self.path}: {self.problems[0]}"
-        count = quantity(sum(not problem.is_advice for problem in self.problems), "problem")
-        return "\n".join((f"{self.path}: {count}", *(f"  {problem}" for problem in self.problems)))
+        count = self.omitted + sum(not problem.is_advice for problem in self.problems)
+        return "\n  ".join((f"{self.path}: {quantity(count, 'problem')}", *self.lines))
 
 
 class InvalidDocument(ConfigError):

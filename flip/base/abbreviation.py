@@ -7,7 +7,11 @@ from collections.abc import Sequence
 LISTED = 20  # items to list individually; the rest are only counted
 
 
-def few(items: Sequence[object], most: int = LISTED) -> str:
-    """Join the first `most` items with commas, and append the number of remaining ones."""
+def few(items: Sequence[object], most: int = LISTED, omitted: int = 0) -> str:
+    """Join the first `most` items with commas, and append the number of remaining ones.
+
+    :param omitted: the number of remaining ones that `items` lacks.
+    """
     listed = ", ".join(map(str, items[:most]))
-    return f"{listed} and {len(items) - most} more" if len(items) > most else listed
+    remaining = omitted + max(0, len(items) - most)
+    return f"{listed} and {remaining} more" if remaining else listed

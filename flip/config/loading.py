@@ -1,4 +1,4 @@
-"""Entry points that load and validate a configuration file, reporting all errors at once.
+"""Entry points that load and validate a configuration file, finding all errors at once.
 
 A file is parsed, checked against the JSON schema, and stripped of its invalid values. The rules of
 each section then run on what remains. Only a file without errors is built into a `Config` and
@@ -14,9 +14,11 @@ import socket
 import sys
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
+from heapq import nsmallest
 from pathlib import Path
 from typing import Any
 
+from flip.base.abbreviation import LISTED
 from flip.base.container import Remedy
 from flip.config import build
 from flip.config.changes.disclosure import public_path, quoted
@@ -63,7 +65,7 @@ def load(
 
     :param id: this node's server ID; defaults to FLIP_ID, then to the file's `id`, then to the
         server that matches this host.
-    :raises ConfigError: with every error that was found.
+    :raises ConfigError: with the first errors, and the number of the others.
     """
     return from_document(path, read_document(path), id, environ)
 
@@ -199,7 +201,7 @@ def for_servers(
     value = document.value
     common = [*document.faults, *faults(value)]  # the parser's and the schema's
     parts = usable(value, common)
-    # The order matters only for two errors in one value; `_problems` reports the first.
+    # The order matters only for two errors in one value; `_report` has the first.
     for module in (
         rules,
         per_server,
@@ -223,7 +225,7 @@ def for_servers(
         paths = Paths(parts.top, me, file.parent, environ, os.geteuid(), needs_socket=needs_socket)
         errors += paths.faults
         if me is None or errors:
-            raise InvalidDocument(str(path), _problems(value, errors))
+            raise _report(path, value, errors)
         yield with_warnings(build.config(parts, me, file, paths), document, host)
 
 
@@ -264,18 +266,21 @@ def _mounts() -> dict[str, str]:
     return {place: kind for _, place, kind, *_ in map(str.split, lines)}
 
 
-def _problems(value: dict[str, Any], faults: Iterable[ValidationIssue]) -> tuple[Problem, ...]:
+def _report(
+    path: Path | str, value: dict[str, Any], faults: Iterable[ValidationIssue]
+) -> InvalidDocument:
     """Return the errors in file order, keeping only the first for each unusable value."""
-    problems: dict[Problem, tuple[int, ...]] = {}
+    distinct: dict[tuple[JsonPath, str], ValidationIssue] = {}
     refused: set[JsonPath] = set()
-    order = _Order(value)
     for fault in faults:
         if fault.path not in refused:
-            problem = fault._replace(path=public_path(fault.path)).problem
-            problems.setdefault(problem, order.position(fault.path))
+            distinct.setdefault((fault.path, fault.message), fault)
         if not fault.usable:
             refused.add(fault.path)
-    return tuple(sorted(problems, key=lambda problem: problems[problem]))
+    order = _Order(value)
+    first = nsmallest(LISTED, distinct.values(), key=lambda fault: order.position(fault.path))
+    problems = (fault._replace(path=public_path(fault.path)).problem for fault in first)
+    return InvalidDocument(str(path), tuple(dict.fromkeys(problems)), len(distinct) - len(first))
 
 
 class _Order:

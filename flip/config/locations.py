@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple
 from unicodedata import normalize
 
@@ -17,7 +18,6 @@ LONGEST = 60  # maximum characters of a value in a message
 
 _LONGEST_ESCAPED = 4 * LONGEST  # maximum characters of such a value after escaping
 MOST_NAMES = 20  # maximum names listed in a message
-MOST_GUESSES = 20  # maximum unknown names that get a spelling suggestion
 
 _PLAIN = re.compile(r"[\w-]+")
 
@@ -26,17 +26,20 @@ class ValidationIssue(NamedTuple):
     """An error or warning about the value at a JSON path.
 
     :ivar usable: whether later validation rules can still use the value.
+    :ivar hint: returns the end of the message. A spelling suggestion scans all known names, so only
+        an issue that is shown gets one.
     """
 
     path: JsonPath
     message: str
     usable: bool = False
+    hint: Callable[[], str] = str
 
     @property
     def problem(self) -> Problem:
         from flip.config.values import Problem  # imported only when there is an error
 
-        return Problem(place(self.path), self.message)
+        return Problem(place(self.path), self.message + self.hint())
 
 
 def place(path: JsonPath) -> str:
@@ -117,21 +120,10 @@ def not_a_system(node: str) -> str:
     return f"{shown(node)} is a node, not a system"
 
 
-class Suggestions:
-    """A bounded cache of the results of `suggestion` for unknown names.
-
-    Each suggestion scans all known names, so only the first `MOST_GUESSES` unknown names get one.
-    That is enough to reveal a systematic mistake.
-    """
-
-    def __init__(self, known: Iterable[str]) -> None:
-        self._known = known
-        self._cache: dict[str, str] = {}
-
-    def __getitem__(self, name: str) -> str:
-        if name not in self._cache and len(self._cache) < MOST_GUESSES:
-            self._cache[name] = suggestion(name, self._known)
-        return self._cache.get(name, "")
+def unknown_name(path: JsonPath, kind: str, name: str, known: Iterable[str]) -> ValidationIssue:
+    """Return the error for a reference to a server or a system that does not exist."""
+    hint = partial(suggestion, name, known)
+    return ValidationIssue(path, f"unknown {kind} {shown(name)}", hint=hint)
 
 
 def _look_alike(first: str, second: str) -> bool:

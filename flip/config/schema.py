@@ -6,7 +6,7 @@ jsonschema finds the errors, which are reworded here. A *form* is one alternativ
 from __future__ import annotations
 
 from collections.abc import Iterator
-from functools import cache
+from functools import cache, partial
 from typing import TYPE_CHECKING, Any
 
 from flip.config.changes.disclosure import quoted
@@ -76,9 +76,8 @@ def _unknown(path: JsonPath, section: Any, properties: Any) -> Iterator[Validati
     for name in section:
         if name in properties:
             continue
-        advice = ADVICE.get(name.removeprefix("smtp_")) if path == ("alert",) else None
-        hint = f"; {advice}" if advice else _hint(name, properties)
-        yield ValidationIssue((*path, name), f"unknown setting{hint}")
+        hint = partial(_hint, path, name, properties)
+        yield ValidationIssue((*path, name), "unknown setting", hint=hint)
 
 
 def _missing(
@@ -101,8 +100,10 @@ def _form(value: Any, schema: Any) -> int | None:
     return None
 
 
-def _hint(name: str, known: Any) -> str:
+def _hint(path: JsonPath, name: str, known: Any) -> str:
     """Return a hint for an unknown setting: a close match here, or the section it belongs in."""
+    if path == ("alert",) and (advice := ADVICE.get(name.removeprefix("smtp_"))):
+        return f"; {advice}"
     # Only a very close match is likelier than a setting in the wrong section.
     if closest(name, known, similarity=0.85) is None:
         for section, settings in _SECTIONS:

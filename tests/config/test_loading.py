@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+import difflib
 import json
 import random
 import re
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 from hamcrest import assert_that, contains_inanyorder, contains_string, empty, equal_to
 from hypothesis import given
@@ -15,7 +17,8 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 import flip
-from flip.config import Config, load
+from flip.base.abbreviation import LISTED
+from flip.config import Config, Problem, load
 from flip.config.sections.points import id_of, members_of
 from flip.errors import ConfigError
 from tests.config.case import ENVIRON, ConfigurationCase
@@ -24,6 +27,45 @@ from tests.matchers import is_not
 from tests.samples import examples
 
 EXAMPLE = Path(flip.__file__).parent.parent / "etc" / "flip.json"
+
+
+class LongReportTests(ConfigurationCase):
+    """A report lists a screenful of errors, and counts the others."""
+
+    def error(self) -> ConfigError:
+        return self.assertRaises(ConfigError, self.load)
+
+    def test_first_errors_in_file_order_are_listed_with_their_suggestions(self) -> None:
+        self.servers["flip"]["systems"].append("ipp")  # a later rule than the schema finds this
+        self.description |= {f"quorum{number}": 1 for number in range(100)}
+        heading, first, *others, last = str(self.error()).splitlines()
+        assert_that(heading, equal_to(f"{self.path}: 101 problems"))
+        assert_that(first, contains_string('unknown system "ipp"; did you mean "ip"?'))
+        hinted = 'unknown setting; did you mean "quorum"?'
+        assert_that(others, equal_to([f"  quorum{at}: {hinted}" for at in range(LISTED - 1)]))
+        assert_that(last, equal_to("  and 81 more; correct these first"))
+
+    def test_errors_that_are_not_listed_get_no_suggestion(self) -> None:
+        system = self.systems["ip"]
+        provided = {"type": "shard", "provider": "address", "data": []}
+        self.servers["flip"]["systems"].append("vips")
+        names = [f"unknown{number}" for number in range(500)]
+        self.description["cluster"]["system"]["vips"] = provided
+        provided["config"] = dict.fromkeys(names, 1)
+        system |= dict.fromkeys(names, 1)
+        system["data"] = [{"id": name, "prefer": name} for name in names]
+        system["order"] = names
+        self.servers["flip"]["systems"] += names
+        self.servers["flip"]["system_config"] = {name: {} for name in names}
+        with patch.object(difflib, "get_close_matches", return_value=[]) as guess:
+            error = self.error()
+        assert_that(len(error.problems) + error.omitted, equal_to(6 * len(names)))
+        assert_that(guess.call_count, equal_to(LISTED))
+
+    def test_advice_outlasts_the_omitted_errors(self) -> None:
+        errors = [Problem(f"place{number}", "wrong") for number in range(LISTED + 2)]
+        error = ConfigError("flip.json", (*errors, Problem("", "advice", is_advice=True)))
+        assert_that(error.lines[LISTED:], equal_to(["and 2 more; correct these first", "advice"]))
 
 
 class ReportTests(ConfigurationCase):

@@ -9,8 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.config import locations
-from flip.config.locations import MOST_GUESSES, Suggestions, place, shown, suggestion
+from flip.config.locations import place, shown, suggestion
 from tests.matchers import is_not
 
 
@@ -69,11 +68,3 @@ class SuggestionTests(SynchronousTestCase):
             assert_that(suggestion(name, [close]), equal_to(expected))
         longer = suggestion("gr\u00f6\u00dfen", ["gr\u00f6\u00dfe"])
         assert_that(longer, is_not(contains_string("the same")))
-
-    def test_suggestions_are_cached_and_limited_in_number(self) -> None:
-        compared: list[str] = []
-        self.patch(locations, "suggestion", lambda name, known: compared.append(name) or "; ?")
-        guesses = Suggestions(["a"])
-        suggestions = [guesses[f"node{number}"] for _ in range(3) for number in range(1000)]
-        assert_that(compared, equal_to([f"node{number}" for number in range(MOST_GUESSES)]))
-        assert_that(suggestions.count("; ?"), equal_to(3 * MOST_GUESSES))

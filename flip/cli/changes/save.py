@@ -151,7 +151,7 @@ def _refuse_edits(path: Path, plan: Plan) -> None:
     else:
         heading = f"This node's state is new, so it cannot tell whether these are edits of {path}:"
         advice = "If the file is merely outdated, add --force; the backup keeps it."
-    raise NotWritten("\n".join((heading, *_listed(plan["errors"] or plan["edits"], "  "), advice)))
+    raise NotWritten("\n".join((heading, *_dropped(plan, "  "), advice)))
 
 
 def _new_key_file(path: Path, settings: dict[str, Any], plan: Plan) -> dict[Path, bytes]:
@@ -174,7 +174,7 @@ def _have_accepted(socket: Path, plan: Plan) -> FlipError | None:
 
 def _print_changes(plan: Plan, rewritten: Rewritten) -> None:
     lines = _listed(plan["changes"], "")
-    lines += _listed(plan["errors"] or plan["edits"], "dropped from the file: ")
+    lines += _dropped(plan, "dropped from the file: ")
     if plan["errors"]:
         lines.append("warning: only the backup keeps any other edit of this invalid file")
     if lost := rewritten.lost_comments:
@@ -198,6 +198,11 @@ def _print_result(path: Path, plan: Plan, backups: dict[Path, Path], was_invitat
         print(REDEPLOYMENT)
     if plan["inactive"]:
         print(f"Run 'flip reload' to activate your edit of {few(plan['inactive'], LISTED)}.")
+
+
+def _dropped(plan: Plan, prefix: str) -> list[str]:
+    """Return the file's errors, which the node has abridged already, or else its edits."""
+    return [prefix + escape_line(line) for line in plan["errors"]] or _listed(plan["edits"], prefix)
 
 
 def _listed(lines: list[str], prefix: str) -> list[str]:

@@ -28,6 +28,7 @@ from flip.config.identity import is_host_name, is_local
 from flip.config.locations import ValidationIssue
 from flip.config.lost_address import lost_address_advice
 from flip.config.sections.routes import unknown_sources, unknown_tables
+from flip.config.validation.warnings import abridged
 from flip.errors import BAD_CONFIGURATION, AddressError, ConfigError, SystemdUnavailable
 from flip.node.service_check import missing_permissions, tls_warnings, unit_faults
 from flip.process import realtime
@@ -81,7 +82,7 @@ def run(args: argparse.Namespace) -> int:
         config, about_cloud = cloud_review.checked(config)
     except ConfigError as error:
         if args.json:
-            _print_json(args.config, config, hooks={}, problems=error.problems)
+            _print_json(args.config, config, hooks={}, error=error)
         else:
             if config:
                 _print_warnings(_warnings(config, valid=False), Page(sys.stderr))
@@ -91,7 +92,7 @@ def run(args: argparse.Namespace) -> int:
                 print(ELSEWHERE, file=sys.stderr)
         return BAD_CONFIGURATION
     if args.json:
-        _print_json(args.config, config, hooks, problems=())
+        _print_json(args.config, config, hooks, error=None)
         return 0
     page = Page()
     _print_warnings(_warnings(config, valid=True), page)
@@ -117,7 +118,7 @@ def _check_file(args: argparse.Namespace) -> int:
             raise ConfigError(args.config, problems)
     except ConfigError as error:
         if args.json:
-            _print_json(args.config, None, hooks={}, problems=error.problems)
+            _print_json(args.config, None, hooks={}, error=error)
         else:
             print(error, file=sys.stderr)
         return BAD_CONFIGURATION
@@ -172,20 +173,20 @@ def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
             message += f". {lost_address_advice(len(config.servers))}".removesuffix(".")
         yield ValidationIssue(where, message)
     else:  # this is the node's host, so its interfaces and routes matter
-        yield from address_warnings(config)
+        yield from abridged(address_warnings(config))
         yield from _vip_problems(config)
-        yield from subnet_warnings(config)
-        yield from _exposed_routes(config)
-        yield from draining_problems(config)
+        yield from abridged(subnet_warnings(config))
+        yield from abridged(_exposed_routes(config))
+        yield from abridged(draining_problems(config))
         yield from witness_warnings(config)
-        yield from unknown_sources(config, is_local)
+        yield from abridged(unknown_sources(config, is_local))
     yield from missing_permissions(config)
     if missing := realtime.problem(config.realtime):
         yield ValidationIssue(("realtime",), f"not permitted here: {missing}")
     yield from alert_warnings(config, os.environ.get("PATH", os.defpath))
-    yield from _ip_up_problems(config)
-    yield from _watchdog_problems(config)
-    yield from unit_warnings(config)
+    yield from abridged(_ip_up_problems(config))
+    yield from abridged(_watchdog_problems(config))
+    yield from abridged(unit_warnings(config))
     with suppress(ConfigError):  # `run` reports it as an error
         yield from tls_warnings(config)
 
@@ -243,7 +244,7 @@ def _validate_start(path: str, config: Config) -> None:
         problems = (
             Problem(problem.place, f"{context}: {problem.message}") for problem in error.problems
         )
-        raise ConfigError(error.path, tuple(problems)) from None
+        raise ConfigError(error.path, tuple(problems), error.omitted) from None
 
 
 def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
@@ -346,16 +347,25 @@ def _vip_problems(config: Config) -> Iterator[ValidationIssue]:
 
     host = LocalHost(str(config.path))
     detected = detected_systems(host, config)
-    for name, (_, problem) in detected.items():
-        if problem is not None:
-            message = f"cannot be detected: {problem}. This node is ineligible until that changes"
-            yield ValidationIssue(("cluster", "system", name, "config", "interface"), message)
+    ineligible = "This node is ineligible until that changes"
+    yield from abridged(
+        ValidationIssue(
+            ("cluster", "system", name, "config", "interface"),
+            f"cannot be detected: {problem}. {ineligible}",
+        )
+        for name, (_, problem) in detected.items()
+        if problem is not None
+    )
     systems = [system for system, _ in detected.values()]  # with their detected interfaces
-    yield from _unmanaged_addresses(list(filter(sets_addresses, systems)))
+    yield from abridged(_unmanaged_addresses(list(filter(sets_addresses, systems))))
     # The addresses that the kernel would reject; no change is under review, so before is after.
-    for rejection in rejections(host, before=config, after=config, systems=systems):
-        message = f"this host cannot serve {few(rejection.data)}: {rejection.reason}"
-        yield ValidationIssue(("cluster", "system", rejection.system, "data"), message)
+    yield from abridged(
+        ValidationIssue(
+            ("cluster", "system", rejection.system, "data"),
+            f"this host cannot serve {few(rejection.data)}: {rejection.reason}",
+        )
+        for rejection in rejections(host, before=config, after=config, systems=systems)
+    )
 
 
 def _unmanaged_addresses(systems: Collection[System]) -> Iterator[ValidationIssue]:
@@ -424,14 +434,17 @@ def _print_json(
     file: str,
     config: Config | None,
     hooks: dict[str, dict[str, Hook]],
-    problems: tuple[Problem, ...],
+    error: ConfigError | None,
 ) -> None:
     """Print the result for ``--json``; `config` is None if the file could not be loaded."""
+    problems = error.problems if error else ()
     answer: dict[str, Any] = {
         "ok": not problems,
         "file": file,
         "problems": [_described(problem) for problem in problems],
     }
+    if error and error.omitted:
+        answer["omitted_problems"] = error.omitted
     if config:
         answer |= {
             "id": config.id,

@@ -127,7 +127,10 @@ def _validated(
     try:  # any key will do for the validation; the caller chooses the real one
         return assemble(file, {**settings, "key": new_key()}, id=id, needs_socket=bool(here))
     except ConfigError as error:
-        raise ImportRefused(_located(error.problems, conversion)) from None
+        obstacles = [*_located(error.problems, conversion)]
+        if error.omitted:
+            obstacles.append(Obstacle(None, f"and {error.omitted} more problems"))
+        raise ImportRefused(obstacles) from None
 
 
 def _options(args: argparse.Namespace) -> ImportOptions:

@@ -95,10 +95,10 @@ def run(args: argparse.Namespace) -> int:
     if key_file.SETTING in settings:
         print(f"The cluster key is in {_key_path(path)}.")
     _print_port_advice(settings)
-    if problems := _unmet_needs(path, settings):
+    if unmet := _unmet_needs(path, settings):
         sys.stdout.flush()
         print(
-            f"\n{ConfigError(str(path), problems)}\nflip join: the file is written, but this host"
+            f"\n{unmet}\nflip join: the file is written, but this host"
             " lacks what these settings need. Install that, or delete the settings. Then run"
             f" 'flip check -c {shlex.quote(str(path))}', and start the node.",
             file=sys.stderr,
@@ -128,10 +128,10 @@ def _files(path: Path, settings: dict[str, Any]) -> dict[Path, str]:
     return {path: json.dumps(written, indent=2, ensure_ascii=False) + "\n", **files}
 
 
-def _unmet_needs(path: Path, settings: dict[str, Any]) -> tuple[Problem, ...]:
+def _unmet_needs(path: Path, settings: dict[str, Any]) -> ConfigError | None:
     """Return the problems with the programs and files that the node-local settings name."""
     if settings.keys().isdisjoint(NAMING_FILES):
-        return ()
+        return None
     from flip.cli.installation.check import service_warnings
     from flip.node.service_check import tls_warnings
     from flip.process.programs.hooks import search_hooks
@@ -140,16 +140,15 @@ def _unmet_needs(path: Path, settings: dict[str, Any]) -> tuple[Problem, ...]:
         config = load(path, id=settings["id"], environ=os.environ)
         problems = [issue.problem for issue in tls_warnings(config, expiry=False)]
     except ConfigError as error:
-        return tuple(error.problems)
+        return error
     _, missing = search_hooks(config, os.environ.get("PATH", os.defpath))
     problems += chain.from_iterable(missing.values())
     if config.hook_dir is not None and not os.path.isdir(config.hook_dir):
         problems.append(Problem("hook_dir", "there is no such directory"))
-    if problems:
-        return tuple(problems)
-    # The service may be unable to read what root can.
-    as_service = service_warnings(config, config.warnings)
-    return tuple(problem for problem in as_service if problem.place.startswith(NAMING_FILES))
+    if not problems:  # the service may be unable to read what root can
+        as_service = service_warnings(config, config.warnings)
+        problems = [problem for problem in as_service if problem.place.startswith(NAMING_FILES)]
+    return ConfigError(str(path), tuple(problems)) if problems else None
 
 
 def _print_port_advice(settings: dict[str, Any]) -> None:

@@ -344,7 +344,7 @@ def _first_start(
             raise
         advice = "If the cluster has changed this, update the file from 'flip config' on a peer."
         advised = Problem(last.place, f"{last.message} {advice}")
-        raise ConfigError(error.path, (*others, advised)) from None
+        raise ConfigError(error.path, (*others, advised), error.omitted) from None
 
 
 def with_precedence(loaded: ActiveConfig, precedence: int) -> ActiveConfig:

@@ -491,7 +491,7 @@ class ConsensusService:
                 revision = decode(question.document)
                 unservable, forecast, objections = await self._host.foresee(revision)
             except ConfigError as error:
-                answer = with_objections(answer, map(str, error.problems))
+                answer = with_objections(answer, error.lines)
             else:
                 answer = with_objections(answer, objections)
                 answer = replace(answer, unservable=unservable, forecast=forecast)

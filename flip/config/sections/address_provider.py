@@ -9,6 +9,7 @@ whose input is in `parts.lost`, so that one mistake is reported only once.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from ipaddress import IPv4Address
 from itertools import accumulate
 from typing import Any
@@ -149,11 +150,11 @@ def _system_faults(parts: PartialDocument, name: str, path: JsonPath) -> Iterato
             message = 'not allowed with "provider", which replaces the hooks; remove it'
             yield ValidationIssue((*path, setting), message)
     yield from _unknown_settings(system.get("config", {}), (*path, "config"), CONFIG)
-    reported: set[ValidationIssue] = set()
+    reported: set[tuple[JsonPath, str]] = set()
     for config, places, id in per_server.variants(parts, name):
         for fault in _config_faults(system, config, places, path):
-            if fault not in reported:
-                reported.add(fault)
+            if (fault.path, fault.message) not in reported:
+                reported.add((fault.path, fault.message))
                 yield _naming_server(fault, id)
 
 
@@ -161,7 +162,7 @@ def _naming_server(fault: ValidationIssue, id: str | None) -> ValidationIssue:
     """Name the server whose overrides cause an error, if any, unless the error's path does."""
     if id is None or fault.path[0] == "servers":
         return fault
-    return ValidationIssue(fault.path, f"with the overrides of server {shown(id)}: {fault.message}")
+    return fault._replace(message=f"with the overrides of server {shown(id)}: {fault.message}")
 
 
 def _config_faults(
@@ -182,9 +183,12 @@ def _unknown_settings(
     known = [setting.name for setting in settings]
     for key in config:
         if key not in known:
-            home = home_of(key) if settings is CONFIG else None
-            hint = f' inside "config"; move it {home}' if home else suggestion(key, known)
-            yield ValidationIssue((*path, key), f"unknown setting{hint}")
+            where = (*path, key)
+            if settings is CONFIG and (home := home_of(key)):
+                yield ValidationIssue(where, f'unknown setting inside "config"; move it {home}')
+            else:
+                hint = partial(suggestion, key, known)
+                yield ValidationIssue(where, "unknown setting", hint=hint)
 
 
 def _invalid_values(

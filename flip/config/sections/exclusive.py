@@ -18,7 +18,7 @@ from flip.config.declarations import (
     ONE_OWNER,
     TYPES,
 )
-from flip.config.locations import ValidationIssue, shown, suggestion
+from flip.config.locations import ValidationIssue, shown, unknown_name
 from flip.config.sections.address_settings import (
     KERNEL_DELAY,
     SHORTEST_EXCLUSIVE_LEASE,
@@ -162,8 +162,7 @@ def _voter_faults(
         yield ValidationIssue((*path, "voters"), message)
     for at, id in enumerate(system.get("voters", ())):
         if servers and id not in servers:
-            message = f"unknown server {shown(id)}{suggestion(id, servers)}"
-            yield ValidationIssue((*path, "voters", at), message)
+            yield unknown_name((*path, "voters", at), "server", id, servers)
 
 
 def _lease_faults(

@@ -16,7 +16,7 @@ from flip.config.declarations import (
     structure,
     whole,
 )
-from flip.config.locations import JsonPath, Suggestions, ValidationIssue, shown
+from flip.config.locations import JsonPath, ValidationIssue, unknown_name
 from flip.config.validation.partial import PartialDocument, Section
 from flip.config.values import NotifyScripts, Program, System
 
@@ -112,7 +112,6 @@ def programs_of(system: System, server: str) -> Iterator[tuple[str, JsonPath, Pr
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield an error for each entry that has no program or names an unknown server."""
-    guesses = Suggestions(parts.servers)
     # The first four steps of a path are "cluster", "system", its name and one of its settings.
     invalid = {path[:4] for path in parts.lost}
     for name, system in parts.systems.items():
@@ -126,5 +125,4 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
             for setting in ("priority", "servers"):
                 for id in entry.get(setting, ()):
                     if parts.servers and id not in parts.servers:
-                        message = f"unknown server {shown(id)}{guesses[id]}"
-                        yield ValidationIssue((*path, at, setting), message)
+                        yield unknown_name((*path, at, setting), "server", id, parts.servers)

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from typing import Any, NamedTuple
 
 from flip.config.declarations import TYPES
-from flip.config.locations import JsonPath, Suggestions, ValidationIssue, shown
+from flip.config.locations import JsonPath, ValidationIssue, shown, unknown_name
 from flip.config.validation.partial import PartialDocument, Section, listed
 from flip.config.values import Config
 
@@ -83,38 +83,33 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 
 def unlisted(
-    parts: PartialDocument, name: str, id: str, guesses: Suggestions, otherwise: str
-) -> str | None:
-    """Return why server `id` cannot serve the system `name`, or None if it can.
+    parts: PartialDocument, path: JsonPath, name: str, id: str, otherwise: str
+) -> Iterator[ValidationIssue]:
+    """Yield an error at `path` if server `id` cannot serve the system `name`.
 
-    :param guesses: the suggestions for server IDs.
     :param otherwise: the remedy besides adding the system to the server.
     """
     if parts.servers and id not in parts.servers:
-        return f"unknown server {shown(id)}{guesses[id]}"
-    if parts.knows_lists and name not in listed(parts.servers.get(id, {})):
-        return (
+        yield unknown_name(path, "server", id, parts.servers)
+    elif parts.knows_lists and name not in listed(parts.servers.get(id, {})):
+        message = (
             f"server {shown(id)} does not list the system {shown(name)}; add it to that"
             f" server's systems, or {otherwise}"
         )
-    return None
+        yield ValidationIssue(path, message)
 
 
 def _system_config(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    systems = Suggestions(parts.systems)
-    servers = Suggestions(parts.servers)
     for id, server in parts.servers.items():
         for name in server.get("system_config", ()):
+            path = ("servers", id, "system_config", name)
             if parts.knows_systems and name not in parts.systems:
-                message: str | None = f"unknown system {shown(name)}{systems[name]}"
+                yield unknown_name(path, "system", name, parts.systems)
             else:
-                message = unlisted(parts, name, id, servers, "remove this entry")
-            if message is not None:
-                yield ValidationIssue(("servers", id, "system_config", name), message)
+                yield from unlisted(parts, path, name, id, "remove this entry")
 
 
 def _order(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    guesses = Suggestions(parts.servers)
     for name, system in parts.systems.items():
         path = ("cluster", "system", name, "order")
         if "order" in system and TYPES.get(system.get("type", "")) == "replicate":
@@ -122,5 +117,4 @@ def _order(parts: PartialDocument) -> Iterator[ValidationIssue]:
             yield ValidationIssue(path, message)
             continue
         for at, id in enumerate(system.get("order", ())):
-            if problem := unlisted(parts, name, id, guesses, "remove it from the order"):
-                yield ValidationIssue((*path, at), problem)
+            yield from unlisted(parts, (*path, at), name, id, "remove it from the order")

@@ -11,7 +11,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from flip.config.declarations import TYPES
-from flip.config.locations import JsonPath, Suggestions, ValidationIssue, place, shown
+from flip.config.locations import JsonPath, ValidationIssue, place, shown
 from flip.config.sections.per_server import unlisted
 from flip.config.validation.partial import PartialDocument, Section
 from flip.config.values import Point
@@ -79,7 +79,6 @@ def ids(system: Section) -> Iterator[tuple[int, str]]:
 
 def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
     """Yield errors for duplicate members, conflicting IDs and invalid `prefer` settings."""
-    guesses = Suggestions(parts.servers)
     for name, system in parts.systems.items():
         if all(isinstance(written, str) for written in system.get("data", ())):
             continue  # the schema checks plain strings for duplicates, and there may be 100,000
@@ -87,7 +86,7 @@ def faults(parts: PartialDocument) -> Iterator[ValidationIssue]:
         data = [*written_points(system)]
         yield from _members(data, (*path, "data"))
         yield from _ids(data, (*path, "data"))
-        yield from _preferences(parts, name, data, (*path, "data"), guesses)
+        yield from _preferences(parts, name, data, (*path, "data"))
 
 
 def written_points(system: Section) -> Iterator[tuple[int, Written]]:
@@ -146,7 +145,6 @@ def _preferences(
     name: str,
     data: Iterable[tuple[int, Written]],
     path: JsonPath,
-    guesses: Suggestions,
 ) -> Iterator[ValidationIssue]:
     type = parts.systems[name].get("type")
     for at, written in data:
@@ -156,5 +154,5 @@ def _preferences(
         here = (*path, at, "prefer")
         if type is not None and TYPES[type] != "shard":
             yield ValidationIssue(here, f"requires type shard, but the system's type is {type}")
-        elif message := unlisted(parts, name, id, guesses, "prefer a different server"):
-            yield ValidationIssue(here, message)
+        else:
+            yield from unlisted(parts, here, name, id, "prefer a different server")

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from flip.config.declarations import KEYS
-from flip.config.locations import JsonPath, Suggestions, ValidationIssue, not_a_system, shown
+from flip.config.locations import JsonPath, ValidationIssue, not_a_system, shown, unknown_name
 from flip.config.sections.per_server import variants
 from flip.config.validation.partial import PartialDocument, listed
 
@@ -74,14 +74,13 @@ def systems_known(parts: PartialDocument) -> Iterator[ValidationIssue]:
     systems = parts.systems
     if not parts.knows_systems:
         return
-    guesses = Suggestions(systems)
     for id, server in parts.servers.items():
         for key in ("systems", "system"):
             for at, name in enumerate(server.get(key, ())):
                 if name not in systems:
+                    issue = unknown_name(("servers", id, key, at), "system", name, systems)
                     is_node = name in parts.servers
-                    message = not_a_system(name) if is_node else f"unknown system {shown(name)}"
-                    yield ValidationIssue(("servers", id, key, at), message + guesses[name])
+                    yield issue._replace(message=not_a_system(name)) if is_node else issue
 
 
 def systems_used(parts: PartialDocument) -> Iterator[ValidationIssue]:

@@ -12,7 +12,7 @@ import os
 import re
 import stat
 from collections import Counter
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
@@ -21,6 +21,7 @@ from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
+from flip.base.abbreviation import LISTED
 from flip.base.advice import sysctl_command
 from flip.base.plurals import quantity
 from flip.config.changes.disclosure import public_address, public_program
@@ -48,7 +49,6 @@ from flip.config.validation.insecure_keys import hiding_command
 from flip.config.validation.partial import PartialDocument
 from flip.config.values import Check, Config, Problem, Program, System
 
-MAX_PER_RULE = 50  # maximum warnings reported per rule
 SHORT_HOOK = 0.1  # seconds; starting Python alone takes 0.02
 RENEWALS = 3  # per lease
 BUSY = 0.1  # the fraction of the lease that the renewals may take
@@ -97,22 +97,23 @@ WarningRule = Callable[[Config, Host], Iterator[ValidationIssue]]
 def warnings(
     config: Config, host: Host, parts: PartialDocument | None = None
 ) -> tuple[Problem, ...]:
-    """Return the warnings for a configuration, at most `MAX_PER_RULE` per rule plus a count.
+    """Return the warnings for a configuration, at most `LISTED` per rule plus a count.
 
     :param parts: the document from which `config` was built; without it, `FILE_RULES` are skipped.
     """
     results = [rule(config, host) for rule in RULES]
     if parts is not None:
         results += (rule(config, parts) for rule in FILE_RULES)
-    reported: list[ValidationIssue] = []
-    for faults in results:
-        reported += islice(faults, MAX_PER_RULE)
-        left = sum(1 for _ in faults)
-        if left:
-            reported.append(
-                ValidationIssue(reported[-1].path[:-1], f"{left} similar warnings omitted")
-            )
-    return tuple(fault.problem for fault in reported)
+    return tuple(issue.problem for issues in results for issue in abridged(issues))
+
+
+def abridged(issues: Iterable[ValidationIssue]) -> list[ValidationIssue]:
+    """Return the first `LISTED` warnings of one kind, and one that counts the others."""
+    remaining = iter(issues)
+    reported = [*islice(remaining, LISTED)]
+    if left := sum(1 for _ in remaining):
+        reported.append(ValidationIssue(reported[-1].path[:-1], f"{left} similar warnings omitted"))
+    return reported
 
 
 def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:

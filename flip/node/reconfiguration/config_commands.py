@@ -283,7 +283,7 @@ class ConfigCommands:
         try:
             configure(self._reloader.host, file)
         except ConfigError as error:
-            raise ConfigError(NEW_FILE, error.problems) from None
+            raise ConfigError(NEW_FILE, error.problems, error.omitted) from None
         check_whole(file)
 
     async def suits_host(self, file: Values) -> bool:
@@ -412,7 +412,7 @@ class ConfigCommands:
             after = await self._reloader.view(wanted)
             final = await self._reloader.view(_completed(wanted))
         except ConfigError as error:
-            raise ConfigError(NEW_FILE, error.problems) from None
+            raise ConfigError(NEW_FILE, error.problems, error.omitted) from None
         return after, final
 
     def _require_allowed(self, before: Config, after: Config) -> None:

@@ -53,7 +53,7 @@ class DisableCommand:
                 sets_flag=True,
             )
         except ConfigError as error:  # its summary names a file, and the operator has given none
-            raise CannotAgree("\n  ".join(("It is invalid:", *map(str, error.problems)))) from None
+            raise CannotAgree("\n  ".join(("It is invalid:", *error.lines))) from None
 
     def progress(self, request: Mapping[str, Any]) -> Deferred[Answer]:
         """Return the `flip.cli.progress.Progress`, `waited` seconds after `revision` set the flag.

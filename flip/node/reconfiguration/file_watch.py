@@ -549,9 +549,9 @@ def _in_brief(error: FlipError) -> str:
     if isinstance(error, InvalidDocument):
         places = [problem.place for problem in error.problems if problem.place]
         if places:
-            return f"error at {few(places, LISTED)}; 'flip reload' shows the details"
+            return f"error at {few(places, LISTED, error.omitted)}; 'flip reload' shows the details"
     if isinstance(error, ConfigError):
-        return few(error.problems, LISTED)
+        return few(error.problems, LISTED, error.omitted)
     return summary(error)
 
 

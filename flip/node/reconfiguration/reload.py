@@ -256,7 +256,7 @@ class Reload:
                 )
                 reasons += map(Objection.of, unrenewable)
         except ConfigError as error:
-            return tuple(map(str, error.problems))
+            return tuple(error.lines)
         return tuple(reasons)
 
     async def unusable_alerts(self, after: Config) -> list[ValidationIssue]:

@@ -157,7 +157,7 @@ class SaveCommand:
         try:
             before = access.configure(document, loaded.config.id)
         except ConfigError as error:
-            errors = [str(problem) for problem in error.problems]
+            errors = error.lines
             wanted = _without_new_flags(committed, {})
             changes = []
             edits = []

@@ -12,6 +12,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, equal_to, starts_with
 from msgspec import structs
 
+from flip.base.abbreviation import LISTED
 from flip.cli.installation import unsafe_review
 from flip.cluster.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.cluster.consensus.revision import encode, first, shared
@@ -47,6 +48,22 @@ class CheckTests(CommandCase):
         self.store(file)
         self.description["witness"] = {"ping": ["10.0.0.254"]}
         return Path(self.description["state_dir"], AGREEMENT)
+
+    def test_json_counts_the_errors_that_it_does_not_list(self) -> None:
+        self.description |= {f"unknown{number}": 1 for number in range(LISTED + 5)}
+        answer = self.json(2)
+        assert_that((len(answer["problems"]), answer["omitted_problems"]), equal_to((LISTED, 5)))
+
+    def test_similar_warnings_about_this_host_are_counted(self) -> None:
+        self.description["cluster"]["config"] = {}  # so `ip_up` has no interface
+        systems = self.description["cluster"]["system"]
+        for number in range(99):
+            systems[f"s{number}"] = systems["ip"] | {"data": [f"192.0.2.{number + 1}"]}
+        for server in self.description["servers"].values():
+            server["systems"] = [*systems]
+        messages = [warning["message"] for warning in self.json(0)["warnings"]]
+        assert_that(sum("ip_up will fail" in message for message in messages), equal_to(LISTED))
+        assert_that(messages, has_items(f"{100 - LISTED} similar warnings omitted"))
 
     def test_missing_alert_program_is_only_a_warning(self) -> None:
         self.description["alert"] = {"run": "/nonexistent/page"}

@@ -234,6 +234,7 @@ class SeveralChecksTests(ConfigurationCase):
         for number in range(30):
             check = {"link": "eth1", "penalty": 1}
             self.systems[f"{number:064}"] = self.systems["ip"] | {"check": check}
+        self.servers["flip"]["systems"] = [*self.systems]
         assert_that(self.problems(), has_item(contains_string("too many systems have penalties")))
 
     def test_only_checks_with_a_penalty_affect_the_digest(self) -> None:
@@ -310,6 +311,7 @@ class RoleTests(ConfigurationCase):
         """Peers drop a record whose `roles` are too long."""
         self.configure({"run": "primary"})
         self.systems |= {f"{number:064}": self.systems["ip"] for number in range(30)}
+        self.servers["flip"]["systems"] = [*self.systems]
         assert_that(self.problems(), has_item(contains_string("too many systems have role")))
 
 

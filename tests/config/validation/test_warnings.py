@@ -486,11 +486,11 @@ class SizeTests(ConfigurationCase):
         )
         assert_that(self.warnings(), equal_to([expected]))
 
-    def test_similar_warnings_are_limited_to_50(self) -> None:
+    def test_similar_warnings_are_limited_to_20(self) -> None:
         self.systems["ip"]["data"] = [f" {number}" for number in range(1000)]
         reported = self.warnings()
-        assert_that(reported, has_length(51))
-        assert_that(reported[-1], equal_to("cluster.system.ip.data: 950 similar warnings omitted"))
+        assert_that(reported, has_length(21))
+        assert_that(reported[-1], equal_to("cluster.system.ip.data: 980 similar warnings omitted"))
 
     def test_independent_warnings_are_reported_together(self) -> None:
         self.description |= {"ping_timeout": 30, "quorum": 1}
