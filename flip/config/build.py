@@ -16,6 +16,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
+from flip.base.names import Names
 from flip.config.declarations import TYPES, program, value_of
 from flip.config.default_lease import default_leases
 from flip.config.paths import Paths
@@ -113,7 +114,7 @@ def _server(id: str, server: Section) -> Server:
         id=id,
         ip=normal(server["ip"]),
         port=int(server["port"]),
-        systems=tuple(listed(server)),
+        systems=Names(listed(server)),
         # Adding 0.0 turns -0.0 into 0.0, which keeps the sign out of the digest.
         priority=None if priority is None else float(priority) + 0.0,
         weight=int(value_of(SERVER, server, "weight")),

@@ -61,5 +61,6 @@ def _subnets_size(systems: Iterable[System]) -> int:
 def _vips(systems: Iterable[System]) -> Iterator[bytes]:
     for system in systems:
         if system.provider is not None:
-            members = (member for point in system.points.values() for member in point.members)
+            members = [datum for datum in system.data if datum not in system.special]
+            members += (member for point in system.special.values() for member in point.members)
             yield from (address.packed for address in map(host, members) if address)

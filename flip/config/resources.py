@@ -98,23 +98,25 @@ def origins(before: Resources, after: Resources) -> dict[str, list[str]]:
     """
     # By former system, the resources that it no longer has.
     lost = {name: set(before[name]).difference(after.get(name, ())) for name in sorted(before)}
-    reduced = [name for name in lost if lost[name]]
+    losers: dict[str, list[str]] = {}  # by resource
+    for name in lost:
+        for resource in lost[name]:
+            losers.setdefault(resource, []).append(name)
+    remaining = {resource for resources in after.values() for resource in resources}
     by_system = {}
     for name, resources in after.items():
-        donors = [former for former in reduced if not lost[former].isdisjoint(resources)]
+        donors = sorted({former for resource in resources for former in losers.get(resource, ())})
         is_new = name not in before
-        if is_new or (donors and _has_passed_on(before[name], lost[name], after)):
+        if is_new or (donors and _has_passed_on(before[name], lost[name], remaining)):
             by_system[name] = donors
         else:
             by_system[name] = [name]
     return by_system
 
 
-def _has_passed_on(had: tuple[str, ...], lost: set[str], after: Resources) -> bool:
+def _has_passed_on(had: tuple[str, ...], lost: set[str], remaining: set[str]) -> bool:
     """Return whether a system has lost all that it had, and some of it to a different system."""
-    if lost != set(had):
-        return False
-    return any(not lost.isdisjoint(resources) for resources in after.values())
+    return lost == set(had) and not lost.isdisjoint(remaining)
 
 
 def sources(
@@ -137,9 +139,17 @@ def system_origins(
     before: Mapping[str, System], after: Mapping[str, System]
 ) -> dict[str, list[str]]:
     """Return the `origins` of systems, without examining the unchanged ones."""
-    old = resources_by_system(_differing(before, after))
-    new = resources_by_system(_differing(after, before))
-    return {name: [name] for name in after} | origins(old, new)
+    old = _differing(before, after)
+    new = {name: system for name, system in after.items() if name in old or name not in before}
+    if all(name in new and _keeps_resources(old[name], new[name]) for name in old):
+        return {name: [name] if name in before else [] for name in after}  # saves parsing the VIPs
+    changed = origins(resources_by_system(old), resources_by_system(new))
+    return {name: [name] for name in after} | changed
+
+
+def _keeps_resources(old: System, new: System) -> bool:
+    """Return True if a system evidently still has all of its resources."""
+    return old.units == new.units and old.special == new.special and {*old.data} <= {*new.data}
 
 
 def exclusive_slots(systems: Mapping[str, System]) -> set[ResourceSlot]:

@@ -402,13 +402,12 @@ def _print_moves(
     from flip.allocation import moves
 
     page.line(Cell(f"From {_label(before, basis)} to {after.label}:", "bold"))
-    all_moves = moves(before.plan, after.plan)
+    by_system: dict[str, dict[str, list[str]]] = {}
+    for move in moves(before.plan, after.plan):
+        direction = f"{move.source or '(none)'} -> {move.target or '(none)'}"
+        by_system.setdefault(move.system, {}).setdefault(direction, []).append(move.datum)
     for name, system in config.systems.items():
-        by_direction: dict[str, list[str]] = {}
-        for move in all_moves:
-            if move.system == name:
-                direction = f"{move.source or '(none)'} -> {move.target or '(none)'}"
-                by_direction.setdefault(direction, []).append(move.datum)
+        by_direction = by_system.get(name, {})
         count = len({datum for data in by_direction.values() for datum in data})
         total = len(system.data)
         no_moves = f"none of {total} data points" if total > 1 else "nothing"

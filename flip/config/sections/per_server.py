@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 
 from flip.config.declarations import TYPES
 from flip.config.locations import JsonPath, ValidationIssue, shown, unknown_name
-from flip.config.validation.partial import PartialDocument, Section, listed
+from flip.config.validation.partial import PartialDocument, Section
 from flip.config.values import Config
 
 
@@ -35,7 +35,7 @@ def merged(parts: PartialDocument, name: str, id: str | None = None) -> MergedCo
         (("cluster", "config"), parts.cluster.get("config", {})),
         (("cluster", "system", name, "config"), parts.systems[name].get("config", {})),
     ]
-    if id is not None and name in listed(parts.servers[id]):
+    if id is not None and parts.lists(id, name):
         layers += overrides(parts, name, id)
     return MergedConfig(
         {key: value for _, layer in layers for key, value in layer.items()},
@@ -66,9 +66,9 @@ def variants(parts: PartialDocument, name: str) -> Iterator[MergedConfig]:
     """Yield a system's `config` without overrides, then with each distinct set of overrides."""
     yield merged(parts, name)
     seen: set[str] = set()
-    for id, server in parts.servers.items():
+    for id in parts.servers:
         layers = [layer for _, layer in overrides(parts, name, id)]
-        if not any(layers) or name not in listed(server):
+        if not any(layers) or not parts.lists(id, name):
             continue
         text = json.dumps(layers)
         if text not in seen:
@@ -91,7 +91,7 @@ def unlisted(
     """
     if parts.servers and id not in parts.servers:
         yield unknown_name(path, "server", id, parts.servers)
-    elif parts.knows_lists and name not in listed(parts.servers.get(id, {})):
+    elif parts.knows_lists and not parts.lists(id, name):
         message = (
             f"server {shown(id)} does not list the system {shown(name)}; add it to that"
             f" server's systems, or {otherwise}"

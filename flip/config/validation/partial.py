@@ -5,6 +5,7 @@ from __future__ import annotations
 import copy
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Any
 
 from flip.config.locations import JsonPath, ValidationIssue, is_text
@@ -14,7 +15,7 @@ Section = Mapping[str, Any]
 _GAP = object()  # stands in for a removed item of a list
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class PartialDocument:
     """A configuration document with the values that violate the schema removed.
 
@@ -49,7 +50,15 @@ class PartialDocument:
         """True if `systems` contains every system name in the file."""
         return "system" in self.cluster
 
-    @property
+    def lists(self, id: str, system: str) -> bool:
+        """Return whether there is a server `id` that lists a system."""
+        return system in self._listed.get(id, ())
+
+    @cached_property
+    def _listed(self) -> dict[str, frozenset[str]]:
+        return {id: frozenset(listed(server)) for id, server in self.servers.items()}
+
+    @cached_property
     def knows_lists(self) -> bool:
         """True if no server's list of systems can have lost an entry through removal."""
         return "servers" in self.top and not any(map(_may_hold_systems, self.lost))
