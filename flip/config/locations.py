@@ -68,6 +68,8 @@ def shown(value: Any) -> str:
 
 def printable(text: str) -> str:
     """Escape non-printable characters, which could move the cursor or break the line."""
+    if text.isprintable():
+        return text
     return "".join(char if char.isprintable() else json.dumps(char)[1:-1] for char in text)
 
 

@@ -31,7 +31,7 @@ class InitCase(CommandCase):
         self.interfaces, self.gateways = ["eth0"], ["192.0.2.254"]
         self.patch(socket, "gethostname", lambda: "host")
         self.patch(socket, "if_nameindex", lambda: [*enumerate(self.interfaces)])
-        self.patch(init_settings, "interfaces_for", lambda ip: self.interfaces)
+        self.patch(init_settings, "interfaces_for", lambda ips: dict.fromkeys(ips, self.interfaces))
         self.patch(init_settings, "default_gateways", lambda version: self.gateways)
         self.patch(witness_routes, "host_route", lambda ip: None)
         self.table = SimpleNamespace(addresses={}, links={"eth0": ETH0})

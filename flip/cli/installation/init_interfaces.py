@@ -79,12 +79,7 @@ def named(config: Config) -> dict[str, str | None]:
 
 def in_use(config: Config) -> dict[str, str]:
     """Return the interface of each of this node's VIPs, unless this host cannot tell it."""
-    found = {}
-    for vip, interface in named(config).items():
-        candidates = [interface] if interface else _candidates(config, vip)
-        if len(candidates) == 1:
-            found[vip] = candidates[0]
-    return found
+    return {vip: names[0] for vip, names in _candidates(config).items() if len(names) == 1}
 
 
 def lacks_named(config: Config) -> bool:
@@ -117,8 +112,9 @@ def require(config: Config, *, is_imported: bool, is_invited: bool) -> None:
         )
     if is_imported:
         return  # `flip check` and `flip cutover` judge the detection
-    for vip in sorted(named(config).keys() - in_use(config).keys()):
-        candidates = _candidates(config, vip)
+    for vip, candidates in sorted(_candidates(config).items()):
+        if len(candidates) == 1:
+            continue
         subject = f"{' and '.join(candidates)} are" if candidates else "no interface is"
         routes = " and its default route" if uses_cloud(config) else ""
         raise UnusableOption(
@@ -127,13 +123,15 @@ def require(config: Config, *, is_imported: bool, is_invited: bool) -> None:
         )
 
 
-def _candidates(config: Config, vip: str) -> list[str]:
-    ip = str(ip_interface(vip).ip)
-    if (by_subnet := init_settings.interfaces_for(ip)) or not uses_cloud(config):
-        return by_subnet
-    subnets = LocalHost(str(config.path)).subnets({ip}, routed=[ip])
-    by_route = subnets.exits.get(ip) if subnets else None
-    return [by_route] if by_route else []
+def _candidates(config: Config) -> dict[str, list[str]]:
+    """Return the interfaces that each of this node's VIPs could have."""
+    interfaces = named(config)
+    ips = {vip: str(ip_interface(vip).ip) for vip, name in interfaces.items() if not name}
+    detected = init_settings.interfaces_for(ips.values()) if ips else {}
+    routed = {ip for ip, names in detected.items() if not names} if uses_cloud(config) else set()
+    if routed and (subnets := LocalHost(str(config.path)).subnets(routed, routed=routed)):
+        detected |= {ip: [name] for ip, name in subnets.exits.items() if name}
+    return {vip: [name] if name else detected[ips[vip]] for vip, name in interfaces.items()}
 
 
 def _present() -> list[str]:

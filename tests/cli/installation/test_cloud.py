@@ -40,7 +40,7 @@ class CloudCase(InitCommandCase):
         super().setUp()
         self.move_to("127.0.0.1")
         self.table.addresses[on("127.0.0.1")] = Assigned(until=3600)
-        self.patch(init_settings, "interfaces_for", lambda ip: [])
+        self.patch(init_settings, "interfaces_for", lambda ips: {ip: [] for ip in ips})
         self.patch(LocalHost, "subnets", self.subnets)
         self.has_route = True
 

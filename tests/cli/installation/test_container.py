@@ -43,7 +43,7 @@ class ContainerCase(CommandCase):
         self.gateways = ["198.51.100.254"]
         self.patch(socket, "gethostname", lambda: "host")
         self.patch(socket, "if_nameindex", lambda: [(1, "eth0")])
-        self.patch(init_settings, "interfaces_for", lambda ip: self.interfaces)
+        self.patch(init_settings, "interfaces_for", lambda ips: dict.fromkeys(ips, self.interfaces))
         self.patch(init_settings, "default_gateways", lambda version: self.gateways)
         self.enterContext(replaced(identity.is_local, lambda ip: ip == self.address))
 

@@ -170,9 +170,25 @@ class InitTests(InitCommandCase):
             assert_that(self.init("--from -"), equal_to(0))
             assert_that(self.files(), equal_to(files))
 
+    def test_addresses_of_the_host_are_not_listed_once_per_vip(self):
+        listings = []
+
+        def interfaces_for(ips):
+            listings.append(ips)
+            return dict.fromkeys(ips, self.interfaces)
+
+        self.patch(init_settings, "interfaces_for", interfaces_for)
+        vips = " ".join(f"--vip 192.0.2.{number}" for number in range(20, 120))
+        assert_that(self.type(f"init {PAIR} {vips}"), equal_to(0))
+        self.assertLess(len(listings), 5)
+
     def test_vips_of_different_interfaces_stay_together_on_every_host(self):
         self.interfaces = ["eth0", "eth1"]
-        self.patch(init_settings, "interfaces_for", lambda ip: ["eth1" if ":" in ip else "eth0"])
+        self.patch(
+            init_settings,
+            "interfaces_for",
+            lambda ips: {ip: ["eth1" if ":" in ip else "eth0"] for ip in ips},
+        )
         for vip, kind in (("2001:db8::10", "failover"), ("192.0.2.11", "shard")):
             options = f"{PAIR} --vip {vip}"
             files = []

@@ -63,7 +63,11 @@ class InterfaceTests(InitCommandCase):
             self.assert_refused(changed_line, "already exists", 1)
 
     def test_both_sides_of_a_gateway_can_have_different_names(self):
-        self.patch(init_settings, "interfaces_for", lambda ip: [self.interfaces[":" in ip]])
+        self.patch(
+            init_settings,
+            "interfaces_for",
+            lambda ips: {ip: [self.interfaces[":" in ip]] for ip in ips},
+        )
         line = self.init_on(1, ["eth0", "eth1"], f"{PAIR} --vip 2001:db8::10")
         self.init_on(2, ["eth0", "lan"], line)
         assert_that(self.err.getvalue(), contains_string("VIP 2001:db8::10 on lan"))
@@ -81,7 +85,7 @@ class InterfaceTests(InitCommandCase):
             assert_that(self.err.getvalue(), contains_string("VIP 192.0.2.10 on ens18"))
 
     def test_vip_outside_the_subnets_gets_each_name_from_the_options(self):
-        self.patch(init_settings, "interfaces_for", lambda ip: [])
+        self.patch(init_settings, "interfaces_for", lambda ips: {ip: [] for ip in ips})
         line = self.init_on(1, ["eth0"], f"{PAIR} --interface eth0 --interface web2=ens18")
         self.init_on(2, ["ens18"], line)
         assert_that(self.err.getvalue(), contains_string("VIP 192.0.2.10 on ens18"))
