@@ -7,8 +7,10 @@ for route lookups. In this package, an interface's `number` is its index.
 from __future__ import annotations
 
 import socket
-from collections.abc import Callable, Iterable, Sequence
-from functools import partial
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import cache, partial
 from typing import TypeVar
 
 from flip.errors import AddressError, MalformedMessage
@@ -52,6 +54,8 @@ ANSWERED_WITHIN = 5.0  # seconds; the kernel normally replies before send() retu
 ATTEMPTS = 5  # for a dump that concurrent changes keep interrupting
 
 T = TypeVar("T")
+
+_shared_listing: ContextVar[Callable[[], Table]] = ContextVar("shared_listing")
 
 
 class BlockingRequests:
@@ -161,6 +165,20 @@ def listed() -> Table:
 
     :raises AddressError: the dump fails.
     """
+    return _shared_listing.get(_dump)()
+
+
+@contextmanager
+def one_listing() -> Iterator[None]:
+    """Make `listed` repeat its first result in this thread; a dump parses every VIP."""
+    token = _shared_listing.set(cache(_dump))
+    try:
+        yield
+    finally:
+        _shared_listing.reset(token)
+
+
+def _dump() -> Table:
     with BlockingRequests(HostSockets()) as kernel:
         links = kernel.listing(all_links(), read_new_link)
         return table_of(links, kernel.listing(all_addresses(), read_new_address))

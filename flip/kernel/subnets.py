@@ -226,13 +226,16 @@ class Subnets:
 
     def _interface(self, member: str) -> str:
         ip = ip_address(member.partition("/")[0])
-        if str(ip) in self.exits:
+        if self.exits and str(ip) in self.exits:
             if (name := self.exits[str(ip)]) is None:
                 raise InterfaceUndetected(f"this host has no route for replies from {ip}")
             return name
         matches = {(name, network) for name, network in self._networks if ip in network}
         if not matches:
             raise InterfaceUndetected(f"no interface has a subnet that contains {ip}")
+        if len(matches) == 1 and not self.diverted:  # the usual case, for each of many VIPs
+            name, _ = matches.pop()
+            return name
         usable = {(name, network) for name, network in matches if name not in self._unusable}
         narrowest = max((network for _, network in matches), key=lambda network: network.prefixlen)
         # Linux routes by the narrowest subnet, so only that one shows where replies go.

@@ -100,9 +100,12 @@ def with_interfaces(system: System, interfaces: Mapping[str, str]) -> System:
     if system.addressing is None or not any(without_interface(system)):
         return system
     special = dict(system.special)
+    common = {name: {**system.config, "interface": name} for name in {*interfaces.values()}}
     for datum, name in interfaces.items():
-        point = system.points[datum]
-        special[datum] = replace(point, config={**point.config, "interface": name})
+        if point := system.special.get(datum):
+            special[datum] = replace(point, config={**point.config, "interface": name})
+        else:
+            special[datum] = values.Point(datum, (datum,), None, common[name])
     usable = (
         entry
         for entry in _routes_and_rules(system, interfaces)

@@ -29,6 +29,9 @@ if TYPE_CHECKING:
     from flip.kernel.draining_survey import DrainingSurvey
 
 SYSTEMD_TIMEOUT = 5.0  # seconds for a query; a review must end within 10
+# Validated configurations to keep. A change uses four in turn: the new file alone, with the
+# node-local settings, and as decoded from a revision, and the node's own file.
+RECENT = 4
 
 
 class Programs(NamedTuple):
@@ -141,13 +144,6 @@ class HostAccess(Protocol):
         """
 
 
-class _Validated(NamedTuple):
-    """A configuration, and the hash of the document and the node ID from which it was built."""
-
-    source: bytes
-    config: Config
-
-
 class LocalHost:
     """The `HostAccess` implementation for the real host.
 
@@ -157,24 +153,23 @@ class LocalHost:
     def __init__(self, path: str, given_id: str | None = None) -> None:
         self.path = path
         self._given_id = given_id
-        self._validated: _Validated | None = None  # the latest
+        self._validated: dict[bytes, Config] = {}  # by the hash of their source; the latest last
 
     def read(self) -> Document:
         return read_document(self.path)
 
     def configure(self, document: Document, id: str | None) -> Config:
-        """Validate a document, unless it is the previous one; always renew the warnings.
+        """Validate a document, unless it is a recent one; always renew the warnings.
 
         Each step of a change loads the same settings, in a thread that slows the event loop.
         """
         # Unlike `==`, the text distinguishes 1 from true.
         source = hashlib.sha256(repr((document.value, document.faults, id)).encode()).digest()
-        previous = self._validated  # read once, because several threads call this method
-        if previous is not None and previous.source == source:
-            config = with_warnings(previous.config, document)
-        else:
-            config = from_document(self.path, document, id)
-            self._validated = _Validated(source, config)
+        recent = {**self._validated}  # a copy, because several threads call this method
+        known = recent.pop(source, None)
+        config = with_warnings(known, document) if known else from_document(self.path, document, id)
+        recent[source] = config
+        self._validated = dict([*recent.items()][-RECENT:])
         for issue in alert_warnings(config, os.environ.get("PATH", os.defpath)):
             config = replace(config, warnings=(*config.warnings, issue.problem))
         return config

@@ -40,11 +40,15 @@ from flip.config import System
 from flip.config.build import Layout, layout
 from flip.config.changes.withdrawn import given_up
 from flip.config.resources import ResourceSlot, exclusive_slots
+from flip.config.validation.partial import PartialDocument
 from flip.config.values import ERA, ManualFailback
 
 
 def fences_after(before: Revision, now: Revision) -> tuple[Barrier, ...]:
     """Return the barriers of `now`, a revision that replaces the file of `before`."""
+    written = PartialDocument(before.file).systems.values()
+    if not (before.fences or any(system.get("exclusive") for system in written)):
+        return ()  # saves interpreting both files
     # A slot is one resource in one data point of an exclusive system.
     former_systems = layout(before.file).systems
     old = exclusive_slots(former_systems)
@@ -197,7 +201,7 @@ def with_file(before: Revision, document: bytes, file: Values, move: bool = Fals
     left = _left(before, servers)
     files = (*before.files, file_digest(file))[-REMEMBERED:]
     # Stop looking for an unlisted lost member once a different server has its address.
-    reused = {(server.ip, server.port) for server in layout(file).servers.values()}
+    reused = {(server.ip, server.port) for server in layout({"servers": servers}).servers.values()}
     lost = {
         id: address for id, address in before.lost.items() if id in servers or address not in reused
     }

@@ -76,7 +76,7 @@ def _section(settings: Iterable[Setting], values: Mapping[str, Any]) -> dict[str
         value = values.get(setting.name)
         if value is None or value == ():
             continue
-        if "milliseconds" in setting.schema.get("description", "") and isinstance(value, float):
+        if isinstance(value, float) and "milliseconds" in setting.schema.get("description", ""):
             value *= 1000
         value = _json(value)
         if value != setting.default:

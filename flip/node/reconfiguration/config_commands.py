@@ -410,7 +410,8 @@ class ConfigCommands:
         """Return a revision's configuration at once, and after all servers have joined or left."""
         try:
             after = await self._reloader.view(wanted)
-            final = await self._reloader.view(_completed(wanted))
+            is_complete = not wanted.leaving and wanted.members.keys() == wanted.wanted.keys()
+            final = after if is_complete else await self._reloader.view(_completed(wanted))
         except ConfigError as error:
             raise ConfigError(NEW_FILE, error.problems, error.omitted) from None
         return after, final

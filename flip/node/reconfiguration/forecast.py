@@ -41,6 +41,7 @@ from flip.cluster.wire.messages import Unservable
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
 from flip.config.unsafe import UnsafeSetup
+from flip.kernel.blocking import one_listing
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.unit_watch import excludes
 from flip.node.reconfiguration.forecast_checks import (
@@ -152,18 +153,21 @@ def _unservable(
                 break
 
 
+@one_listing()
 def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
     """Collect what the forecast needs from the host; this blocks."""
-    old = _detected(host, before)
-    new = _detected(host, after)
+    detected_before = detected_systems(host, before)
+    detected_after = detected_systems(host, after)
+    old = {name: system for name, (system, _) in detected_before.items()}
+    new = {name: system for name, (system, _) in detected_after.items()}
     released = outdated_data(before, after, old, new)
     systems = new.values()
     checks_links = any(check.kind == "link" for system in systems for check in system.checks)
     uses_provider = any(system.provider for system in systems)
     subnets = host.subnets(()) if _has_routes(after) else None
     return Findings(
-        faults_before=interface_faults(host, before, before),  # those without any change
-        faults=interface_faults(host, before, after),
+        faults_before=interface_faults(host, before, before, detected_before),  # with no change
+        faults=interface_faults(host, before, after, detected_after),
         outdated=released,
         links=host.interfaces() if checks_links else None,
         address_error=host.address_error() if uses_provider else None,
@@ -177,11 +181,6 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
         ],
         watchdog_problems=host.watchdog_problems(after) if after.fenced_leases else {},
     )
-
-
-def _detected(host: HostAccess, config: Config) -> dict[str, System]:
-    """Return this node's systems with the interfaces that the host detects for them."""
-    return {name: system for name, (system, _) in detected_systems(host, config).items()}
 
 
 def _has_routes(config: Config) -> bool:

@@ -40,6 +40,8 @@ UNDETECTED = "/"  # stands for an interface that is not known; no real one has t
 MISSING = "does not exist"
 DOWN = "is down"  # a result of `HostAccess.interfaces`
 
+Detected = Mapping[str, tuple[System, str | None]]  # see `detected_systems`
+
 
 def connectivity(host: HostAccess, before: Config, after: Config) -> list[str]:
     """Return the reasons why this node and its peers could not reach each other."""
@@ -270,12 +272,11 @@ def vips_outside_subnets(
         return
     for name in changed:
         former = [addition.address for _, addition in _additions(old[name])]
-        if not all(subnets.around(vip.ip) for vip in former):
-            continue
         links = {(vip.interface, vip.version) for vip in former}
         vips = {addition.address for _, addition in _additions(new[name])}.difference(former)
         ips = sorted(vip.ip for vip in vips if (vip.interface, vip.version) in links)
-        if outside := [ip for ip in ips if not subnets.around(ip)]:
+        outside = [ip for ip in ips if not subnets.around(ip)]
+        if outside and all(subnets.around(vip.ip) for vip in former):
             yield name, f"no subnet contains {few(outside)}; such a VIP works only if it is routed"
 
 
@@ -298,16 +299,18 @@ class InterfaceFault(NamedTuple):
     excludes: bool = False
 
 
-def interface_faults(host: HostAccess, before: Config, after: Config) -> list[InterfaceFault]:
+def interface_faults(
+    host: HostAccess, before: Config, after: Config, detected: Detected
+) -> list[InterfaceFault]:
     """Return the problems that this node's systems in `after` have with the host's interfaces.
 
     :param before: shows which addresses are flip's own, and what `interface` means to other hooks.
+    :param detected: the `detected_systems` of `after`.
     """
     links = host.interfaces() if after.me.systems else None
     if links is None:
         return []
     faults = []
-    detected = detected_systems(host, after)
     for name, (system, undetected) in detected.items():
         former = before.systems.get(name)
         if undetected is not None:
@@ -361,14 +364,17 @@ def _additions(system: System) -> Iterator[tuple[str, AddAddress]]:
     """Yield the addresses that a system adds, each with its data point."""
     if not sets_addresses(system):
         return
+    texts: dict[int, str] = {}  # by the `id()` of a config, which most data points share
     for point in system.points.values():
-        config = {**point.config, "interface": interface_of(point.config) or UNDETECTED}
-        if not system.provider:
-            config["virtual_mac"] = False  # only the provider implements it
+        if id(point.config) not in texts:
+            config = {**point.config, "interface": interface_of(point.config) or UNDETECTED}
+            if not system.provider:
+                config["virtual_mac"] = False  # only the provider implements it
+            texts[id(point.config)] = as_json(config)
         with suppress(HookFailed):  # the data of the bundled hook are not validated
-            addresses = assignment(point.members, as_json(config))
-            additions = addresses.additions(valid=None, by=None, anchor=None)
-            yield from ((point.id, addition) for addition in additions)
+            addresses = assignment(point.members, texts[id(point.config)])
+            for addition in addresses.additions(valid=None, by=None, anchor=None):
+                yield point.id, addition
 
 
 def _link_faults(
@@ -400,7 +406,7 @@ def _link_faults(
             )
 
 
-def detected_systems(host: HostAccess, config: Config) -> dict[str, tuple[System, str | None]]:
+def detected_systems(host: HostAccess, config: Config) -> Detected:
     """Return this node's systems with their detected interfaces, each with its problem or None."""
     systems = [config.systems[name] for name in config.me.systems]
     subnets = host.subnets(vips, routed_vips(systems)) if (vips := vips_of(systems)) else None

@@ -6,7 +6,7 @@ import socket
 from hamcrest import assert_that, equal_to, is_not, same_instance
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.consensus.host import LocalHost
+from flip.cluster.consensus.host import RECENT, LocalHost
 from flip.config.loading import OWNERS_ONLY, from_document
 from flip.config.locations import ValidationIssue
 from flip.config.parsing.document import Document
@@ -28,6 +28,14 @@ class RepeatedValidationTests(SynchronousTestCase):
     def test_the_same_settings_are_built_once(self):
         first = self.host.configure(document(), "n0")
         assert_that(self.host.configure(document(), "n0").systems, same_instance(first.systems))
+
+    def test_the_forms_that_a_change_alternates_between_are_built_once(self):
+        forms = [document(delay=delay) for delay in range(RECENT)]
+        built = [self.host.configure(form, "n0").systems for form in forms]
+        for form, systems in zip(forms, built, strict=True):
+            assert_that(self.host.configure(form, "n0").systems, same_instance(systems))
+        self.host.configure(document(delay=RECENT), "n0")
+        assert_that(self.host.configure(forms[0], "n0").systems, is_not(same_instance(built[0])))
 
     def test_an_equal_value_of_a_different_type_is_validated(self):
         self.host.configure(document(exclusive=True), "n0")
