@@ -18,6 +18,7 @@ from itertools import takewhile
 from typing import Any, BinaryIO
 
 from flip.base.container import Remedy
+from flip.config.parsing.document import MAX_SIZE, TOO_LARGE
 
 MARK = b"flipjoin"  # prefix of every invitation
 HEAD = 8  # header bytes (13 characters): payload length and checksum
@@ -97,12 +98,24 @@ def _decode_invitation(text: bytes) -> Any:
     content = _from_base32(packed)
     if zlib.crc32(content) != int.from_bytes(head[4:]):
         raise ValueError("the invitation is corrupted; copy it again")
-    stream = zlib.decompressobj()
-    value = json.loads(stream.decompress(content))
-    while rest := stream.unused_data:
-        stream = zlib.decompressobj()
-        value |= json.loads(stream.decompress(rest))
+    parts = _decompressed(content)
+    value = json.loads(next(parts, b""))
+    for part in parts:
+        value |= json.loads(part)
     return value
+
+
+def _decompressed(content: bytes) -> Iterator[bytes]:
+    """Yield the content of each zlib stream, up to the size of a configuration file in all."""
+    room = MAX_SIZE
+    while content:
+        stream = zlib.decompressobj()
+        part = stream.decompress(content, room + 1)
+        room -= len(part)
+        if room < 0:
+            raise ValueError(f"the invitation is {TOO_LARGE}; use one that flip has printed")
+        yield part
+        content = stream.unused_data
 
 
 def _base32_length(size: int) -> int:
