@@ -29,7 +29,7 @@ HEAD = """\
 
 One JSON file, usually `/etc/flip/flip.json`, describes the whole cluster, and all nodes can use the
 same one. It can have comments (`//`, `#`, `/* */`) and trailing commas, in UTF-8 or UTF-16, up to
-64 MiB, 2,000,000 lists and objects, and 64 levels of nesting.
+16 MiB and the other [size limits](limits.md#size-of-a-configuration).
 
 The file lists *servers*, each of which runs one flip *node*, and *systems*. A system is roughly a
 `vrrp_instance`: a set of *data points*, such as VIPs, with rules for which node *owns* each of
@@ -130,7 +130,8 @@ SECTIONS: tuple[tuple[str, str, Sequence[Setting]], ...] = (
 RULES = """\
 ## Errors and warnings
 
-`flip check` reports all errors at once. A node does not start with errors in its file. The
+`flip check` lists the first 20 errors, and counts the others. It does the same for each kind of
+warning. A node does not start with errors in its file. The
 exception is a node that has stored the cluster's committed configuration: it starts if only
 cluster-wide settings are wrong. Besides invalid values, these are errors:
 
