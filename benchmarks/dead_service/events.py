@@ -46,6 +46,13 @@ ExecStart=sh -c 'nginx -g "daemon off;" & trap "kill $$!; wait; exit {status}" T
 """
 EXITS_143 = _WRAPPER.format(status=143)
 EXITS_1 = _WRAPPER.format(status=1)
+# A launcher that exits once nginx runs, in a unit whose stop fails.
+LAUNCHER = "Type=oneshot\nRemainAfterExit=yes\nPIDFile=\nExecStop=\nExecStop=false"
+# nginx reads its file only after systemd has reported the start as successful.
+SIMPLE = "Type=simple\nPIDFile=\nExecStartPre=\nExecStart=\nExecStart=nginx -g 'daemon off;'"
+ROLL_BACK = f"""\
+echo mistake >> /etc/nginx/nginx.conf; {RESTART}; sleep 0.5
+sed -i /mistake/d /etc/nginx/nginx.conf; {RESTART}"""
 # Connections with an unfinished request, which nginx cannot close to make room.
 OVERLOAD = """\
 python3 -c '
@@ -75,6 +82,8 @@ HARM = {
     "restart, exit status 143": Event(RESTART, settings=EXITS_143),
     "stop with status 143, 0.5 s, start": Event(_stop_and_start(0.5), settings=EXITS_143),
     "stop with status 1, 0.5 s, start": Event(_stop_and_start(0.5), settings=EXITS_1),
+    "failed stop of a launcher, start": Event(_stop_and_start(0.3), settings=LAUNCHER),
+    "bad restart, 0.5 s, roll back": Event(ROLL_BACK, settings=SIMPLE),
     "overload for 0.8 s": Event(OVERLOAD),
     "SIGKILL behind DNAT": Event(KILL, is_final=True, is_forwarded=True),
     "SIGKILL on both hosts": Event(KILL, is_final=True, is_everywhere=True, is_borderline=True),

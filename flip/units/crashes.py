@@ -73,8 +73,8 @@ class CrashListener:
         if was_needed and not self._warned:
             self._warned = True
             _log.warn(
-                "no connection to D-Bus ({reason}); until it is restored, flip notices the crash of"
-                " a unit later, and may not count it towards a quarantine; check dbus.service",
+                "no connection to D-Bus ({reason}); until it is restored, flip may notice the crash"
+                " of a unit late, or miss it if systemd restarts the unit; check dbus.service",
                 reason=reason.getErrorMessage(),
             )
         self._properties = {}  # signals will be missed, so these values go stale

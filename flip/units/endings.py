@@ -1,8 +1,8 @@
 """Tells the crash of a service from the other ways in which its unit becomes `failed`.
 
-A unit is also failed just before an automatic restart, in the middle of `systemctl restart`, and
-after a stop at which the program exits with an error or has to be killed. A start may follow each
-of these at once. org.freedesktop.systemd1(5) describes the properties.
+A unit is also failed just before an automatic restart, in the middle of `systemctl restart`, after
+a stop that has ended with an error, and after a start or a reload with a bad configuration. A start
+may follow each of these at once. org.freedesktop.systemd1(5) describes the properties.
 """
 
 from __future__ import annotations
@@ -13,8 +13,11 @@ from typing import Any
 
 # The results with which systemd itself ends a service that nobody has asked to stop.
 FORCED_ENDS = ("oom-kill", "watchdog")
-# The statuses with which Java and shells exit when a signal asks them to.
-ORDERLY_STATUSES = tuple(128 + number for number in (SIGHUP, SIGINT, SIGTERM))
+# The statuses of a program that has finished, and of Java and shells when a signal has ended them.
+ORDERLY_STATUSES = (0, *(128 + number for number in (SIGHUP, SIGINT, SIGTERM)))
+REACTION = 1_000_000  # microseconds within which systemd deactivates a unit whose program has ended
+PROBATION = 3_000_000  # microseconds for which a start or a reload is blamed for an end
+_BEGAN = 4  # the index of its monotonic time in the entry of a command, as in `ExecReload`
 
 
 def lasting_crash(properties: Mapping[str, Any]) -> str | None:
@@ -25,10 +28,15 @@ def lasting_crash(properties: Mapping[str, Any]) -> str | None:
     if properties.get("SubState") != "failed":
         return None
     job_id, _job_path = properties["Job"]
-    if job_id or properties["ExecMainStatus"] in ORDERLY_STATUSES:
+    if job_id or properties["TriggeredBy"]:  # a socket, a path or a timer can start it at any time
         return None
-    # A stop deactivates the unit before the program ends. In a crash, the program ends first.
     ended = properties["ExecMainExitTimestampMonotonic"]
-    has_ended_first = 0 < ended <= properties["ActiveExitTimestampMonotonic"]
+    reloads = (command[_BEGAN] for command in properties["ExecReload"])
+    if ended < max([properties["ExecMainStartTimestampMonotonic"], *reloads]) + PROBATION:
+        return None
     result: str = properties["Result"]
-    return result if has_ended_first or result in FORCED_ENDS else None
+    if result in FORCED_ENDS:
+        return result
+    # A stop deactivates the unit before the program ends, or long after a launcher has ended.
+    is_cause = 0 <= properties["ActiveExitTimestampMonotonic"] - ended < REACTION
+    return result if is_cause and properties["ExecMainStatus"] not in ORDERLY_STATUSES else None

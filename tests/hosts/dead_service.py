@@ -70,7 +70,7 @@ class Debian12Tests(SynchronousTestCase):
             assert_that(TWO_INTERVALS < seconds < math.inf, name)
         endings = self.lab.home.run("journalctl -u nginx")
         assert_that(endings, string_contains_in_order("status=143", "status=1/FAILURE"))
-        assert_that(self.journal(), contains_string("haproxy.service listens on port 80"))
+        assert_that(self.journal(), contains_string("port 80 belongs to haproxy.service"))
         assert_that(self.journal(), is_not(contains_string("has crashed")))
 
 

@@ -13,8 +13,11 @@ KILLED = {
     "Job": (0, "/"),
     "Result": "signal",
     "ExecMainStatus": 9,
-    "ExecMainExitTimestampMonotonic": 500,
-    "ActiveExitTimestampMonotonic": 520,
+    "TriggeredBy": [],
+    "ExecReload": [],
+    "ExecMainStartTimestampMonotonic": 10_000_000,
+    "ExecMainExitTimestampMonotonic": 50_000_000,
+    "ActiveExitTimestampMonotonic": 50_000_200,
 }
 # A later line overrides a property. A job appends NAME.VERB, and fails if that has "Fails".
 SYSTEMCTL = r"""#!/bin/sh

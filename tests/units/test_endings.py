@@ -6,7 +6,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.units.endings import lasting_crash
 from tests.units.fake import KILLED
 
-DEACTIVATED_FIRST = {"ActiveExitTimestampMonotonic": 400}
+DEACTIVATED_FIRST = {"ActiveExitTimestampMonotonic": 49_990_000}
 
 
 class LastingCrashTests(SynchronousTestCase):
@@ -32,14 +32,26 @@ class LastingCrashTests(SynchronousTestCase):
             stopped = KILLED | DEACTIVATED_FIRST | {"Result": result, "ExecMainStatus": status}
             assert_that(lasting_crash(stopped), none(), result)
 
-    def test_program_that_obeys_a_signal_from_outside_systemd_has_not_crashed(self):
-        for status in (129, 130, 143):
+    def test_program_that_finishes_or_obeys_a_signal_has_not_crashed(self):
+        for status in (0, 129, 130, 143):
             stopped = KILLED | {"Result": "exit-code", "ExecMainStatus": status}
             assert_that(lasting_crash(stopped), none())
 
     def test_start_that_fails_before_the_program_runs_is_no_crash(self):
         unstarted = KILLED | {"Result": "exit-code", "ExecMainExitTimestampMonotonic": 0}
         assert_that(lasting_crash(unstarted), none())
+
+    def test_failed_stop_long_after_a_launcher_has_exited_is_no_crash(self):
+        assert_that(lasting_crash(KILLED | {"ActiveExitTimestampMonotonic": 90_000_000}), none())
+
+    def test_end_right_after_a_start_or_a_reload_is_no_crash(self):
+        assert_that(lasting_crash(KILLED | {"ExecMainStartTimestampMonotonic": 48_000_000}), none())
+        for began, expected in ((48_000_000, None), (40_000_000, "signal")):
+            command = ("/bin/kill", ["kill"], False, 1, began, 2, began + 1, 77, 1, 0)
+            assert_that(lasting_crash(KILLED | {"ExecReload": [command]}), equal_to(expected))
+
+    def test_unit_that_a_socket_can_start_may_come_back(self):
+        assert_that(lasting_crash(KILLED | {"TriggeredBy": ["web.socket"]}), none())
 
     def test_missing_answer_proves_nothing(self):
         assert_that(lasting_crash({}), none())

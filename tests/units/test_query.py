@@ -52,7 +52,7 @@ class QueryTests(SynchronousTestCase):
         self.reply("o", path)
         crash = self.query.crash_of(self.successResultOf(unit))
         assert_that(self.calls()[-1].header.fields[HeaderFields.path], equal_to(path))
-        signatures = {str: "s", int: "t", tuple: "(uo)"}
+        signatures = {str: "s", int: "t", tuple: "(uo)", list: "as"}
         self.reply("a{sv}", {key: (signatures[type(each)], each) for key, each in KILLED.items()})
         assert_that(self.successResultOf(crash), equal_to("signal"))
 

@@ -75,7 +75,7 @@ class DeadPorts:
     def _look(self) -> None:
         self._timers.start(LOOK_INTERVAL, self._look)
         for port in self._ports:
-            hosts = LOCALHOST if port.host == "localhost" else (port.host,)
+            hosts = LOCALHOST if port.host.lower() == "localhost" else (port.host,)
             group = next(filter(None, (listener_group(host, port.number) for host in hosts)), None)
             if group is None:
                 self._timers.ensure(ABSENCE, self._forget, port)
@@ -108,11 +108,7 @@ class DeadPorts:
 
     def _remember(self, port: Port, unit: str) -> None:
         if self._units.get(port) != unit:
-            _log.info(
-                "{unit} listens on port {port}; if it crashes, the port's checks fail at once",
-                unit=unit,
-                port=port.number,
-            )
+            _log.info("port {port} belongs to {unit}", port=port.number, unit=unit)
             self._units[port] = unit
             self._subscribe()
 

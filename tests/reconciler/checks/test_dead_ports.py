@@ -117,7 +117,7 @@ class DeadPortTests(ProbeCase):
 
     def test_localhost_stands_for_either_family(self):
         self.listeners = {("::1", 80): 1}
-        self.watch(Port("localhost", 80))
+        self.watch(Port("LocalHost", 80))
         assert_that(self.systemd.watched, equal_to({NGINX}))
 
     def test_another_unit_can_take_the_port_over(self):
