@@ -7,6 +7,7 @@ time, one of the four kinds below, and the server's name if that is known. The n
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 import sys
 import time
@@ -15,7 +16,7 @@ from contextlib import closing
 ANSWER = "answer"  # on a new connection
 FAILURE = "failure"  # of a new connection
 RESET = "reset"  # the held connection has ended
-ALERT = "alert"
+ALERT = "alert"  # of a problem
 
 INTERVAL = 0.01  # seconds between new connections
 HELD_INTERVAL = 0.1  # seconds between requests on the held connection
@@ -68,8 +69,8 @@ async def hold(address: str) -> None:
 async def receive_alert(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Accept the request of a webhook."""
     with closing(writer):
-        await read_body(reader)
-        say(ALERT)
+        if json.loads(await read_body(reader))["severity"] != "ok":
+            say(ALERT)
         writer.write(b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
 
 

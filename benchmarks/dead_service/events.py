@@ -57,9 +57,11 @@ sed -i /mistake/d /etc/nginx/nginx.conf; {RESTART}"""
 OVERLOAD = """\
 python3 -c '
 import socket, time
-connections = [socket.create_connection(("127.0.0.1", 80)) for _ in range(100)]
-for connection in connections:
-    connection.send(b"G")
+connections = []
+for _ in range(80):
+    connections.append(socket.create_connection(("127.0.0.1", 80)))
+    connections[-1].send(b"G")
+    time.sleep(0.001)
 time.sleep(0.8)
 ' 2> /dev/null || true"""
 
@@ -68,6 +70,7 @@ OUTAGES = {
     "systemctl stop": Event("systemctl stop nginx", is_final=True),
     "SIGSTOP": Event(_signal("STOP"), is_final=True),
 }
+# Those that can move the VIP come last, so that their late alerts do not count for the others.
 HARM = {
     "nginx reload": Event("systemctl reload nginx"),
     "HAProxy reload": Event("systemctl reload haproxy", "haproxy"),
@@ -75,10 +78,8 @@ HARM = {
     "SIGKILL, Restart=always": Event(KILL, settings="Restart=always"),
     "restart": Event(RESTART),
     "restart taking 0.4 s": Event(RESTART, settings="ExecStartPre=sleep 0.4"),
-    "restart taking 2 s": Event(RESTART, settings="ExecStartPre=sleep 2", is_borderline=True),
     "stop, 0.3 s, start": Event(_stop_and_start(0.3)),
     "stop, 0.5 s, start": Event(_stop_and_start(0.5)),
-    "stop, 2 s, start": Event(_stop_and_start(2), is_borderline=True),
     "restart, exit status 143": Event(RESTART, settings=EXITS_143),
     "stop with status 143, 0.5 s, start": Event(_stop_and_start(0.5), settings=EXITS_143),
     "stop with status 1, 0.5 s, start": Event(_stop_and_start(0.5), settings=EXITS_1),
@@ -86,5 +87,7 @@ HARM = {
     "bad restart, 0.5 s, roll back": Event(ROLL_BACK, settings=SIMPLE),
     "overload for 0.8 s": Event(OVERLOAD),
     "SIGKILL behind DNAT": Event(KILL, is_final=True, is_forwarded=True),
+    "restart taking 2 s": Event(RESTART, settings="ExecStartPre=sleep 2", is_borderline=True),
+    "stop, 2 s, start": Event(_stop_and_start(2), is_borderline=True),
     "SIGKILL on both hosts": Event(KILL, is_final=True, is_everywhere=True, is_borderline=True),
 }

@@ -15,6 +15,7 @@ from benchmarks.dead_service.contenders import Contender
 from benchmarks.dead_service.events import KILL, OUTAGES, Event
 from benchmarks.dead_service.lab import RECENT, Lab, Observation
 from benchmarks.pacemaker.costs import cpu_seconds
+from flip.reconciler.checks.dead_ports import ABSENCE
 
 SETTLING = 3.0  # seconds for which a check passes before each event, plus up to one at random
 REACTION = 6.0  # seconds after an event's beginning within which any contender has moved the VIP
@@ -29,6 +30,7 @@ class Harm(NamedTuple):
 
     :ivar moves: the events after which the other host has answered.
     :ivar early_moves: those of them that came too soon for three failed probes.
+    :ivar resets: how often the held connection has ended, at most once per host and event.
     """
 
     moves: int
@@ -61,6 +63,7 @@ def cause(lab: Lab, contender: Contender, event: Event) -> float:
         for host in hosts:
             host.run(f"{KILL}; systemctl restart {event.service}")
     contender.recover()
+    time.sleep(RECENT)  # for the next request on the held connection
     return began
 
 
@@ -84,15 +87,21 @@ def measure_harm(lab: Lab, contender: Contender, event: Event, runs: int) -> Har
     """Cause a series of events, and wait for their alerts."""
     lab.prepare(event)
     contender.recover()
-    _wait_for_alerts(lab, time.monotonic())  # the preparation may have caused some
+    time.sleep(ABSENCE + SETTLING)  # or flip would still know a unit that had the port before
     began = time.monotonic()
-    outages = [measure_outage(lab, contender, event) for _ in range(runs)]
+    outages = []
+    resets = 0
+    for _ in range(runs):
+        caused = cause(lab, contender, event)
+        seen = lab.observations(caused - RECENT)
+        outages.append(outage(seen, caused, lab.home.name))
+        resets += len({each.server for each in seen if each.kind == RESET})
     _wait_for_alerts(lab, began)
     counts = Counter(each.kind for each in lab.observations(began))
     return Harm(
         moves=sum(map(math.isfinite, outages)),
         early_moves=sum(seconds < TWO_INTERVALS for seconds in outages),
-        resets=counts[RESET],
+        resets=resets,
         alerts=counts[ALERT],
         failures=counts[FAILURE],
     )
