@@ -61,6 +61,7 @@ class NodeParts:
     :ivar invited: whether this run began with only the file of an invitation.
     :ivar cloud: has a cloud route this node's VIPs; None until a system needs that.
     :ivar paused_outages: the systems whose `service-down` is due to a pause on this node.
+    :ivar failovers: by system, since when `service-down` has waited for a standby to take over.
     """
 
     config: Config
@@ -94,6 +95,7 @@ class NodeParts:
     hooked_addresses: list[HookedAddresses] = field(default_factory=list)
     cloud: CloudRouting | None = None
     paused_outages: frozenset[str] = frozenset()
+    failovers: dict[str, float] = field(default_factory=dict)
 
 
 class RunningNode(Protocol):

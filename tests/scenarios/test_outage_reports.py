@@ -49,6 +49,21 @@ class SeverityTests(OutageCase):
             (event,) = self.events(id, "alarm", "service-down")
             assert_that(event.about.severity, equal_to("critical"))
 
+    def test_prompt_failover_raises_no_alarm_whenever_it_happens(self):
+        for wait in range(5):
+            self.start(described(check=CHECK | {"interval": 1200}))  # out of step with alarms
+            self.slow_hooks("n0", 0.8)
+            self.world.run(1.2 * wait)
+            self.play("fail-check n0", seconds=8)
+            for id in NODES:
+                assert_that(self.events(id, "alarm", "service-down"), empty(), wait)
+
+    def test_failover_that_hangs_raises_it(self):
+        self.start(described(check=CHECK, hook_timeout=30000))
+        self.slow_hooks("n0", 20)
+        self.play("fail-check n0", seconds=12)
+        assert_that(self.events("n0", "alarm", "service-down"), not_(empty()))
+
     def test_vip_without_a_link_on_any_node_gets_a_critical_event(self):
         self.start(described(**ADDRESSES))
         self.play("link n0,n1/eth0", seconds=8)

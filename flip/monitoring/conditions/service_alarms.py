@@ -8,7 +8,7 @@ from flip.base.abbreviation import few
 from flip.base.alarms import Alarm, AlarmCode
 from flip.base.points import Point
 from flip.cluster.membership.member import Member
-from flip.cluster.wire.eligibility import has_failing_check
+from flip.cluster.wire.eligibility import EligibilityState, eligibility_state, has_failing_check
 from flip.config.declarations import ONE_OWNER
 from flip.monitoring.assessment.outlook import ServerView
 from flip.monitoring.assessment.problems import NAMED, failing_data, with_shortages
@@ -17,6 +17,8 @@ from flip.monitoring.conditions import paused_outages
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.status import data_status, server_view
 
+FAILOVER = 0.9  # seconds that a healthy standby gets to take over before the alarm is raised
+
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield `service-down` for each affected system; only a working owner ends it."""
@@ -24,7 +26,25 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
     paused = {alarm.subject: alarm for alarm in paused_outages.alarms(node)}
     node.paused_outages = node.paused_outages.intersection(raised).union(paused)
     yield from paused.values()
-    yield from (alarm for alarm in _from_verdict(node, raised) if alarm.subject not in paused)
+    outages = [alarm for alarm in _from_verdict(node, raised) if alarm.subject not in paused]
+    now = node.clock.seconds()
+    node.failovers = {
+        alarm.subject: node.failovers.get(alarm.subject, now)
+        for alarm in outages
+        if alarm.subject not in raised and _is_failing_over(node, alarm.subject)
+    }
+    for alarm in outages:
+        if alarm.subject not in node.failovers or now >= node.failovers[alarm.subject] + FAILOVER:
+            yield alarm
+
+
+def _is_failing_over(node: NodeParts, system: str) -> bool:
+    """Return whether a check fails on one of a system's servers, and another can take over."""
+    roster = node.membership.roster
+    records = [roster[id].record for id in node.config.servers_of(system) if roster.present(id)]
+    return any(has_failing_check(record, system) for record in records) and any(
+        eligibility_state(record, system) is EligibilityState.FIT for record in records
+    )
 
 
 def _from_verdict(node: NodeParts, raised: list[str]) -> Iterator[Alarm]:

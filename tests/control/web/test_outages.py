@@ -57,10 +57,10 @@ class InterruptionTests(OutageCase):
 
     def test_alarm_during_a_failover_is_no_second_outage(self):
         self.start(described(check=CHECK))
-        self.slow_hooks("n0", 1.5)
-        self.play("fail-check n0", seconds=10)
+        self.slow_hooks("n0", 7.5)
+        self.play("fail-check n0", seconds=16)
         assert_that(self.events("n1", "alarm", "service-down"), not_(empty()))
-        self.assert_outage(0, 4.5)
+        self.assert_outage(0, 10.5)
 
     def test_service_that_works_on_no_node_is_an_outage(self):
         self.start(described(check=CHECK))
