@@ -200,6 +200,7 @@ class AnswerStands(CloudInvariant):
     itself because of the API, whatever fails later, and also after ``flip restart``. It does not
     report those addresses as routed elsewhere or unknown. That lapses while it cannot reach a peer
     that last claimed to serve them, and until it has read again, because that peer may repair them.
+    So it does if that peer's configuration has no cloud for the system.
 
     Nor does a node exclude itself once its API has worked for an interval and `RECOVERY`, and for
     `FIRST_TEST`, unless no read has confirmed its last assignment, or an address is missing.
@@ -214,7 +215,9 @@ class AnswerStands(CloudInvariant):
         for point, _ in addresses(machine, system):
             for id, phase in machine.beliefs.rival_claims(point).items():
                 is_reached = self.world[id].running and self.truth.mutual(machine.id, id)
-                if phase is Phase.HELD and not is_reached:
+                theirs = self.world[id].config.systems.get(system.name)
+                has_cloud = theirs is not None and theirs.cloud is not None
+                if phase is Phase.HELD and not (is_reached and has_cloud):
                     self._misled_at[key] = self.world.now
         return key in self._misled_at and self._misled_at[key] >= self.cloud.informed_at(*key)
 

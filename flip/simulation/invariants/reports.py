@@ -35,7 +35,8 @@ class OutagesReported(Invariant):
 
     The true outage begins when the last owner starts `down`, loses power, or lets an address
     expire. If that node has found itself unhealthy, it begins when the check or the link really
-    failed. It ends when the next owner's `alive` has succeeded. A disabled system has no outage.
+    failed. It ends when the next owner's `alive` has succeeded, or the last owner has restored an
+    address without a hook. A disabled system has no outage.
 
     A figure may fall short by the time that news takes: one rotation of probes and their timeout.
     No bound holds if packets were lost or late during the outage, or the reporting node was
@@ -50,6 +51,7 @@ class OutagesReported(Invariant):
         self._runs: dict[Machine, object] = {}  # the node whose events are observed
         self._owners = defaultdict[Point, dict[str, float]](dict)  # each with its start
         self._vacant: dict[Point, tuple[str, float]] = {}  # the last owner, and the outage's start
+        self._repaired: set[Point] = set()  # vacant ones that their last owner has restored
         self._last_left: dict[Point, float] = {}  # when any owner last stopped
         self._outages = defaultdict[Point, list[_Outage]](list)
         self._unhealthy_since: dict[tuple[str, str], float] = {}  # by machine and system
@@ -82,13 +84,19 @@ class OutagesReported(Invariant):
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Count a release as an outage from its start."""
-        if call.event == "down":
-            self._stopped(machine, (call.system, call.datum))
+        if call.event != "down":
+            return
+        point = call.system, call.datum
+        if self._is_last_owner(machine, point) and point in self._repaired:
+            self._owners[point].setdefault(machine.id, self.world.now)
+        self._stopped(machine, point)
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
         """Count what a machine loses while its node cannot act."""
         if not serves and not machine.running:
             self._stopped(machine, point)
+        elif serves and self._is_last_owner(machine, point):
+            self._repaired.add(point)
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
         """End an outage."""
@@ -101,10 +109,14 @@ class OutagesReported(Invariant):
             source, start = self._vacant.pop(point)
             self._outages[point].append(_Outage(source, machine.id, start, now))
 
+    def _is_last_owner(self, machine: Machine, point: Point) -> bool:
+        return point in self._vacant and self._vacant[point][0] == machine.id
+
     def _stopped(self, machine: Machine, point: Point) -> None:
         acquired = self._owners[point].pop(machine.id, None)
         if acquired is None:
             return
+        self._repaired.discard(point)
         system, _ = point
         start = self.world.now
         if machine.eligibility_state(system) is EligibilityState.UNFIT:
