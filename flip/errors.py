@@ -49,7 +49,7 @@ class ConfigError(FlipError):
         """The `problems` as text, with the number of omitted ones."""
         lines = [str(problem) for problem in self.problems]
         if self.omitted:
-            lines.insert(LISTED, f"and {self.omitted} more; correct these first")
+            lines.insert(LISTED, f"and {self.omitted} more")
         return lines
 
     def __str__(self) -> str:

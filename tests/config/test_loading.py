@@ -43,7 +43,7 @@ class LongReportTests(ConfigurationCase):
         assert_that(first, contains_string('unknown system "ipp"; did you mean "ip"?'))
         hinted = 'unknown setting; did you mean "quorum"?'
         assert_that(others, equal_to([f"  quorum{at}: {hinted}" for at in range(LISTED - 1)]))
-        assert_that(last, equal_to("  and 81 more; correct these first"))
+        assert_that(last, equal_to("  and 81 more"))
 
     def test_errors_that_are_not_listed_get_no_suggestion(self) -> None:
         system = self.systems["ip"]
@@ -65,7 +65,7 @@ class LongReportTests(ConfigurationCase):
     def test_advice_outlasts_the_omitted_errors(self) -> None:
         errors = [Problem(f"place{number}", "wrong") for number in range(LISTED + 2)]
         error = ConfigError("flip.json", (*errors, Problem("", "advice", is_advice=True)))
-        assert_that(error.lines[LISTED:], equal_to(["and 2 more; correct these first", "advice"]))
+        assert_that(error.lines[LISTED:], equal_to(["and 2 more", "advice"]))
 
 
 class ReportTests(ConfigurationCase):

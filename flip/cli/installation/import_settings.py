@@ -129,7 +129,7 @@ def _validated(
     except ConfigError as error:
         obstacles = [*_located(error.problems, conversion)]
         if error.omitted:
-            obstacles.append(Obstacle(None, f"and {error.omitted} more problems"))
+            obstacles.append(Obstacle(None, f"and {error.omitted} more"))
         raise ImportRefused(obstacles) from None
 
 

@@ -362,7 +362,7 @@ def _check_combination(host: HostAccess, merged: Values) -> None:
     try:
         configure(host, merged)
     except ConfigError as error:
-        lines = [f"  {problem}" for problem in error.problems[:LISTED]]
+        lines = [f"  {line}" for line in error.lines]
         places = tuple(problem.place for problem in error.problems)
         message = "\n".join(("The merged configuration is invalid:", *lines, RESOLVE))
         raise EditConflict(message, places) from None
