@@ -85,6 +85,10 @@ HARM = {
     "stop with status 1, 0.5 s, start": Event(_stop_and_start(0.5), settings=EXITS_1),
     "failed stop of a launcher, start": Event(_stop_and_start(0.3), settings=LAUNCHER),
     "bad restart, 0.5 s, roll back": Event(ROLL_BACK, settings=SIMPLE),
+    "fatal reload, 0.5 s, restart": Event(
+        f"systemctl reload nginx || true; sleep 0.5; {RESTART}",
+        settings="ExecReload=\nExecReload=kill -KILL $MAINPID",
+    ),
     "overload for 0.8 s": Event(OVERLOAD),
     "SIGKILL behind DNAT": Event(KILL, is_final=True, is_forwarded=True),
     "restart taking 2 s": Event(RESTART, settings="ExecStartPre=sleep 2", is_borderline=True),

@@ -24,6 +24,7 @@ from twisted.python.failure import Failure
 
 from flip.base.log import Logger
 from flip.units.bus import SYSTEMD, BusConnection
+from flip.units.endings import PROBATION
 from flip.units.findings import CrashObserver
 from flip.units.systemd import UNITS, unit_name
 
@@ -31,6 +32,8 @@ MATCH = (
     f"type='signal',sender='{SYSTEMD.bus_name}',path_namespace='{UNITS}',"
     "interface='org.freedesktop.DBus.Properties',member='PropertiesChanged'"
 )
+RELOADING = ("reload", "reload-signal", "reload-notify")  # values of `SubState`
+_RELOADED = "reloaded"  # among a service's properties: when its last reload has ended
 
 _log = Logger()
 
@@ -40,10 +43,12 @@ class CrashListener:
 
     :param socket: the path of the system bus.
     :param state: the `SubState` whose beginning after a failure is reported: "auto-restart" for a
-        service that systemd will start again, or "failed" for one that it may not.
+        service that systemd will start again, or "failed" for one that it may not. The latter is
+        not reported within `PROBATION` of a reload.
     """
 
     def __init__(self, reactor: Any, socket: str, crashed: CrashObserver, state: str) -> None:
+        self._clock = reactor
         self._state = state
         self._endpoint = UNIXClientEndpoint(reactor, socket)
         self._crashed = crashed
@@ -100,9 +105,16 @@ class CrashListener:
         properties.update({key: value for key, (_signature, value) in changed.items()})
         state = properties.get("SubState")
         result = properties.get("Result", "success")
+        if previous_state in RELOADING:
+            properties[_RELOADED] = self._clock.seconds()
         has_begun = state == self._state and state != previous_state
-        if has_begun and result != "success":
+        if has_begun and result != "success" and not self._is_failed_reload(properties):
             self._crashed(name, result)
+
+    def _is_failed_reload(self, properties: dict[str, Any]) -> bool:
+        if self._state != "failed" or _RELOADED not in properties:
+            return False
+        return bool(self._clock.seconds() < properties[_RELOADED] + PROBATION)
 
 
 def _subscribe(connection: BusConnection) -> None:

@@ -1,8 +1,10 @@
 """Tells the crash of a service from the other ways in which its unit becomes `failed`.
 
 A unit is also failed just before an automatic restart, in the middle of `systemctl restart`, after
-a stop that has ended with an error, and after a start or a reload with a bad configuration. A start
+a stop that has ended with an error, and after a start with a bad configuration. A start
 may follow each of these at once. org.freedesktop.systemd1(5) describes the properties.
+
+No property says when a unit was last reloaded, so `flip.units.crashes` omits those failures.
 """
 
 from __future__ import annotations
@@ -11,13 +13,11 @@ from collections.abc import Mapping
 from signal import SIGHUP, SIGINT, SIGTERM
 from typing import Any
 
-# The results with which systemd itself ends a service that nobody has asked to stop.
-FORCED_ENDS = ("oom-kill", "watchdog")
 # The statuses of a program that has finished, and of Java and shells when a signal has ended them.
 ORDERLY_STATUSES = (0, *(128 + number for number in (SIGHUP, SIGINT, SIGTERM)))
-REACTION = 1_000_000  # microseconds within which systemd deactivates a unit whose program has ended
-PROBATION = 3_000_000  # microseconds for which a start or a reload is blamed for an end
-_BEGAN = 4  # the index of its monotonic time in the entry of a command, as in `ExecReload`
+REACTION = 1.0  # seconds within which systemd deactivates a unit whose program has ended
+PROBATION = 3.0  # seconds for which a start or a reload is blamed for a failure
+SECOND = 1_000_000  # in systemd's timestamps
 
 
 def lasting_crash(properties: Mapping[str, Any]) -> str | None:
@@ -31,12 +31,11 @@ def lasting_crash(properties: Mapping[str, Any]) -> str | None:
     if job_id or properties["TriggeredBy"]:  # a socket, a path or a timer can start it at any time
         return None
     ended = properties["ExecMainExitTimestampMonotonic"]
-    reloads = (command[_BEGAN] for command in properties["ExecReload"])
-    if ended < max([properties["ExecMainStartTimestampMonotonic"], *reloads]) + PROBATION:
+    if ended < properties["ExecMainStartTimestampMonotonic"] + PROBATION * SECOND:
         return None
     result: str = properties["Result"]
-    if result in FORCED_ENDS:
+    if result == "oom-kill":  # systemd may learn of that before it sees the program end
         return result
     # A stop deactivates the unit before the program ends, or long after a launcher has ended.
-    is_cause = 0 <= properties["ActiveExitTimestampMonotonic"] - ended < REACTION
+    is_cause = 0 <= properties["ActiveExitTimestampMonotonic"] - ended < REACTION * SECOND
     return result if is_cause and properties["ExecMainStatus"] not in ORDERLY_STATUSES else None

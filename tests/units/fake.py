@@ -14,7 +14,6 @@ KILLED = {
     "Result": "signal",
     "ExecMainStatus": 9,
     "TriggeredBy": [],
-    "ExecReload": [],
     "ExecMainStartTimestampMonotonic": 10_000_000,
     "ExecMainExitTimestampMonotonic": 50_000_000,
     "ActiveExitTimestampMonotonic": 50_000_200,

@@ -8,13 +8,14 @@ from hamcrest import assert_that, empty, equal_to, has_length
 from jeepney import DBusAddress, HeaderFields, new_signal
 from twisted.internet import reactor, unix
 from twisted.internet.error import ConnectError, ConnectionDone
-from twisted.internet.testing import MemoryReactor, StringTransport
+from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase, TestCase
 
 from flip.units import crashes
 from flip.units.bus import SYSTEM_SOCKET, system_socket
 from flip.units.crashes import CrashListener
+from flip.units.endings import PROBATION
 from tests.required import require
 from tests.waiting import wait_in_reactor
 
@@ -36,7 +37,7 @@ def changed(name, value, path=PATH, destination=None):
 
 class ListenerTests(SynchronousTestCase):
     def setUp(self):
-        self.reactor = MemoryReactor()
+        self.reactor = MemoryReactorClock()
         self.crashes = []
         self.listener = CrashListener(
             self.reactor, "bus", lambda *crash: self.crashes.append(crash), "auto-restart"
@@ -67,12 +68,30 @@ class ListenerTests(SynchronousTestCase):
         self.end_run("timeout", states=["failed"])
         assert_that(self.crashes, empty())
 
-    def test_listener_for_failed_units_reports_those_instead(self):
+    def listen_for_failed_units(self):
         self.listener = CrashListener(
             self.reactor, "bus", lambda *crash: self.crashes.append(crash), "failed"
         )
         self.listener.watch([SERVICE])
         self.connect()
+
+    def test_unit_that_fails_right_after_a_reload_is_not_reported(self):
+        self.listen_for_failed_units()
+        for state in ("reload", "reload-signal", "reload-notify"):
+            self.end_run("success", states=[state])
+            self.reactor.advance(2 * PROBATION)  # a slow reload
+            self.end_run("exit-code", states=["running", "failed"])
+        self.reactor.advance(PROBATION)
+        self.end_run("signal", states=["running", "failed"])
+        assert_that(self.crashes, equal_to([(SERVICE, "signal")]))
+
+    def test_restart_right_after_a_reload_is_reported(self):
+        self.connect()
+        self.end_run("signal", states=["reload", "auto-restart"])
+        assert_that(self.crashes, has_length(1))
+
+    def test_listener_for_failed_units_reports_those_instead(self):
+        self.listen_for_failed_units()
         self.end_run("signal")
         self.end_run("core-dump", states=["failed", "failed"])
         assert_that(self.crashes, equal_to([(SERVICE, "core-dump")]))

@@ -15,10 +15,9 @@ class LastingCrashTests(SynchronousTestCase):
         exited = KILLED | {"Result": "exit-code", "ExecMainStatus": 1}
         assert_that(lasting_crash(exited), equal_to("exit-code"))
 
-    def test_program_that_systemd_ends_for_its_memory_or_its_watchdog_has_crashed(self):
-        for result in ("oom-kill", "watchdog"):
-            ended = KILLED | DEACTIVATED_FIRST | {"Result": result}
-            assert_that(lasting_crash(ended), equal_to(result))
+    def test_program_that_runs_out_of_memory_has_crashed(self):
+        ended = KILLED | DEACTIVATED_FIRST | {"Result": "oom-kill"}
+        assert_that(lasting_crash(ended), equal_to("oom-kill"))
 
     def test_unit_that_systemd_restarts_has_not(self):
         for state in ("failed-before-auto-restart", "auto-restart", "start", "running", "dead"):
@@ -28,7 +27,7 @@ class LastingCrashTests(SynchronousTestCase):
         assert_that(lasting_crash(KILLED | {"Job": (7, "/job/7")}), none())
 
     def test_stop_that_ends_with_an_error_or_a_kill_is_no_crash(self):
-        for result, status in (("exit-code", 1), ("timeout", 9), ("signal", 9)):
+        for result, status in (("exit-code", 1), ("timeout", 9), ("signal", 9), ("watchdog", 6)):
             stopped = KILLED | DEACTIVATED_FIRST | {"Result": result, "ExecMainStatus": status}
             assert_that(lasting_crash(stopped), none(), result)
 
@@ -44,11 +43,8 @@ class LastingCrashTests(SynchronousTestCase):
     def test_failed_stop_long_after_a_launcher_has_exited_is_no_crash(self):
         assert_that(lasting_crash(KILLED | {"ActiveExitTimestampMonotonic": 90_000_000}), none())
 
-    def test_end_right_after_a_start_or_a_reload_is_no_crash(self):
+    def test_end_right_after_a_start_is_no_crash(self):
         assert_that(lasting_crash(KILLED | {"ExecMainStartTimestampMonotonic": 48_000_000}), none())
-        for began, expected in ((48_000_000, None), (40_000_000, "signal")):
-            command = ("/bin/kill", ["kill"], False, 1, began, 2, began + 1, 77, 1, 0)
-            assert_that(lasting_crash(KILLED | {"ExecReload": [command]}), equal_to(expected))
 
     def test_unit_that_a_socket_can_start_may_come_back(self):
         assert_that(lasting_crash(KILLED | {"TriggeredBy": ["web.socket"]}), none())
