@@ -231,7 +231,7 @@ many-systems: $(STAMP)  ## the cost of hundreds of systems, beside keepalived (a
 crash-loop: $(STAMP)  ## moves and failed connections while a service keeps crashing, beside keepalived (about 11 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.crash_loop
 
-dead-service: $(STAMP) deb  ## a service that dies or restarts, beside keepalived and the last release (about 35 minutes)
+dead-service: $(STAMP) deb  ## a service that dies or restarts, beside keepalived and the last release (about 40 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.dead_service
 
 draining: $(STAMP)  ## failed requests in planned moves behind HAProxy and nginx, beside keepalived (about 8 minutes)
