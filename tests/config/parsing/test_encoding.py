@@ -68,7 +68,7 @@ class LongTextTests(SynchronousTestCase):
             ("[", "[1,],", "]"),
             ('"', "\\n", '"'),
         ):
-            text = start + piece * 100_000 + end
+            text = start + piece * 400_000 + end  # Python 3.11 buffers up to 100,000 pieces
             tracemalloc.start()
             plain(text)
             _, peak = tracemalloc.get_traced_memory()
