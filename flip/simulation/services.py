@@ -87,7 +87,7 @@ class Services:
     :ivar may_kill: whether polkit lets flip kill units.
     :ivar boots: the number of power losses.
     :ivar crash_observer: is told of crashes; the most recently started process sets it.
-    :ivar dead_port_observer: the same for ports whose service has crashed for good.
+    :ivar dead_port_observer: the same for ports whose service has a lasting crash.
     """
 
     def __init__(

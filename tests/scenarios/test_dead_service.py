@@ -1,4 +1,4 @@
-"""A service that has crashed for good, and whose port refuses connections."""
+"""A crashed service that will not be restarted, and whose port refuses connections."""
 
 from hamcrest import assert_that, contains_string, equal_to, greater_than, less_than
 

@@ -1,4 +1,4 @@
-"""Which failed units have crashed for good; tests.hosts.dead_service has the real systemd."""
+"""Which failed units have a lasting crash; tests.hosts.dead_service has the real systemd."""
 
 from hamcrest import assert_that, equal_to, none
 from twisted.trial.unittest import SynchronousTestCase
