@@ -9,6 +9,7 @@ from flip.base.version import NEXT, RELEASED
 from flip.config.changes.additions import ADDITIONS
 from tests.config import pins
 from tests.config.pins import declared
+from tests.end_to_end.releases import LAST_RELEASE, VERSIONS
 
 CHANGELOG = Path(__file__).parents[2] / "CHANGELOG.md"
 
@@ -37,8 +38,8 @@ class PinTests(SynchronousTestCase):
         self.directory.mkdir()
 
     def test_every_setting_that_the_last_release_lacks_is_gated(self):
-        *_, latest = pins.read().values()
-        new = differences(declared(), released(latest))
+        """A release must keep its gates, although its own pin has those settings."""
+        new = differences(declared(), released(pins.read()[VERSIONS[LAST_RELEASE]]))
         outermost = [path for path in new if path.rpartition(".")[0] not in new]
         assert_that(sorted(outermost), equal_to(sorted(ADDITIONS)), "list it in ADDITIONS")
 

@@ -9,7 +9,7 @@ from flip.config.locations import JsonPath
 from flip.config.sections.secret_files import PREFIX
 
 # Each is the path of a setting, or that path and a fixed value. "*" stands for any name, and a list
-# for each of its items. A release empties this, and takes a new `READS_ADDITIONS` bit.
+# for each of its items. The next version's settings need a list and a feature bit of their own.
 ADDITIONS = (
     "alert.proxy",
     "alert.send",
