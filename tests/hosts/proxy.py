@@ -21,6 +21,8 @@ from tests.waiting import wait_until
 
 FILE = "/etc/flip/flip.json"
 VIP, IPV6_VIP = "192.0.2.10", "2001:db8::10"
+SECOND_VIP = "192.0.2.11"
+HEALTH_CHECKS_PAGE = manual.DOCS / "guides" / "health-checks.md"
 BACKENDS = ("192.0.2.21", "192.0.2.22")
 HANDOVER = 1.0  # seconds of outage; less than any failure detection
 REACTION = 8.0  # seconds within which a node would have taken over
@@ -47,17 +49,23 @@ class GuideCase(ClusterCase):
         self.start_backends()
         self.relay = MailRelay(self.network)
         self.everywhere("cp /mnt/flip-ha.deb /root/flip-ha_0_all.deb")
+        self.create_cluster()
+        self.wait_until_served_by(self.lb1)
+        self.wait_until_healthy()
+
+    def create_cluster(self):
         with ThreadPoolExecutor() as pool:
             list(pool.map(self.prepare, self.hosts))
         printed = self.type(self.lb1, "flip init")
         self.lb2.run(re.search(r"^\s*(flip init --from .*)$", printed, re.M)[1])
         for host in self.hosts:
             self.type(host, "enable --now")
-        self.wait_until_served_by(self.lb1)
-        self.wait_until_healthy()
 
     def prepare(self, host):
         self.type(host, "./flip-ha_")
+        self.configure_proxy(host)
+
+    def configure_proxy(self, host):
         self.type(host, "ip_nonlocal_bind")
         self.type(host, f"apt install -y {self.proxy}")
         self.type(host, "curl -si")
@@ -166,9 +174,15 @@ class GuideCase(ClusterCase):
 
     def change_setting(self, name, page=proxy_guide.PAGE):
         """Copy a setting from a guide with ``flip edit``, and save it on both hosts."""
+        with self.edited() as settings:
+            settings["cluster"]["system"]["ip"].update(proxy_guide.settings(name, page))
+
+    @contextmanager
+    def edited(self):
+        """Yield the cluster's settings, and commit and save what becomes of them."""
         settings, _ = parse(self.lb1.run("flip config").encode())
         del settings["key_file"]  # the editor shows only the cluster-wide settings
-        settings["cluster"]["system"]["ip"].update(proxy_guide.settings(name, page))
+        yield settings
         self.lb1.write("/root/edited", json.dumps(settings))
         edit = "EDITOR='cp /root/edited' flip edit"
         self.lb1.run(f'echo y | script --quiet --return --command "{edit}" /dev/null')
@@ -185,7 +199,7 @@ class GuideCase(ClusterCase):
         """Add lines to the proxy's file, and reload it."""
         text = host.run(f"cat {self.proxy_file}") + "\n"
         host.write(self.proxy_file, proxy_guide.with_lines(text, lines))
-        self.type(host, "systemctl reload")
+        self.type(host, "reload haproxy")
 
     def reconfigure(self):
         self.network.ip("address add 2001:db8::fe/64 dev bridge0 nodad")
@@ -218,6 +232,61 @@ class NginxTests(GuideCase):
 
     def test_set_up_fail_over_patch_and_reconfigure(self):
         self.follow_the_guide()
+
+
+class AfterQuickStartCase(GuideCase):
+    """The guide without its steps 1 and 5, on the cluster of the README's quick start."""
+
+    def create_cluster(self):
+        steps = manual.quick_start()
+        self.everywhere("cd; DEBIAN_FRONTEND=noninteractive apt install -y curl nftables nginx")
+        self.everywhere("cd; dpkg --install flip-ha_0_all.deb")
+        printed = self.lb1.run(steps.init)
+        self.lb2.run(re.search(r"^flip init --from .*$", printed, re.M)[0])
+        self.everywhere(steps.start)
+        self.wait_until_healthy()
+        pings = Pings(self.network, [VIP])
+        self.continue_quick_start()
+        pings.stop()
+        assert_that(pings.outage, less_than(HANDOVER))
+
+
+class NginxAfterQuickStartTests(AfterQuickStartCase):
+    proxy = "nginx"
+
+    def continue_quick_start(self):
+        with self.unmoved():
+            for host in self.hosts:
+                self.configure_proxy(host)
+            self.wait_until_served_by(self.lb1)
+
+    def test_second_vip_follows_only_its_own_check(self):
+        api = "systemd-run --unit=api python3 -m http.server 8081"
+        self.everywhere(f"{api}; curl -s --retry 30 --retry-connrefused http://127.0.0.1:8081/")
+        shown = proxy_guide.settings("servers", HEALTH_CHECKS_PAGE)
+        with self.unmoved():
+            with self.edited() as settings:
+                settings["servers"] = shown["servers"]
+                settings["cluster"]["system"]["api"] = shown["cluster"]["system"]["api"]
+            wait_until(lambda: self.holders(SECOND_VIP) == [self.lb1], "lb1 has the second VIP")
+        self.lb1.run("systemctl stop api")
+        wait_until(lambda: self.holders(SECOND_VIP) == [self.lb2], "lb2 has the second VIP")
+        assert_that(self.holders(VIP), equal_to([self.lb1]))
+
+
+class HaproxyAfterQuickStartTests(AfterQuickStartCase):
+    proxy = "haproxy"
+
+    def continue_quick_start(self):
+        for host in self.hosts:
+            host.run("flip drain --wait; systemctl disable --now nginx")
+            self.configure_proxy(host)
+            host.run("flip undrain")
+            self.wait_until_healthy()
+
+    def test_check_of_the_quick_start_follows_haproxy(self):
+        self.lb1.run("systemctl stop haproxy")
+        self.wait_until_served_by(self.lb2)
 
 
 class HaproxyTests(GuideCase):

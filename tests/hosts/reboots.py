@@ -24,7 +24,7 @@ from tests.waiting import wait_until
 
 KEEPALIVED = f"""\
 vrrp_script proxy {{
-    script "/usr/bin/curl -sf http://127.0.0.1:8404/health"
+    script "/usr/bin/curl -sf http://127.0.0.1/"
     interval 1
     fall 3
     rise 2

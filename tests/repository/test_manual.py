@@ -118,6 +118,10 @@ class ProxyGuideTests(SynchronousTestCase):
         }
         assert_that(typed, equal_to({*proxy_guide.steps()}))
 
+    def test_guide_creates_the_cluster_of_the_quick_start(self):
+        init = proxy_guide.step("flip init").script
+        assert_that(init.split(), equal_to(manual.quick_start().init.split()))
+
     def test_scenario_types_every_block_of_the_draining_guide(self):
         page = proxy_guide.DRAINING_PAGE
         phrases = re.findall(r'step\("(.*?)", DRAINING_PAGE', _source("proxy_draining.py"))
@@ -140,7 +144,9 @@ class ProxyGuideTests(SynchronousTestCase):
         require("nginx")
         text = proxy_guide.step("nginx -t").file
         text = proxy_guide.with_lines(text, proxy_guide.age_limit("nginx"))
-        text = text.replace("192.0.2.10:80", "127.0.0.1:8080")  # the test binds each address
+        # nginx binds each address, even in a test.
+        text = text.replace("127.0.0.1:80", "127.0.0.1:8404")
+        text = text.replace("192.0.2.10:80", "127.0.0.1:8080")
         (self.directory / "vip.conf").write_text(text)
         (self.directory / "nginx.conf").write_text(NGINX)
         self.assert_succeeds("nginx", "-t", "-e", "stderr", "-p", ".", "-c", "nginx.conf")

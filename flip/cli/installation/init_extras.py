@@ -37,7 +37,7 @@ LONGEST_DRAINING = 3600  # seconds
 # A failed `verify` restarts the units, so it gives a slow service about 30 s.
 VERIFY_TIMING = {"interval": 5000, "timeout": 4000, "fall": 6}
 
-_CHECK_FORMS = "a URL such as http://127.0.0.1:8404/health, HOST:PORT, or a program"
+_CHECK_FORMS = "a URL such as http://127.0.0.1/, HOST:PORT, or a program"
 _HOST = r"(?:\[[^\]\s]+\]|[\w.-]+)"
 _HOST_AND_PORT = re.compile(rf"{_HOST}:\d+")
 _URL = re.compile(r"[A-Za-z][\w+.-]*://")
