@@ -3,21 +3,30 @@
 import json
 import shutil
 
-from hamcrest import assert_that, contains_string, empty, equal_to, is_not
+from hamcrest import assert_that, contains_string, equal_to, is_not
 
 from flip.base.version import NEXT
 from tests import manual
-from tests.config import pins
 from tests.end_to_end.releases import LAST_RELEASE, VERSIONS
 from tests.hosts import packages, pip_install
-from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase
+from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.guarded_case import STUBBORN_JOB, UNITS, GuardedCase
 from tests.hosts.installations import PIP_PACKAGES
 from tests.hosts.procedures import ProcedureCase
+from tests.hosts.relay import ALERT, TRUST, SecureRelay
 from tests.hosts.units import AS_FLIP
 from tests.waiting import wait_until
 
 LAST = VERSIONS[LAST_RELEASE]
+NEW_ALERT = ALERT | {
+    "smtp_user": "flip@example.org",
+    "smtp_password_file": "smtp.password",
+    "send": "file:ntfy.url",
+}
+INSTALL_SECRETS = """
+install -m 640 -g flip /mnt/password /etc/flip/smtp.password
+install -m 640 -g flip /mnt/ntfy.url /etc/flip/ntfy.url
+"""
 HANDWRITTEN_UNITS = {
     "srv-db.mount": "[Mount]\nWhat=tmpfs\nWhere=/srv/db\nType=tmpfs\n",
     "db.service": "[Service]\nWorkingDirectory=/srv/db\nExecStart=sleep infinity\n",
@@ -90,19 +99,45 @@ class RoundTrip:
 class AddressScenarios(RoundTrip):
     """Three hosts with one ordinary VIP each."""
 
-    def test_clients_notice_neither_the_upgrade_nor_a_change_nor_the_downgrade(self):
+    def apply(self, host, settings, options=""):
+        host.write("/etc/flip/changed.json", json.dumps(settings))
+        return host.attempt(f"flip apply /etc/flip/changed.json --yes {options}")
+
+    def test_clients_notice_neither_the_upgrade_nor_new_settings_nor_the_downgrade(self):
         def round_trip():
-            self.upgrade()
+            *early, last = self.hosts
+            for host in early:
+                self.install(host, self.upgrade_procedure(), NEXT)
+            refusal = self.apply(first, with_new_settings(), "--force")
+            assert_that(refusal.returncode, equal_to(1), refusal.stdout)
+            assert_that(refusal.stdout, contains_string(last.name))
+            report(refusal.stdout)
+
+            self.install(last, self.upgrade_procedure(), NEXT)
             first.run("flip data add ip 192.0.2.13 --yes")
+            former = json.loads(first.run("flip config"))
+            change = self.apply(first, with_new_settings())
+            assert_that(change.returncode, equal_to(0), change.stdout)
+            self.everywhere(f"{manual.SAVE}; flip test-notify")
+            wait_until(lambda: len(relay.mails()) == len(self.hosts), "each host has sent mail")
+
+            assert_that(first.attempt(self.downgrade_procedure()[0]).returncode, is_not(0))
+            self.install(first, self.upgrade_procedure(), NEXT)
+            assert_that(self.apply(first, former, "--force").returncode, equal_to(0))
+            self.everywhere(manual.SAVE)
             self.downgrade()
 
-        optional = {"accept_unsafe"}  # flip never writes these
-        added = pins.added_since(LAST) - optional
-        assert_that(added, empty(), "a downgrade must remove the new settings")
-        self.boot(3, PIP_PACKAGES)
+        def with_new_settings():
+            settings = json.loads(first.run("flip config"))
+            settings["cluster"]["system"]["ip"]["accept_unsafe"] = ["check-of-one-server"]
+            return settings | {"alert": NEW_ALERT}
+
+        self.boot(3, (*PIP_PACKAGES, "ca-certificates"))
         first = self.hosts[0]
         self.install_last_release()
         self.initialize()
+        relay = SecureRelay(self.network)
+        self.everywhere(f"{INSTALL_SECRETS}{TRUST}")
         self.start()
         wait_until(lambda: all({*VIPS} & {*host.addresses()} for host in self.hosts), "a VIP each")
         self.assert_undisturbed(round_trip)

@@ -17,6 +17,7 @@ systemctl restart postfix@-
 """
 PASSWORD = "Xq7password"
 TOPIC = "Xq7topic"
+TRUST = "cp /mnt/ca.crt /usr/local/share/ca-certificates; update-ca-certificates"
 # Port 25 is closed, and 587 takes mail only after STARTTLS and a login.
 DEMAND_LOGIN = f"""
 cp /mnt/relay.pem /etc/postfix/

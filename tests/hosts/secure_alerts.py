@@ -3,10 +3,8 @@
 from hamcrest import assert_that, contains_string, equal_to, has_length, not_
 
 from tests.hosts.cluster import ENABLE, INSTALL, ClusterCase, report
-from tests.hosts.relay import PASSWORD, TOPIC, SecureRelay
+from tests.hosts.relay import PASSWORD, TOPIC, TRUST, SecureRelay
 from tests.waiting import wait_until
-
-TRUST = "cp /mnt/ca.crt /usr/local/share/ca-certificates; update-ca-certificates"
 
 
 class SecureAlertTests(ClusterCase):
