@@ -5,6 +5,7 @@ import shutil
 
 from hamcrest import assert_that, contains_string, empty, equal_to, is_not, starts_with
 
+from tests import manual
 from tests.cloud.lab import aws, hetzner, neutron
 from tests.cloud.lab.gateway import EVERYONE, Fault
 from tests.end_to_end.releases import LAST_RELEASE
@@ -223,7 +224,7 @@ class ScriptTests(CloudCase):
         wait_until(lambda: b.attempt("cat /run/flip/assigned").stdout == call, "b has assigned it")
 
         self.everywhere("apt-get install -y python3-hcloud")
-        self.follow("Add the setting")
+        self.everywhere(*manual.blocks(manual.UPGRADING, "Replace the mail and cloud scripts"))
         a.write("/root/new.json", text(cloud="hetzner"))
         report(a.run("flip apply --yes /root/new.json"))
         for printed in self.everywhere("flip config --save; flip check"):
