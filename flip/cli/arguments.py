@@ -187,12 +187,6 @@ def load_config(args: argparse.Namespace) -> Config:
     return or_exit(lambda: config.load(args.config, id=args.id))
 
 
-def load_cluster(args: argparse.Namespace) -> Config:
-    """Load the configuration like `load_config`, but without requiring a node ID."""
-    loaded, _settings = or_exit(lambda: config.load_cluster(args.config, id=args.id))
-    return loaded
-
-
 def add_placement(parser: argparse.ArgumentParser) -> None:
     """Add the option that `load_placed` reads."""
     parser.add_argument(

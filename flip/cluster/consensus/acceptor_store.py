@@ -9,7 +9,6 @@ import msgspec
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from flip.base.log import Logger
 from flip.cluster.consensus.revision import file_digest
 from flip.cluster.journal import disk
 from flip.cluster.journal.grant_store import BLOCKED, STUCK, GroupCommit, InThread
@@ -18,8 +17,6 @@ from flip.cluster.wire.messages import Ballot
 AGREEMENT = disk.AGREEMENT  # the name of the file in the state directory
 CHECKSUM = "checksum"
 NO_BALLOT = Ballot(0, 0, "")  # lower than every real ballot
-
-_log = Logger()
 
 
 class AcceptorState(msgspec.Struct, frozen=True):

@@ -70,7 +70,6 @@ class Paxos:
         )
         self._acceptor = acceptor
         self.learn = acceptor.learn
-        self.adopt = acceptor.adopt
         self.decide = proposer.decide
         self.confirm = proposer.confirm
 

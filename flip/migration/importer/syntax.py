@@ -59,13 +59,11 @@ class Directive:
 class KeepalivedFile:
     """A file with all that it includes, as keepalived reads it on one host.
 
-    :ivar hosts: the IDs that its `@ID` and `@^ID` lines name.
     :ivar consumed: its includes, variables, loops and lines for other hosts.
     :ivar files: the real paths of the file and its includes.
     """
 
     directives: tuple[Directive, ...]
-    hosts: tuple[str, ...]
     consumed: tuple[ConsumedLine, ...]
     files: tuple[str, ...] = ()
 
@@ -101,7 +99,6 @@ def parse(path: str, host: str | None = None) -> KeepalivedFile:
         raise ImportRefused(preprocessor.obstacles)
     return KeepalivedFile(
         directives,
-        tuple(preprocessor.hosts),
         tuple(preprocessor.consumed),
         tuple(preprocessor.files),
     )

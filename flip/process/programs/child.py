@@ -69,7 +69,6 @@ class Child:
             raise
         for fd in streams:
             os.close(fd)
-        self._reactor = reactor
         self._pipes = (_Pipe(reactor, STDOUT, stdout_read), _Pipe(reactor, STDERR, stderr_read))
         self._ended: Ended | None = None
         self._alive = True

@@ -38,7 +38,6 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.base.abbreviation import few
 from flip.base.alarms import Alarm, AlarmCode
-from flip.base.log import Logger
 from flip.base.points import Point
 from flip.cluster.journal.journal import Journal
 from flip.cluster.membership.member import Change, Claims
@@ -52,8 +51,6 @@ from flip.reconciler.cluster.cluster_view import by_system
 from flip.reconciler.cluster.membership import ClusterMembership
 
 REACTION = 1.0  # seconds within which an active node that applies a change publishes its releases
-
-_log = Logger()
 
 
 class FormerHolder(msgspec.Struct):

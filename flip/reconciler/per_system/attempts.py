@@ -354,10 +354,6 @@ class Attempts:
         name = self._resource_table.system.name
         return self._provider is not None and self._provider.has_expired(name, datum)
 
-    async def together(self, jobs: Sequence[Job]) -> list[AttemptResult]:
-        """Like `provide`, but record the results at once."""
-        return (await self.provide(jobs)).record()
-
     async def provide(self, jobs: Sequence[Job]) -> FinishedBatch:
         """Run a batch of `alive` and `down` jobs, none of them outdated or previously failed."""
         assert self._provider is not None

@@ -208,11 +208,6 @@ class GroundTruth(WorldObserver):
         return STRETCH if self.world.now < self._stretched_until else 1
 
     @property
-    def grace(self) -> float:
-        """The seconds until the last grace period ends; `restarts` says whose bounds it extends."""
-        return max(0.0, self.restarts.until() - self.world.now)
-
-    @property
     def settling(self) -> float:
         """The maximum seconds until connected nodes finish the initial sync and act.
 
@@ -338,14 +333,11 @@ class GroundTruth(WorldObserver):
         confirmed = len(machine.beliefs.confirmed_down) if machine.node is not None else 0
         return self._needed[id] - self._reached[id].bit_count() - confirmed
 
-    def alone(self, id: str) -> float:
-        """Return the seconds a machine has been isolated with the same peers; 0 with quorum."""
-        return self.world.now - self._reach_since[id] if self.isolated(id) else 0.0
-
     def noticeably_alone(self, id: str) -> float:
-        """Return `alone`, without the time in which restarting peers made up the machine's quorum.
+        """Return the seconds a machine has been isolated with the same peers; 0 with quorum.
 
-        The result is negative while they still do.
+        The time in which restarting peers made up the machine's quorum does not count. The result
+        is negative while they still do.
         """
         if not self.isolated(id):
             return 0.0
