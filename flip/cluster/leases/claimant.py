@@ -257,10 +257,6 @@ class Claimant:
         self._fresh = {}
         return [(datum, number) for datum in fresh if (number := self.number(datum)) is not None]
 
-    def due(self, voter: str, now: float) -> list[Numbered]:
-        """Return the claims to request from a voter that is too old to renew them by hash."""
-        return _first_claims(self._due_batches(voter, now), count=None)
-
     def renewal(self, voter: str, now: float, most: int) -> tuple[Claims, list[Numbered]]:
         """Return the claims due for a voter: those to renew by hash, and up to `most` by name.
 
@@ -542,6 +538,6 @@ def _permits(batch: RenewalBatch, now: float) -> bool:
     return now < batch.deadline - NOTICE
 
 
-def _first_claims(batches: Iterable[RenewalBatch], count: int | None) -> list[Numbered]:
-    """Return the first `count` claims of these batches, or all of them for None."""
+def _first_claims(batches: Iterable[RenewalBatch], count: int) -> list[Numbered]:
+    """Return the first `count` claims of these batches."""
     return list(islice(chain.from_iterable(batch.claims.items() for batch in batches), count))

@@ -30,7 +30,7 @@ class ClaimantTestCase(SynchronousTestCase):
     def ask(self, voter: str) -> int:
         """Request the claims that are due from a voter, and return the nonce."""
         self.nonce += 1
-        points = self.claimant.due(voter, self.now)
+        points = self.due_claims(voter)
         self.claimant.asked(self.nonce, voter, dict(points), self.now)
         return self.nonce
 
@@ -65,4 +65,9 @@ class ClaimantTestCase(SynchronousTestCase):
         return self.claimant.deadline("a") or 0.0
 
     def due(self, voter: str) -> list[str]:
-        return [datum for datum, _ in self.claimant.due(voter, self.now)]
+        return [datum for datum, _ in self.due_claims(voter)]
+
+    def due_claims(self, voter: str) -> list[tuple[str, ClaimNumber]]:
+        """Return all claims that are due from a voter, whether by hash or by name."""
+        batches = self.claimant._due_batches(voter, self.now)
+        return [claim for batch in batches for claim in batch.claims.items()]

@@ -243,7 +243,7 @@ class RenewalTests(ClaimantTestCase):
         asked: dict[str, float] = {}
         for voter, pause, answers in steps:
             self.now += pause
-            if self.claimant.due(voter, self.now):
+            if self.due(voter):
                 sent, nonce = self.now, self.ask(voter)
                 self.now += pause / 2
                 if answers:
