@@ -169,16 +169,6 @@ class Journal:
         self._grant_store.drain_scope = scope
         self._remember_drains()
 
-    def drain(self, system: str) -> None:
-        """Record a drain for a system; wait for `durable` before acknowledging it."""
-        self._grant_store.drained.add(system)
-        self._remember_drains()
-
-    def undrain(self, system: str) -> None:
-        """Remove the drain for a system; wait for `durable` before acknowledging it."""
-        self._grant_store.drained.discard(system)
-        self._remember_drains()
-
     @property
     def roles(self) -> dict[str, Any] | None:
         """The state of the systems that follow a primary; None if there is none."""

@@ -92,7 +92,7 @@ class HungDiskTests(JournalTestCase):
     def test_queues_are_bounded_and_the_latest_state_is_written(self):
         self.hang()
         self.subject.hold(TWO)
-        self.subject.drain("ip")
+        self.subject.remember_drain(["ip"], scope=None)
         for number in range(EVENTS_KEPT + 100):
             self.subject.remember_incarnation(number)
             self.subject.note_event("kind", str(number))

@@ -378,9 +378,8 @@ class DamageTests(JournalTestCase):
 
     def test_drain_survives_a_lost_grant_store_and_is_reported(self) -> None:
         journal = self.journal()
-        for system in ("ip", "job"):
-            journal.drain(system)
-        journal.undrain("job")
+        journal.remember_drain(["ip", "job"], scope=None)
+        journal.remember_drain(["ip"], scope=None)
         self.successResultOf(journal.durable())
         journal.close()
         for damage in (Path.unlink, lambda path: path.write_bytes(b"{")):

@@ -97,7 +97,7 @@ class CommandTests(FileTestCase):
         journal = self.parts.journal
         held = Held("ip", "one", Phase.HELD, ("down",), "{}", ("one",))
         journal.hold(held)
-        journal.drain("ip")
+        journal.remember_drain(["ip"], scope=None)
         journal.keep_grants_of("flip1")
         for name in ("", "lock", "register.json", "journal.sqlite", AGREEMENT):
             self.successResultOf(self.restart())

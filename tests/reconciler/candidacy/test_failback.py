@@ -404,7 +404,7 @@ class DrainTests(FailbackCase):
             assert_that("ip" in self.journal.drained, equal_to(expected))
 
     def test_persisted_drain_applies_at_start(self) -> None:
-        self.journal.drain("ip")
+        self.journal.remember_drain(["ip"], scope=None)
         self.reconciler.failback.start()
         self.wait()
         assert_that(self.state(), equal_to(EligibilityState.DRAINED))
