@@ -22,7 +22,6 @@ class Relay:
     :param reactor: provides UDP and TCP.
     :ivar port: the port that the sender uses; set by `listen`.
     :ivar destination: the receiver's port.
-    :ivar passed: the number of datagrams forwarded.
     :ivar dropped: the number of datagrams dropped, normally because the link was down.
     :ivar ends: both ends of every open relayed connection.
     """
@@ -30,7 +29,6 @@ class Relay:
     def __init__(self, reactor: Any) -> None:
         self.port = 0
         self.destination = 0
-        self.passed = 0
         self.dropped = 0
         self.is_partitioned = False
         self.ends: set[_End] = set()
@@ -97,7 +95,6 @@ class _Datagrams(DatagramProtocol):
         if self._link.is_partitioned:
             self._link.dropped += 1
             return
-        self._link.passed += 1
         try:
             self.transport.write(datagram, (HOST, self._link.destination))
         except OSError:

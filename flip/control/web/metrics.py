@@ -153,13 +153,11 @@ class Metrics:
         self._registry.register(self)
         ProcessCollector(registry=self._registry)  # registers itself; adds CPU time and memory
 
-    def page(self) -> Response:
-        """Return all metrics in the Prometheus text format."""
-        body = generate_latest(self._registry)
-        return Response(body, type=TEXT_FORMAT)
-
     def steps(self) -> Steps:
-        """Compute `page` in steps, because each system adds about 100 samples."""
+        """Return all metrics in the Prometheus text format.
+
+        They are formatted in steps, because each system adds about 100 samples.
+        """
         families = list(self._registry.collect())  # in one step, so that they are consistent
         texts = []
         formatted = 0

@@ -248,11 +248,6 @@ class HealthChecks:
         checks = self._checks.get(system)
         return max(checks, key=_severity).condition if checks else None
 
-    @property
-    def conditions(self) -> Mapping[str, CheckResults]:
-        """The state of the check that is in the worst state, by system."""
-        return {name: worst for name in self._checks if (worst := self.condition(name))}
-
     def memory(self) -> ChecksMemory:
         """Return the state of all checks."""
         return ChecksMemory(tuple(runner.memory() for runner in self._all()))

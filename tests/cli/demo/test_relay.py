@@ -139,7 +139,7 @@ class RelayTests(SynchronousTestCase):
         self.send(b"b" * 9000)
         expected = [(b"a", (HOST, 4000)), (b"b" * 9000, (HOST, 4001))]
         assert_that(self.written(), equal_to(expected))
-        assert_that((self.link.passed, self.link.dropped), equal_to((2, 0)))
+        assert_that(self.link.dropped, equal_to(0))
 
     def test_datagrams_are_dropped_not_queued_during_a_partition(self) -> None:
         self.link.partition()
@@ -147,7 +147,7 @@ class RelayTests(SynchronousTestCase):
         self.link.heal()
         self.send(b"b")
         assert_that(self.written(), equal_to([(b"b", (HOST, 4000))]))
-        assert_that((self.link.passed, self.link.dropped), equal_to((1, 1)))
+        assert_that(self.link.dropped, equal_to(1))
 
     def test_send_error_only_drops_the_datagram(self) -> None:
         self.reactor.datagrams.transport.error = OSError(errno.ENOBUFS, "no buffer")

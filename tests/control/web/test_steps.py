@@ -6,6 +6,7 @@ import gc
 from types import SimpleNamespace
 
 from hamcrest import assert_that, equal_to, has_length
+from prometheus_client import generate_latest
 
 from flip.control.web import metrics
 from flip.control.web.response import BRIEF
@@ -34,11 +35,12 @@ class StepTests(ClusterTestCase):
 
     def test_steps_yield_the_same_page(self) -> None:
         parts = self.world["flip"].running_node.parts
-        whole = metrics.Metrics(SimpleNamespace(parts=parts), lambda: status(parts)).page()
+        collector = metrics.Metrics(SimpleNamespace(parts=parts), lambda: status(parts))
+        whole = generate_latest(collector._registry)
         client = self.request()
         assert_that(client.value(), equal_to(b""))
         self.world.run(BRIEF / 2)
-        assert_that(without_process(client.answer().body), equal_to(without_process(whole.body)))
+        assert_that(without_process(client.answer().body), equal_to(without_process(whole)))
 
     def test_clients_share_a_page_until_it_expires_even_if_the_first_leaves(self) -> None:
         begun = []

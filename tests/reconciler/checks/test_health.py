@@ -161,7 +161,7 @@ class TimingTests(HealthCase):
         self.end(True)
         self.pass_time(TIMEOUT + STUCK_AFTER + (FALL - 1) * INTERVAL + 0.2)
         assert_that([self.state(), self.prober.begun], equal_to([EligibilityState.UNFIT, 2]))
-        assert_that(self.health.conditions["ip"].reason, contains_string("killed"))
+        assert_that(self.health.condition("ip").reason, contains_string("killed"))
         self.prober.pending.pop().callback(None)
         self.pass_time(0.1)
         assert_that(self.prober.begun, equal_to(3))
@@ -183,7 +183,7 @@ class StallTests(HealthCase):
         self.clock.advance(8)  # stopped and continued: all timers fire at once
         with capturedLogs() as logs:
             self.prober.pending.pop().errback(CheckFailed("no response within 0.5 s"))
-        assert_that(self.health.conditions["ip"].failures, equal_to(0))
+        assert_that(self.health.condition("ip").failures, equal_to(0))
         assert_that(logs, has_length(1))
         self.clock.advance(0)
         assert_that(self.prober.begun, equal_to(3))
@@ -192,7 +192,7 @@ class StallTests(HealthCase):
         self.end(True)
         self.clock.advance(8)
         self.prober.pending.pop().errback(CheckFailed("no response within 0.5 s"))
-        assert_that(self.health.conditions["ip"].recent_failures, equal_to(0))
+        assert_that(self.health.condition("ip").recent_failures, equal_to(0))
 
     def test_constant_stalls_do_not_excuse_failures_forever(self) -> None:
         self.end(True)

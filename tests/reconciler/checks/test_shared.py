@@ -78,7 +78,8 @@ class SharedCheckTests(SynchronousTestCase):
             probe.errback(CheckFailed("down"))
 
     def expect(self, field, **expected):
-        found = {name: getattr(state, field) for name, state in self.health.conditions.items()}
+        states = {name: self.health.condition(name) for name in self.health._checks}
+        found = {name: getattr(state, field) for name, state in states.items() if state}
         assert_that(found, equal_to(expected))
 
     def test_each_system_counts_one_probe_by_its_own_rules(self):

@@ -214,7 +214,7 @@ class EligibilityTests(ClusterViewTestCase):
         for ineligible in ((), ("ip",)):
             state = {"ineligible": ineligible, "state": EligibilityState.EXCLUDED}
             self.peers.publish("flip1", {"ip": {"a": Phase.HELD}}, **later, **state)
-            superseded.append(self.cluster_view.superseded("ip"))
+            superseded.append(self.cluster_view.precedence._unseen.superseded("ip"))
         assert_that(superseded, equal_to([True, False]))
 
     def test_unchecked_peer_is_ready_only_for_what_it_holds(self) -> None:

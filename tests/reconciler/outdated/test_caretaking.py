@@ -90,7 +90,7 @@ class CaretakingTests(SynchronousTestCase):
     def test_broken_server_with_unreadable_claims_displaces_no_caretaker(self):
         self.view.ranks.apply(MismatchEvent.SEPARATED)
         self.publish("flip2", **NEWEST, **BROKEN, **claiming(Phase.HELD), hidden=True)
-        assert_that(self.view.displaced("ip"), equal_to(False))
+        assert_that(self.view.precedence._unseen.displaced("ip"), equal_to(False))
 
     def test_server_that_only_the_newest_configuration_lists_may_hold_anything(self):
         self.build(servers=SERVERS | {"flip2": ()})
