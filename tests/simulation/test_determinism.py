@@ -14,13 +14,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.base.points import Point
 from flip.cluster.membership.member import State
 from flip.process.programs.call import HookCall
-from flip.simulation.distributions import LogNormal
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants import Invariants
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
 from tests.scenarios.case import larger
+from tests.simulation.log_normal import LogNormal
 
 ROOT = Path(__file__).parent.parent.parent
 FAULTS = (

@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.simulation.distributions import Distribution, LogNormal, Uniform
+from flip.simulation.distributions import Distribution, Uniform
+from tests.simulation.log_normal import LogNormal
 
 seconds = st.floats(0, 100)
 distributions = st.one_of(

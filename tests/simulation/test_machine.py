@@ -11,10 +11,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.cluster.membership.member import State
 from flip.errors import HookFailed
 from flip.process.programs.call import Hook, HookCall, HookResult
-from flip.simulation.distributions import LogNormal, Uniform
+from flip.simulation.distributions import Uniform
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.world import World
 from tests.scenarios.case import ALL_ACTIVE, EXAMPLE_CONFIG, ONE, TWO, ClusterTestCase, larger
+from tests.simulation.log_normal import LogNormal
 
 TIMEOUT = 2.0
 

@@ -7,9 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.error import CannotListenError
 
-from flip.simulation.distributions import LogNormal, Uniform
+from flip.simulation.distributions import Uniform
 from flip.simulation.reactor import BACKLOG
 from tests.simulation.hosts import PORT, HostsTestCase, Receiver, RecordingFactory
+from tests.simulation.log_normal import LogNormal
 
 
 class DatagramTests(HostsTestCase):
