@@ -176,15 +176,13 @@ def from_document(
     environ: Mapping[str, str] = os.environ,
     *,
     needs_socket: bool = True,
-    host: Host | None = None,
 ) -> Config:
     """Validate a document and return its configuration.
 
     :param needs_socket: see `Paths`.
-    :param host: the host for which to warn; by default, this one.
     :raises ConfigError: as with `load`.
     """
-    (config,) = for_servers(path, document, [id], environ, needs_socket=needs_socket, host=host)
+    (config,) = for_servers(path, document, [id], environ, needs_socket=needs_socket)
     return config
 
 
@@ -197,7 +195,10 @@ def for_servers(
     needs_socket: bool = True,
     host: Host | None = None,
 ) -> Iterator[Config]:
-    """Like `from_document` for each of `ids`, but apply the rules that ignore the ID only once."""
+    """Like `from_document` for each of `ids`, but apply the rules that ignore the ID only once.
+
+    :param host: the host for which to warn; by default, this one.
+    """
     value = document.value
     common = [*document.faults, *faults(value)]  # the parser's and the schema's
     parts = usable(value, common)

@@ -72,14 +72,12 @@ PROBE_LIMIT = 0.2  # seconds; a neighbour on the same Ethernet answers within a 
 class LinuxKernel:
     """The Linux implementation of `flip.kernel.interface.Kernel`, which documents the methods.
 
-    :param probe_limit: how long a probe waits for a reply, in seconds.
     :param missing: returns the capabilities that this process lacks.
     """
 
     def __init__(
         self,
         reactor: Any,
-        probe_limit: float = PROBE_LIMIT,
         sockets: Sockets | None = None,
         missing: Callable[[], Sequence[str]] = capabilities.missing,
     ) -> None:
@@ -119,7 +117,7 @@ class LinuxKernel:
         self._gateways = Gateways(reactor.seconds)
         self._route_exists: Callable[[int, int], bool] = InterfaceRoutes(self._sockets).exist
         self._sysctl: Sysctls = sysctl
-        self._probes = PendingProbes(reactor, self._table.links, probe_limit)
+        self._probes = PendingProbes(reactor, self._table.links, PROBE_LIMIT)
         self._muting = Muting(lambda: self._sockets.netfilter(), self._table.links)
         self._refreshes = ForeignRefreshes(lambda: self._sockets.rarp(), self._table.links)
         self._timers = Timers(reactor)  # of the table, which must not import Twisted

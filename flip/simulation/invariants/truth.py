@@ -431,14 +431,9 @@ class GracePeriods:
         """Return, by peer, until when a node was or is allowed not to probe it."""
         return self._waits.get(machine, {})
 
-    def until(self, member: str | None = None) -> float:
-        """Return until when any node was or is allowed not to probe a member, or any member."""
-        ends = (
-            end
-            for waits in self._waits.values()
-            for id, end in waits.items()
-            if member in (None, id)
-        )
+    def until(self, member: str) -> float:
+        """Return until when any node was or is allowed not to probe a member."""
+        ends = (waits[member] for waits in self._waits.values() if member in waits)
         return max(ends, default=-math.inf)
 
     def deadline(self, machine: Machine) -> float:

@@ -61,12 +61,12 @@ class Ranking:
         down = [self._weights[name][node].check for name in failed if node in self._weights[name]]
         return [_priority(instance, down) for instance in self._plan.instances[node]]
 
-    def priority(self, node: str, failed: Sequence[str] = ()) -> int:
+    def priority(self, node: str) -> int:
         """Return the lowest of `priorities`, whose timer a group waits for.
 
         In VRRP, a backup with a lower priority waits longer before it becomes master.
         """
-        return min(self.priorities(node, failed))
+        return min(self.priorities(node))
 
     def _rank(self, node: str) -> tuple[list[int], bytes]:
         """Return the sort key of a node; among equals, VRRP elects the higher address."""
