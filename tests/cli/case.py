@@ -7,10 +7,14 @@ import io
 import json
 import os
 import shlex
+import stat
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager, redirect_stdout
 from pathlib import Path
 from typing import Any
 
+from hamcrest import assert_that, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli import arguments, main
@@ -48,6 +52,16 @@ class CommandCase(SynchronousTestCase):
     def flip(self, *words: str) -> int:
         """Run a command and return its exit status; the output is in `out` and `err`."""
         return main(words)
+
+    @contextmanager
+    def expecting_private_output(self) -> Iterator[None]:
+        """Redirect the output to a file that every user can read, which must become private."""
+        path = Path(self.mktemp())
+        with path.open("w") as file, redirect_stdout(file):
+            path.chmod(0o644)
+            yield
+        assert_that(path.stat().st_size, greater_than(0))
+        assert_that(stat.S_IMODE(path.stat().st_mode), equal_to(0o600))
 
     def type(self, line: str) -> int:
         """Run the arguments in a line of the shell, which may give standard input with ``<<<``."""

@@ -32,7 +32,7 @@ from flip.base.escaping import escape_line
 from flip.base.missing_votes import missing_votes
 from flip.cli.arguments import add_node, control_socket, invalid, load_json, socket_in_settings
 from flip.cli.help_text import add_command
-from flip.cli.installation.private_files import warn_if_output_is_public
+from flip.cli.installation.private_files import print_secret
 from flip.cli.page import when
 from flip.cli.progress import print_interruption, print_wait
 from flip.config.locations import place, printable
@@ -282,12 +282,19 @@ def report_outcome(args: argparse.Namespace, answer: dict[str, Any]) -> int:
     return statuses.get(answer["outcome"], 0)
 
 
-def _warn_of_secret_urls(file: dict[str, Any]) -> None:
+def _print_configuration(file: dict[str, Any]) -> None:
+    lines = json.dumps(file, indent=2, ensure_ascii=False).split("\n")
+    text = "\n".join(map(printable, lines))  # JSON's own escapes, so that it can be applied again
+    if "key" in file:
+        print_secret(text)
+        return
     destinations = alert.alert(file, Path())
-    if destinations and (paths := alert.inline_secrets(destinations)):
-        for path in paths:
-            print(f"# {place(path)} is a secret; remove it before you share this", file=sys.stderr)
-        warn_if_output_is_public("a secret URL of the alerts")
+    if not (destinations and (paths := alert.inline_secrets(destinations))):
+        print(text)
+        return
+    print_secret(text)
+    for path in paths:
+        print(f"# {place(path)} is a secret; remove it before you share this", file=sys.stderr)
 
 
 def show(args: argparse.Namespace) -> int:
@@ -318,12 +325,7 @@ def show(args: argparse.Namespace) -> int:
             file = {"key_file": answer["key_file"]} | without_key
         no_revision = "no revision yet: each node uses its own file"
         print(f"# revision {number}" if number else f"# {no_revision}", file=sys.stderr)
-    for line in json.dumps(file, indent=2, ensure_ascii=False).split("\n"):
-        print(printable(line))  # JSON's own escapes, so that the output can be applied again
-    if "key" in file:
-        warn_if_output_is_public()
-    else:
-        _warn_of_secret_urls(file)
+    _print_configuration(file)
     return 0
 
 

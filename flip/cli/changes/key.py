@@ -26,7 +26,7 @@ from flip.cli.changes.apply import (
 from flip.cli.changes.edit_commands import TRIES
 from flip.cli.help_text import add_command
 from flip.cli.installation.keygen import new_key
-from flip.cli.installation.private_files import Account, service_account, warn_if_output_is_public
+from flip.cli.installation.private_files import Account, print_secret, service_account
 from flip.config import paths
 from flip.config.sections import key_file
 from flip.control import client
@@ -86,8 +86,7 @@ def run(args: argparse.Namespace) -> int:
 
 def _show(args: argparse.Namespace) -> int:
     key = client.request(control_socket(args), "config")["file"]["key"]
-    print("\n".join(key_file.listed(key)))
-    warn_if_output_is_public()
+    print_secret("\n".join(key_file.listed(key)))
     return 0
 
 

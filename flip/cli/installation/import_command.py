@@ -12,6 +12,7 @@ from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
 from flip.cli.installation import init, init_permissions
 from flip.cli.installation.keygen import new_key
+from flip.cli.installation.private_files import print_secret
 from flip.config import paths
 from flip.errors import UnusableOption
 
@@ -122,7 +123,7 @@ def run(args: argparse.Namespace) -> int:
         line = init.command(
             directory, cluster.settings, key, cluster.comments, script_users=needs_script_users
         )
-        print(line, flush=True)
+        print_secret(line)
     if cluster.here:
         init.print_port_advice(cluster.config, for_cutover=True)
         init_permissions.allow_service(cluster.config)

@@ -16,7 +16,7 @@ from flip.cli.changes.edit_commands import add_server, with_server
 from flip.cli.help_text import add_command
 from flip.cli.installation import alert_secrets, invitation
 from flip.cli.installation.local_settings import OPTIONAL, InheritedSettings
-from flip.cli.installation.private_files import warn_if_output_is_public
+from flip.cli.installation.private_files import print_secret
 from flip.config.loading import from_document, read_document
 from flip.config.locations import shown
 from flip.config.values import Config
@@ -126,8 +126,7 @@ def _print(id: str, line: str, notes: list[str]) -> None:
     for note in notes:
         print(f"note: {note}.", file=sys.stderr)
     print(f"Invitation for 'flip join' on {id} (contains the key):", file=sys.stderr)
-    print(textwrap.fill(line, LONGEST_LINE))
-    warn_if_output_is_public()
+    print_secret(textwrap.fill(line, LONGEST_LINE))
 
 
 def _own_file(node: dict[str, Any]) -> tuple[Config, dict[str, Any]]:

@@ -8,7 +8,7 @@ import secrets
 from typing import Any
 
 from flip.cli.help_text import add_command
-from flip.cli.installation.private_files import make_output_private, warn_if_output_is_public
+from flip.cli.installation.private_files import print_secret
 
 
 def add(subparsers: Any) -> None:
@@ -29,7 +29,5 @@ def new_key() -> str:
 
 
 def run(args: argparse.Namespace) -> int:
-    make_output_private()
-    print(new_key())
-    warn_if_output_is_public()  # the file belongs to a different user
+    print_secret(new_key())
     return 0

@@ -192,36 +192,35 @@ def _create_with(access: _Access, path: str, flags: int) -> int:
     return descriptor
 
 
-def make_output_private() -> None:
-    """Before a command prints a new key, take the file that the shell has opened from others.
-
-    The service gets access only in its own directory; any other file may be a backup or a log.
-    """
+def print_secret(text: str) -> None:
+    """Print a text that has a secret. If it goes to a file, first close that to other users."""
     with suppress(AttributeError, OSError):  # standard output is closed, or is not this user's file
-        descriptor = sys.stdout.fileno()
-        status = os.fstat(descriptor)
-        if stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IRWXO:
-            os.fchmod(descriptor, 0o600)
-            group = service_group()
-            path = Path(os.readlink(f"/proc/self/fd/{descriptor}"))
-            if group is not None and path.is_relative_to(SYSTEM_FILE.parent.resolve()):
-                os.fchown(descriptor, -1, group)
-                os.fchmod(descriptor, FILE_MODE)
-
-
-def warn_if_output_is_public(secret: str = "the cluster key") -> None:
-    """Warn after a command has printed a secret, if the shell has put it into a public file.
-
-    The file keeps its mode, because a node may be among the others that read it.
-    """
-    with suppress(AttributeError, OSError):  # standard output is closed, or is no file
-        mode = os.fstat(sys.stdout.fileno()).st_mode
-        if stat.S_ISREG(mode) and mode & stat.S_IROTH:
+        _make_private(sys.stdout.fileno())
+    print(text, flush=True)
+    with suppress(AttributeError, OSError):
+        if _is_public_file(sys.stdout.fileno()):
             print(
-                f"warning: the output has {secret}, and its file is world-readable. Run"
-                " 'chmod o-r' on it.",
+                "warning: the output has a secret, and its file is world-readable. Have its owner"
+                " run 'chmod o-r' on it.",
                 file=sys.stderr,
             )
+
+
+def _is_public_file(descriptor: int) -> bool:
+    mode = os.fstat(descriptor).st_mode
+    return stat.S_ISREG(mode) and bool(mode & stat.S_IRWXO)
+
+
+def _make_private(descriptor: int) -> None:
+    """Give the service access only in its own directory, because the file may be a backup."""
+    if not _is_public_file(descriptor):
+        return
+    os.fchmod(descriptor, 0o600)
+    group = service_group()
+    path = Path(os.readlink(f"/proc/self/fd/{descriptor}"))
+    if group is not None and path.is_relative_to(SYSTEM_FILE.parent.resolve()):
+        os.fchown(descriptor, -1, group)
+        os.fchmod(descriptor, FILE_MODE)
 
 
 def has_content(path: Path, text: str) -> bool:

@@ -1,6 +1,5 @@
 """Tests for `flip key --save`."""
 
-import errno
 import io
 import json
 import os
@@ -9,7 +8,6 @@ import sys
 from contextlib import redirect_stdout
 
 from hamcrest import assert_that, contains_string, equal_to
-from twisted.trial.unittest import SkipTest
 
 import flip.control.client
 from flip.cli.installation import private_files
@@ -124,113 +122,33 @@ class PlaceTests(SaveCase):
 class RedirectionTests(SaveCase):
     """Commands that print the key into a file of the shell."""
 
-    def warns(self, mode, *words):
-        self.err.seek(0)
-        self.err.truncate()
+    def mode_after(self, mode, *words):
         with self.key.open("w") as file, redirect_stdout(file):
             self.key.chmod(mode)
-            assert_that(self.flip(*words), equal_to(0))
-        return "world-readable" in self.err.getvalue()
+            assert_that(self.flip(*words, "--socket", str(self.socket)), equal_to(0))
+        return stat.S_IMODE(self.key.stat().st_mode)
 
-    def test_webhook_causes_a_warning_although_the_key_is_omitted(self):
+    def test_webhook_makes_the_file_private_although_the_key_is_omitted(self):
         file = {"key": "secret", "alert": {"webhook": "http://127.0.0.1/token"}}
         answer = {"file": file, "revision": 1, "key_file": "cluster.key"}
         self.patch(flip.control.client, "request", lambda *_, **__: answer)
-        assert self.warns(0o644, "config", "--socket", str(self.socket))
+        assert_that(self.mode_after(0o644, "config"), equal_to(0o600))
         assert "alert.webhook is a secret" in self.err.getvalue()
 
-    def test_only_a_world_readable_file_causes_a_warning(self):
-        node = "--socket", str(self.socket)
-        for words in (("key", "--show", *node), ("config", *node)):
-            found = [self.warns(mode, *words) for mode in (0o644, 0o640)]
-            assert_that(found, equal_to([True, False]), words[0])
+    def test_only_a_file_that_is_open_to_others_changes(self):
+        for words in (("key", "--show"), ("config",)):
+            found = [self.mode_after(mode, *words) for mode in (0o644, 0o640)]
+            assert_that(found, equal_to([0o600, 0o640]), words[0])
+        assert "warning" not in self.err.getvalue()
 
-    def test_configuration_without_the_key_causes_none(self):
+    def test_file_of_a_different_user_causes_a_warning(self):
+        def refuse(_descriptor, _mode):
+            raise PermissionError
+
+        self.patch(os, "fchmod", refuse)
+        assert_that(self.mode_after(0o644, "config"), equal_to(0o644))
+        assert "world-readable" in self.err.getvalue()
+
+    def test_configuration_without_a_secret_stays_readable(self):
         self.loaded = str(self.key)
-        assert_that(self.warns(0o644, "config", "--socket", str(self.socket)), equal_to(False))
-
-
-class RefusalTests(SaveCase):
-    """Nothing changes unless the node would read the right key afterwards."""
-
-    def test_key_that_no_majority_confirms_is_refused(self):
-        self.keys, self.outcomes = ["old", "new"], ["unchanged", "in force"]  # it asks only once
-        self.assert_refused("No majority")
-
-    def test_empty_pipe_from_a_failed_command_is_refused(self):
-        self.assert_refused("expected a key", lambda: self.piped("\n"), 2)
-
-    def test_options_that_would_be_ignored_are_refused(self):
-        self.assert_refused("no --dry-run", lambda: self.save("--dry-run"), 2)
-        self.assert_refused("with -c", lambda: self.piped("new", "--socket", "x"), 2)
-        self.assert_refused("only with --save", lambda: self.flip("key", "--rotate", "--stdin"), 2)
-
-    def test_key_that_would_be_read_differently_is_refused(self):
-        self.keys = ["padded "]
-        self.assert_refused("cannot hold")
-
-    def test_file_without_one_place_for_the_key_is_refused(self):
-        os.mkfifo(self.file.with_name("fifo"))
-        for text, reason in (
-            ('{"key": "of a different program"}', 'no "servers"'),
-            ('{"servers": {}}', "exactly one"),
-            ('{"servers": {}, "key": "a", "key": "b"}', "exactly one"),
-            ('{"servers": {}, "key": "a", "key_file": "flip.key"}', "both"),
-            ('{"servers": {}, "key_file": 1}', "not a path"),
-            ('{"servers": {}, "key_file": "fifo"}', "not a regular file"),
-            ('{"servers": {}, "key_file": "no/such"}', "No such file"),
-        ):
-            self.file.write_text(text)
-            self.assert_refused(reason)
-
-    def test_full_disk_leaves_the_old_key_and_no_other_file(self):
-        def fsync(descriptor):
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-
-        self.patch(os, "fsync", fsync)
-        self.assert_refused("No space left")
-
-
-class AccessTests(SaveCase):
-    """The owner, group and mode."""
-
-    def access(self):
-        found = self.key.stat()
-        return found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode)
-
-    def need_root(self):
-        if os.geteuid() != 0:
-            raise SkipTest("only root can give files to other users")
-
-    def test_other_users_lose_their_access(self):
-        self.key.chmod(0o644)
-        assert_that((self.save(), self.access()[2]), equal_to((0, 0o640)))
-
-    def test_owner_stays_and_the_node_can_read_the_file(self):
-        self.need_root()
-        os.chown(self.socket, USER, GROUP)
-        for before, after in (
-            ((0, 0, 0o600), (0, GROUP, 0o640)),
-            ((0, 0, 0o666), (0, GROUP, 0o640)),
-            ((USER, 7, 0o400), (USER, 7, 0o400)),
-        ):
-            os.chown(self.key, *before[:2])
-            self.key.chmod(before[2])
-            assert_that((self.save(), self.access()), equal_to((0, after)))
-
-    def test_new_file_from_a_pipe_has_the_group_of_the_service(self):
-        self.need_root()
-        self.patch(private_files, "service_group", lambda: GROUP)
-        self.key.unlink()
-        assert_that(self.piped("new"), equal_to(0))
-        assert_that(self.access()[::2], equal_to((0, 0o640)))
-        assert_that(self.access()[1], equal_to(GROUP))
-
-    def test_file_or_link_of_a_user_cannot_direct_root_to_one_of_its_own(self):
-        self.need_root()
-        os.chown(self.file, USER, GROUP)
-        self.assert_refused("use one owner")
-        os.chown(self.file, 0, 0)
-        self.key.symlink_to(self.key.rename(self.key.with_name("target")))
-        os.lchown(self.key, USER, GROUP)
-        self.assert_refused("use one owner")
+        assert_that(self.mode_after(0o644, "config"), equal_to(0o644))

@@ -95,6 +95,10 @@ class ImportTests(ImportCase):
             assert text.index("No mail") < text.index("Differences from")
         assert_that(self.run_line("flip check"), equal_to(0), self.err.getvalue())
 
+    def test_redirected_line_is_private(self):
+        with self.expecting_private_output():
+            self.convert()
+
     def test_every_host_is_told_to_open_its_port_and_that_of_the_cutover(self):
         self.convert()
         self.assertRegex(self.err.getvalue(), "port 2200.*UDP port 2201")

@@ -271,6 +271,10 @@ class InitTests(InitCommandCase):
         ):
             self.assert_refused(options, reason)
 
+    def test_redirected_line_is_private(self):
+        with self.expecting_private_output():
+            self.init(THREE)
+
     def test_files_are_private_without_the_service_group(self):
         self.patch(grp, "getgrnam", {}.__getitem__)
         self.line()

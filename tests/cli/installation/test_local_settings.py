@@ -63,6 +63,11 @@ class AlertSecretTests(LocalSettingsCase):
 
 
 class InviteTests(LocalSettingsCase):
+    def test_redirected_invitation_is_private(self):
+        self.write()
+        with self.expecting_private_output():
+            self.invite("web4", "192.0.2.4")
+
     def test_every_node_local_setting_is_considered(self):
         special = {"id", "witness", "key_file", "$schema"}
         assert_that({*local_settings.OPTIONAL}, equal_to({*OWN} - special))
