@@ -168,7 +168,7 @@ the review of a change that introduces it:
 - a server with a loopback address;
 - a cluster or system without redundancy;
 - a data point that is empty, has surrounding whitespace or is an unexpanded placeholder, and
-  a VIP that occurs twice in a system, is a server's address or the target of a check, witness or
+  a VIP that occurs twice in a system, is the `bind` address or the target of a check, witness or
   alert, or is a network, broadcast, multicast or loopback address;
 - names that look identical;
 - a health check that always fails, or a role check that a hung service passes;

@@ -25,6 +25,11 @@ class ResourceSlot(NamedTuple):
     datum: str
 
 
+def sets_addresses(system: System) -> bool:
+    """Return whether a system manages IP addresses, by the provider or the bundled hook."""
+    return system.provider is not None or system.alive == "ip_up"
+
+
 def resource_of(member: str) -> str:
     """Return the identity of a data point's member; all notations of an address share one."""
     address = host(member)

@@ -35,12 +35,14 @@ class UnsafeKind(enum.StrEnum):
     ROLE_WITHOUT_STANDBY = "role-without-standby", "the primary has no data that could be stale"
     UNFENCED_DISK = "unfenced-disk", "each host has a disk of its own"
     UNLISTED_MOUNT = "unlisted-mount", "each host has a disk of its own"
+    UNLISTED_TRIGGER = "unlisted-trigger"
     STARTS_AT_BOOT = "starts-at-boot", "", True
     WRAPPER_WITHOUT_VERIFY = "wrapper-without-verify", "a crash needs no failover"
     VIP_IN_TWO_SYSTEMS = (
         "vip-in-two-systems",
         "this system does not assign the address, or does so on a separate network",
     )
+    VIP_OF_A_SERVER = "vip-of-a-server"
     SAFEGUARD_IN_CONFIG = "safeguard-in-config", "it is a parameter of your programs"
     CHECK_OF_ONE_SERVER = "check-of-one-server", "every node depends on that one service"
     WITNESS_FOR_BOTH_HALVES = "witness-for-both-halves", "two owners of a resource do no harm"

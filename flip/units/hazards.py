@@ -11,20 +11,11 @@ from collections.abc import Iterator, Sequence
 from flip.config import System
 from flip.errors import SystemdUnavailable
 from flip.hooks.units import Unit
-from flip.units.dependencies import STARTERS, STARTS, related
 from flip.units.mount_guard import coverage
 from flip.units.mounts import lacking_mounts
-from flip.units.systemd import ANY_INSTANCE, Systemd
+from flip.units.systemd import Systemd, as_configured
 
-# `STARTS` name the units that a unit starts, and `STARTERS` those that start it.
-PROPERTIES = ",".join(
-    (
-        *STARTERS,
-        "LoadState,Type,RemainAfterExit",
-        *STARTS,
-        "ConsistsOf",
-    )
-)
+PROPERTIES = "LoadState,Type,RemainAfterExit,ConsistsOf"
 
 
 def hazards(systemd: Systemd, systems: Sequence[System]) -> list[tuple[str, str]]:
@@ -47,48 +38,10 @@ def _hazards(systemd: Systemd, system: System, units: dict[str, Unit]) -> Iterat
                 f"{unit.name} does not stay active, so every start counts as failed; set"
                 " RemainAfterExit=yes, or list a timer that triggers it"
             )
-    if not (system.verify or system.verify_check):
-        yield from _unwatched_services(systemd, installed)
     if system.type != "replicate":  # replicas are meant to run on every host
         yield from lacking_mounts(systemd, system)
         yield from _persistent_timers(systemd, installed)
-        yield from _unlisted_triggers(installed)
     yield from coverage.guard_warnings(system)
-
-
-def _unlisted_triggers(units: list[Unit]) -> Iterator[str]:
-    """Yield a warning for each trigger that its own service starts, but a release does not stop."""
-    released = {name for unit in units for name in (unit["Id"], *unit.parts)}
-    for unit in units:
-        triggers = set(unit.names("TriggeredBy")).intersection(related(unit, STARTS))
-        for trigger in sorted(triggers - released):
-            configured = _as_configured(trigger)
-            yield (
-                f'{unit.name} starts {configured}, which is not in "units", so that can start a'
-                " second instance on a former owner; list it before the service"
-            )
-
-
-def _unwatched_services(systemd: Systemd, units: list[Unit]) -> Iterator[str]:
-    """Yield a warning for each unlisted service that can keep crashing behind an active socket."""
-    listed = {unit["Id"] for unit in units}
-    sockets = {
-        service: unit.name
-        for unit in units
-        for service in unit.names("Triggers")
-        if unit.name.endswith(".socket") and service not in listed
-    }
-    for name, service in systemd.show(sockets, "Restart").items():
-        if service["Restart"] not in ("", "no"):
-            yield (
-                f'{sockets[name]} starts {_as_configured(name)}, which is not in "units", so its'
-                ' crashes cause no failover; list it after the socket, or test it with "verify"'
-            )
-
-
-def _as_configured(name: str) -> str:
-    """Turn the placeholder instance of a template, `ANY_INSTANCE`, back into the template."""
-    return name.replace(f"@{ANY_INSTANCE}.", "@.")
 
 
 def _persistent_timers(systemd: Systemd, units: list[Unit]) -> Iterator[str]:
@@ -96,7 +49,7 @@ def _persistent_timers(systemd: Systemd, units: list[Unit]) -> Iterator[str]:
     names = (name for unit in units for name in (unit.name, *unit.parts) if name.endswith(".timer"))
     for name, timer in systemd.show(names, "Persistent,TimersCalendar").items():
         if timer["Persistent"] == "yes" and timer["TimersCalendar"]:
-            configured = _as_configured(name)
+            configured = as_configured(name)
             yield (
                 f"{configured} has Persistent=true, and each host records only its own runs, so a"
                 " new owner can repeat a finished run; set Persistent=false under [Timer] with:"

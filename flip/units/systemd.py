@@ -26,6 +26,11 @@ DENIED = ("access denied", "permission denied", "interactive authentication", "p
 PROCESSES = Path("/proc")
 
 
+def as_configured(name: str) -> str:
+    """Turn the placeholder instance of a template, `ANY_INSTANCE`, back into the template."""
+    return name.replace(f"@{ANY_INSTANCE}.", "@.")
+
+
 class Systemd(NamedTuple):
     """The system's service manager. All methods raise `SystemdUnavailable` if it does not answer.
 

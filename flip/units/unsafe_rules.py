@@ -10,14 +10,15 @@ from flip.base.unit_names import instance
 from flip.config import System
 from flip.config.unsafe import UnsafeKind, UnsafeSetup
 from flip.hooks.units import Unit
-from flip.units.dependencies import STARTERS, boot_starter
+from flip.units.dependencies import STARTERS, STARTS, boot_starter, related
 from flip.units.mount_guard import coverage
 from flip.units.mounts import kept_mounts, listed_disks, place_for_mounts
-from flip.units.systemd import Systemd
+from flip.units.systemd import Systemd, as_configured
 
 PROPERTIES = ",".join(
     (
         *STARTERS,
+        *STARTS,
         "LoadState,UnitFileState,SourcePath,Type,RemainAfterExit,ExecStart",
         "BindsTo,Triggers,ConsistsOf",
     )
@@ -72,6 +73,26 @@ def _unlisted_mounts(systemd: Systemd, system: System, units: Units) -> Findings
         yield name, message
 
 
+def _unlisted_triggers(_systemd: Systemd, system: System, units: Units) -> Findings:
+    """Yield each trigger that its own service starts, but a release does not stop."""
+    if system.type == "replicate":
+        return
+    installed = _installed(system, units)
+    released = {name for unit in installed for name in (unit["Id"], *unit.parts)}
+    for unit in installed:
+        triggers = set(unit.names("TriggeredBy")).intersection(related(unit, STARTS))
+        for trigger in map(as_configured, sorted(triggers - released)):
+            message = (
+                f'{unit.name} starts {trigger}, which is not in "units", so that can start a'
+                " second instance on a former owner; list it before the service"
+            )
+            yield trigger, message
+
+
+def _installed(system: System, units: Units) -> list[Unit]:
+    return [units[name] for name in system.units if units[name]["LoadState"] == "loaded"]
+
+
 def _boot_starts(systemd: Systemd, system: System, units: Units) -> Findings:
     if system.type == "replicate":
         return
@@ -119,10 +140,10 @@ def _wrappers(systemd: Systemd, system: System, units: Units) -> Findings:
     if system.verify or system.verify_check:
         return
     test = 'or test the service, as in "verify": {"tcp": "127.0.0.1:PORT"}'
-    for name in system.units:
-        unit = units[name]
-        if unit["LoadState"] != "loaded":
-            continue
+    installed = _installed(system, units)
+    yield from _sockets_of_unlisted_services(systemd, installed)
+    for unit in installed:
+        name = unit.name
         is_oneshot = unit["Type"] == "oneshot"
         remains = unit["RemainAfterExit"] == "yes"
         # ExecStart is empty, or runs `true`.
@@ -136,9 +157,28 @@ def _wrappers(systemd: Systemd, system: System, units: Units) -> Findings:
             yield name, f"{danger}; unset that, {test}"
 
 
+def _sockets_of_unlisted_services(systemd: Systemd, units: list[Unit]) -> Findings:
+    """Yield each socket that stays active while its unlisted service keeps crashing."""
+    listed = {unit["Id"] for unit in units}
+    sockets = {
+        service: unit.name
+        for unit in units
+        for service in unit.names("Triggers")
+        if unit.name.endswith(".socket") and service not in listed
+    }
+    for name, service in systemd.show(sockets, "Restart").items():
+        if service["Restart"] not in ("", "no"):
+            message = (
+                f'{sockets[name]} starts {as_configured(name)}, which is not in "units", so its'
+                ' crashes cause no failover; list it after the socket, or test it with "verify"'
+            )
+            yield sockets[name], message
+
+
 RULES = {
     UnsafeKind.UNFENCED_DISK: _unfenced_disks,
     UnsafeKind.UNLISTED_MOUNT: _unlisted_mounts,
+    UnsafeKind.UNLISTED_TRIGGER: _unlisted_triggers,
     UnsafeKind.STARTS_AT_BOOT: _boot_starts,
     UnsafeKind.WRAPPER_WITHOUT_VERIFY: _wrappers,
 }

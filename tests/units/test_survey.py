@@ -121,24 +121,3 @@ class CheckTests(UnitsCase):
         self.configure("a.mount", "b.service")
         self.flip("plan", "-c", str(self.path))
         assert_that(self.out.getvalue(), contains_string("units: a.mount, b.service"))
-
-
-class UnlistedTriggerTests(UnitsCase):
-    def test_socket_that_its_service_starts_must_be_listed(self):
-        self.systemd.install("a.service", Requires="a.socket", TriggeredBy="a.socket")
-        self.systemd.install("a.socket", Triggers="a.service")
-        for units, warns in ((["a.service"], True), (["a.socket", "a.service"], False)):
-            found = hazards(Systemd(), self.configure(*units))
-            assert_that(any("starts a.socket" in text for _, text in found), equal_to(warns))
-
-    def test_service_that_restarts_behind_a_socket_must_be_listed(self):
-        self.systemd.install("a.socket", Triggers="a.service")
-        for restart, units, settings, warns in (
-            ("always", ["a.socket"], {}, True),
-            ("no", ["a.socket"], {}, False),
-            ("always", ["a.socket", "a.service"], {}, False),
-            ("always", ["a.socket"], {"verify": {"tcp": "127.0.0.1:80"}}, False),
-        ):
-            self.systemd.install("a.service", Restart=restart)
-            found = hazards(Systemd(), self.configure(*units, **settings))
-            assert_that(any("starts a.service" in text for _, text in found), equal_to(warns))

@@ -1,6 +1,6 @@
 """The unsafe set-ups that only systemd shows."""
 
-from hamcrest import assert_that, contains_exactly, contains_string
+from hamcrest import assert_that, contains_exactly, contains_string, empty, equal_to
 
 from flip.units.systemd import Systemd
 from flip.units.unsafe_rules import unsafe_units
@@ -66,6 +66,29 @@ class UnsafeUnitTests(UnitsCase):
         self.expect("a.target", "only a wrapper")
         self.systemd.set("a.target", BindsTo="a.service")
         self.expect("a.target")
+
+    def kinds(self, *units, **settings):
+        return [setup.kind for setup in unsafe_units(Systemd(), self.configure(*units, **settings))]
+
+    def test_socket_that_its_service_starts_must_be_listed(self):
+        self.systemd.install("a.service", Requires="a.socket", TriggeredBy="a.socket")
+        self.systemd.install("a.socket", Triggers="a.service")
+        assert_that(self.kinds("a.service"), equal_to(["unlisted-trigger"]))
+        self.expect("a.service", "starts a.socket")
+        self.expect("a.service", type="replicate")
+        assert_that(self.kinds("a.socket", "a.service"), empty())
+        self.systemd.set("a.service", ConsistsOf="a.socket")  # it stops with the service
+        self.expect("a.service")
+
+    def test_service_that_restarts_behind_a_socket_must_be_listed(self):
+        self.systemd.install("a.socket", Triggers="a.service")
+        self.systemd.install("a.service", Restart="always")
+        assert_that(self.kinds("a.socket"), equal_to(["wrapper-without-verify"]))
+        self.expect("a.socket", "starts a.service")
+        self.expect("a.socket", verify=VERIFY)
+        assert_that(self.kinds("a.socket", "a.service"), empty())
+        self.systemd.set("a.service", Restart="no")
+        self.expect("a.socket")
 
     def test_disk_needs_a_lease_and_a_fence(self):
         self.systemd.install("srv.automount", Triggers="srv.mount")

@@ -343,7 +343,8 @@ def _vip_problems(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each host setting, interface or address that keeps VIPs from working."""
     from flip.base.abbreviation import few
     from flip.cluster.consensus.host import LocalHost
-    from flip.node.reconfiguration.inspection import detected_systems, rejections, sets_addresses
+    from flip.config.resources import sets_addresses
+    from flip.node.reconfiguration.inspection import detected_systems, rejections
 
     host = LocalHost(str(config.path))
     detected = detected_systems(host, config)

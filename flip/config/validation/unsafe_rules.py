@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from flip.base.abbreviation import few
 from flip.config.hosts import host
 from flip.config.locations import ValidationIssue, place
-from flip.config.resources import linked_resource
+from flip.config.resources import linked_resource, resource_of, sets_addresses
 from flip.config.unsafe import UnsafeKind, UnsafeSetup
 from flip.config.validation.data_warnings import tested_server, tests_owner
 from flip.config.validation.parameter_warnings import layers, systems_without_safeguard
@@ -81,6 +81,21 @@ def shared_vips(config: Config) -> Iterator[UnsafeSetup]:
             yield UnsafeSetup(kind, ("cluster", "system", name, "data"), message, members=shared)
 
 
+def vips_of_servers(config: Config) -> Iterator[UnsafeSetup]:
+    """Yield each VIP that is also the address of a server."""
+    servers = {resource_of(server.ip): id for id, server in config.servers.items()}
+    for system in filter(sets_addresses, config.systems.values()):
+        for vip, notation in _vips(system).items():
+            if vip in servers:
+                message = (
+                    f"{notation} is the address of the server {servers[vip]}. A peer that acquires"
+                    " it can no longer reach that node, which partitions the cluster; use a"
+                    " different address"
+                )
+                path = ("cluster", "system", system.name, "data")
+                yield UnsafeSetup(UnsafeKind.VIP_OF_A_SERVER, path, message, members=(vip,))
+
+
 def _vips(system: System) -> dict[str, str]:
     """Return the notation of each address in a system's data points, by its identity."""
     vips = {}
@@ -140,4 +155,4 @@ def witness(config: Config) -> Iterator[UnsafeSetup]:
         yield UnsafeSetup(UnsafeKind.WITNESS_FOR_BOTH_HALVES, ("witness",), message)
 
 
-RULES = (roles, shared_vips, checks_of_one_server, witness)
+RULES = (roles, shared_vips, vips_of_servers, checks_of_one_server, witness)

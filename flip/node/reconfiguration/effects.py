@@ -16,9 +16,8 @@ from flip.cluster.membership.quorum import has_quorum
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import ConsensusResponse, Record, Status
 from flip.config import Config, System
-from flip.config.resources import exclusive_slots, linked_slots, resource_of, slots
+from flip.config.resources import exclusive_slots, linked_slots, sets_addresses, slots
 from flip.config.sections.route_syntax import Network
-from flip.node.reconfiguration.inspection import sets_addresses
 from flip.node.reconfiguration.routing import discarding, representatives
 
 LISTED = 5  # data points or nodes in one message
@@ -143,13 +142,7 @@ def _simultaneous_readdressing(change: Proposal) -> Iterator[str]:
 
 
 def _unreachable_servers(change: Proposal) -> Iterator[str]:
-    """Yield the first few new VIPs, routes and rules that would cut an owner off from a server."""
-    taken = _server_addresses(change.final) - _server_addresses(change.before)
-    for system, datum, id in sorted(taken)[:LISTED]:
-        yield (
-            f"{system}: {datum} has the address of the server {id}, which its owner could no longer"
-            " reach; use a different address"
-        )
+    """Yield the first few new routes and rules that would cut an owner off from a server."""
     forecasts = filter(None, (answer.forecast for answer in change.answers.values()))
     subnets = {ip_network(subnet) for forecast in forecasts for subnet in forecast.subnets}
     rejected = {*_rejected_servers(change.final, subnets)}
@@ -173,17 +166,6 @@ def _rejected_servers(
             for source, (id, target) in product(owners, ips.items()):
                 if source != target and (entry := discarding(entries, source, target, subnets)):
                     yield name, entry, id
-
-
-def _server_addresses(config: Config) -> set[tuple[str, str, str]]:
-    """Return the system, data point and server of each VIP that is also a server's address."""
-    owners = {resource_of(server.ip): id for id, server in config.servers.items()}
-    return {
-        (slot.system, slot.datum, owners[slot.resource])
-        for system in filter(sets_addresses, config.systems.values())
-        for slot in slots(system)
-        if slot.resource in owners
-    }
 
 
 def double_owners(change: Proposal) -> Iterator[str]:

@@ -23,7 +23,7 @@ from flip.cluster.consensus.revision import Revision
 from flip.cluster.consensus.unsafe_setups import introduced, is_shared, unsafe_setups
 from flip.config import Check, Config, System
 from flip.config.locations import ValidationIssue, shown
-from flip.config.resources import system_origins
+from flip.config.resources import sets_addresses, system_origins
 from flip.config.sections.alert import URL_RULES
 from flip.config.sections.routes import unknown_sources, unknown_tables
 from flip.config.sections.secret_files import Rule, secrets_of
@@ -35,7 +35,6 @@ from flip.kernel.interface import AddAddress
 from flip.reconciler.local.acquisitions import as_json, outdated
 from flip.units.findings import Survey
 
-ADDRESS_HOOK = "ip_up"  # the bundled `alive` hook that adds addresses
 UNDETECTED = "/"  # stands for an interface that is not known; no real one has this name
 MISSING = "does not exist"
 DOWN = "is down"  # a result of `HostAccess.interfaces`
@@ -417,11 +416,6 @@ def detected_systems(host: HostAccess, config: Config) -> Detected:
         system.name: (with_interfaces(system, detection.interfaces), detection.problem)
         for system, detection in detections
     }
-
-
-def sets_addresses(system: System) -> bool:
-    """Return whether a system manages IP addresses, by the provider or the bundled hook."""
-    return system.provider is not None or system.alive == ADDRESS_HOOK
 
 
 def interface_of(config: Mapping[str, Any]) -> str:

@@ -27,10 +27,9 @@ from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
 from flip.cluster.wire.forecast import Forecast, Outlook
 from flip.config import System
-from flip.config.resources import linked_resource, linked_slots, system_origins
+from flip.config.resources import linked_resource, linked_slots, sets_addresses, system_origins
 from flip.node.reconfiguration.assumptions import OBJECTING, forecast_of, objects
 from flip.node.reconfiguration.effects import LISTED, Proposal, missing_voters
-from flip.node.reconfiguration.inspection import sets_addresses
 from flip.node.reconfiguration.predicted_placement import (
     PredictedPlacement,
     SlowHooks,

@@ -14,11 +14,7 @@ from flip.cluster.wire.claims import Phase
 from flip.config import ConfigSource, System
 from flip.process.programs.call import HookCall
 
-ADDRESS_HOOK = "ip_down"
-"""The bundled `down` hook that removes a VIP.
-
-`flip.node.reconfiguration.inspection.ADDRESS_HOOK` is a different one: the `alive` hook, `ip_up`.
-"""
+ADDRESS_HOOK = "ip_down"  # the bundled `down` hook that removes a VIP
 
 PLACE = ("interface", "prefix", "virtual_mac")  # the settings that make two VIPs different ones
 

@@ -14,6 +14,26 @@ class RuleCase(ConfigurationCase):
         return [f"{setup.system}/{setup.kind}" for setup in self.load().unsafe]
 
 
+class ServerAddressTests(RuleCase):
+    def setUp(self):
+        super().setUp()
+        self.servers["flip1"]["ip"] = "127.0.0.9"
+
+    def test_vip_in_any_spelling_is_unsafe_and_draws_no_warning_besides(self):
+        for vip in ("127.0.0.9", "127.0.0.9/8", "::ffff:127.0.0.9", ["127.0.0.8", "127.0.0.9"]):
+            self.system["data"] = [vip]
+            assert_that(self.found(), equal_to(["ip/vip-of-a-server"]), vip)
+            assert_that(self.warnings(), empty())
+
+    def test_provider_counts_like_the_bundled_hook(self):
+        self.systems["ip"] = {"type": "failover", "provider": "address", "data": ["127.0.0.9"]}
+        assert_that(self.found(), equal_to(["ip/vip-of-a-server"]))
+
+    def test_other_hooks_may_use_the_address(self):
+        self.system |= {"alive": "watch", "down": "unwatch", "data": ["127.0.0.9"]}
+        assert_that(self.found(), empty())
+
+
 class SharedVipTests(RuleCase):
     both = ("ip/vip-in-two-systems", "more/vip-in-two-systems")
 

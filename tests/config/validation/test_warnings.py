@@ -274,8 +274,9 @@ class DataTests(ConfigurationCase):
         ]
         assert_that(self.warnings(), equal_to(expected))
 
-    def test_vip_that_is_a_server_address_warns(self) -> None:
+    def test_server_address_warns_in_a_system_with_custom_hooks(self) -> None:
         self.servers["flip1"]["ip"] = "127.0.0.9"
+        self.systems["ip"]["alive"] = "add_address"
         self.systems["ip"]["data"] = ["127.0.0.9/8", "127.0.0.90", "::ffff:127.0.0.9"]
         expected = (
             f"{self.place}[0]: 127.0.0.9/8 is also servers.flip1.ip: a peer that acquires it can"

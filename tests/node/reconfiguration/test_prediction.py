@@ -19,19 +19,16 @@ from msgspec.structs import replace
 
 from flip.kernel.interface import AddAddress, Address
 from flip.kernel.subnets import Subnets
-from flip.node.reconfiguration import effects
 from flip.node.reconfiguration.assumptions import SILENT
 from flip.node.reconfiguration.summary import release_lines
 from flip.reconciler.local.hook_state import Activity
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
-from flip.simulation.host import validated
 from flip.simulation.kernel import SimulatedKernel
 from tests import phrases
 from tests.node.reconfiguration.case import (
     ReconfigurationCase,
     addresses,
-    data_of,
     renamed,
     with_data,
     with_servers,
@@ -344,7 +341,6 @@ class PlacementTests(PredictionCase):
             assert_that((found, bool(refusals)), equal_to((discards, discards)), str(rules))
 
     def test_server_address_as_a_new_vip_is_refused(self):
-        """Custom hooks may use such an address, and an existing VIP blocks no change."""
         self.running(addresses())
         taken = with_data(self.file, ONE, [TWO, self.file["servers"]["n1"]["ip"] + "/32"])
         self.assert_refused(taken, f"{phrases.SERVER_ADDRESS} n1")
@@ -352,11 +348,6 @@ class PlacementTests(PredictionCase):
             with_servers(self.file, n3={"ip": ONE, "port": 2200, "systems": []}),
             f"{phrases.SERVER_ADDRESS} n3",
         )
-        hooked = validated(with_system(larger(3, 0), alive="other", data=data_of(taken)))
-        config = validated(taken)
-        for before, after in ((self.world.base, hooked), (config, config)):
-            change = effects.Proposal(before, after, after, {}, [*after.servers], {})
-            assert_that([*effects.partitions(change)], empty())
 
     def test_existing_outage_does_not_block_a_change(self):
         world = self.running(addresses())
