@@ -115,7 +115,7 @@ class AddressScenarios(RoundTrip):
 
             self.install(last, self.upgrade_procedure(), NEXT)
             first.run("flip data add ip 192.0.2.13 --yes")
-            former = json.loads(first.run("flip config"))
+            former = committed()
             change = self.apply(first, with_new_settings())
             assert_that(change.returncode, equal_to(0), change.stdout)
             self.everywhere(f"{manual.SAVE}; flip test-notify")
@@ -127,8 +127,11 @@ class AddressScenarios(RoundTrip):
             self.everywhere(manual.SAVE)
             self.downgrade()
 
+        def committed():
+            return json.loads(first.run("flip config 2> /dev/null"))
+
         def with_new_settings():
-            settings = json.loads(first.run("flip config"))
+            settings = committed()
             settings["cluster"]["system"]["ip"]["accept_unsafe"] = ["check-of-one-server"]
             return settings | {"alert": NEW_ALERT}
 

@@ -89,6 +89,8 @@ class DebianReleaseTests(PackageCase):
         self.serve()
         upgraded, other, _ = self.hosts
         before = self.placement(), upgraded.unit("MainPID")
+        # ip_up keeps announcing in the background, and so keeps the old runtime in use.
+        wait_until(lambda: upgraded.run("pgrep --count --uid flip") == "1", "only the daemon runs")
         # Otherwise systemd-networkd, which the upgrade restarts, deletes the VIPs.
         upgraded.run("sed -i '$a KeepConfiguration=yes' /etc/systemd/network/eth0.network")
         pings = Pings(self.network, VIPS)
