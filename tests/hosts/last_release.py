@@ -121,7 +121,8 @@ class AddressScenarios(RoundTrip):
             self.everywhere(f"{manual.SAVE}; flip test-notify")
             wait_until(lambda: len(relay.mails()) == len(self.hosts), "each host has sent mail")
 
-            assert_that(first.attempt(self.downgrade_procedure()[0]).returncode, is_not(0))
+            premature = self.type(first, f"{self.downgrade_procedure()[0]}\ntest $? != 0")
+            assert_that(premature, contains_string("smtp_user"))
             self.install(first, self.upgrade_procedure(), NEXT)
             assert_that(self.apply(first, former, "--force").returncode, equal_to(0))
             self.everywhere(manual.SAVE)
