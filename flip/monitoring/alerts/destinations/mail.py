@@ -56,8 +56,10 @@ class MailDestination:
         book.watch(job.host)
 
     def prepare(self) -> Deferred[None]:
-        """Do nothing, because the settings name the server."""
-        return succeed(None)
+        """Read the password, if there is one; see `Destination.prepare`."""
+        if self._job.password_file is None:
+            return succeed(None)
+        return attempt(self._run(replace(self._job, connects=False)))
 
     def send(self, report: Report) -> Deferred[None]:
         """Submit a report; see `Destination.send`."""
@@ -65,7 +67,11 @@ class MailDestination:
 
     async def _submit(self, report: Report) -> None:
         addresses = await self._book.addresses(self._job.host)
-        job = replace(self._job, addresses=addresses, message=_message(self._job, report))
+        await self._run(
+            replace(self._job, addresses=addresses, message=_message(self._job, report))
+        )
+
+    async def _run(self, job: MailJob) -> None:
         outcome = await self._dispatcher.run(job)
         outcome.require_success()
 

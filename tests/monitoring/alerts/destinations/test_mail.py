@@ -49,12 +49,17 @@ class MailCase(ServersCase):
             return JobOutcome(error.details)
         return JobOutcome()
 
-    def send(self, relay, report=REPORT, to="ops@example.org", hostname="web_1", **settings):
-        """Return why the delivery has failed, or None."""
+    def destination(self, relay, to="ops@example.org", hostname="web_1", **settings):
         job = mail_job(Alert(smtp=("relay.test", relay.port), **settings), to, hostname)
         dispatcher = type("Dispatcher", (), {"run": self.run_job})
-        sent = MailDestination(to, job, dispatcher, self).send(report)
-        return self.successResultOf(sent.addErrback(lambda failure: failure.value.details))
+        return MailDestination(to, job, dispatcher, self)
+
+    def error_of(self, attempt):
+        """Return why an attempt has failed, or None."""
+        return self.successResultOf(attempt.addErrback(lambda failure: failure.value.details))
+
+    def send(self, relay, report=REPORT, *arguments, **settings):
+        return self.error_of(self.destination(relay, *arguments, **settings).send(report))
 
 
 class MessageTests(MailCase):
@@ -187,6 +192,15 @@ class LoginTests(MailCase):
                 relay = Relay(self, tls)
                 assert_that(self.log_in(relay, tls, password), none())
                 assert_that(relay.logins, has_item(["ha", password]))
+
+    def test_missing_password_is_found_before_the_first_report_and_without_a_session(self):
+        relay = Relay(self)
+        secret = SecretFile("password", self.folder / "password")
+        destination = self.destination(relay, smtp_user="ha", smtp_password_file=secret)
+        assert_that(self.error_of(destination.prepare()), contains_string("No such file"))
+        secret.path.write_text(SECRET)
+        assert_that(self.error_of(destination.prepare()), none())
+        assert_that(relay.commands, empty())
 
     def test_untrusted_server_gets_no_password(self):
         self.issuer = None

@@ -19,6 +19,7 @@ class MailJob(Struct, frozen=True, kw_only=True, tag="mail"):
     :ivar tls: the setting `smtp_tls`.
     :ivar hostname: the name of the sending host.
     :ivar message: 7-bit lines that end with CR LF; None only asks if the server would accept one.
+    :ivar connects: False only reads the password.
     """
 
     host: str
@@ -31,6 +32,7 @@ class MailJob(Struct, frozen=True, kw_only=True, tag="mail"):
     sender: str
     recipient: str
     message: str | None = None
+    connects: bool = True
 
 
 class Notification(Struct, frozen=True, kw_only=True):

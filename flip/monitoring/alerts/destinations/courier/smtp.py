@@ -38,6 +38,8 @@ def submit(job: MailJob) -> None:
     password = ""
     if job.password_file is not None:
         password = read_secret(SecretFile(job.password_file, Path(job.password_file)))
+    if not job.connects:
+        return None
     *earlier, last = job.addresses or _look_up(job.host)
     for address in earlier:
         try:
