@@ -15,11 +15,13 @@ from flip.hooks.guarded_mounts import evictor_of, gate_of, record_of
 from flip.hooks.units import RESTART_RULES, STATE, Unit
 from flip.units.findings import RestartingUnit, Survey, UnitFault
 from flip.units.mount_guard.coverage import blocked_units, installed
-from flip.units.systemd import Systemd
+from flip.units.systemd import Systemd, as_configured
+
+PROPERTIES = f"{STATE},{RESTART_RULES},NRestarts,Triggers"
 
 
 def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) -> Survey:
-    """Survey the units of a node's systems, with one query unless `permissions` are wanted too.
+    """Survey the units of a node's systems, with one query, and a second if some are triggers.
 
     :param permissions: whether to find what polkit or a mount's guard would refuse.
     """
@@ -27,8 +29,9 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
     guarded = sorted(installed().intersection(names))
     gates = map(gate_of, guarded)
     try:
-        units = systemd.show([*names, *gates], f"{STATE},{RESTART_RULES},NRestarts", instances=True)
+        units = systemd.show([*names, *gates], PROPERTIES, instances=True)
         faults = {name: fault for name in names if (fault := _load_fault(units[name]))}
+        faults |= _trigger_faults(systemd, [units[name] for name in names if name not in faults])
         if permissions:
             for system in systems:
                 faultless = [name for name in system.units if name not in faults]
@@ -52,8 +55,8 @@ def _restarting(units: dict[str, Unit]) -> dict[str, RestartingUnit]:
 
 def _load_fault(unit: Unit) -> UnitFault | None:
     """Return the fault of a unit that systemd cannot load, or None."""
-    name = unit.name
-    quoted = shlex.quote(unit.name)
+    name = as_configured(unit.name)
+    quoted = shlex.quote(name)
     match unit["LoadState"]:
         case "loaded":
             return None
@@ -65,6 +68,18 @@ def _load_fault(unit: Unit) -> UnitFault | None:
                 f"{name} is masked", f"Run as root: systemctl unmask {quoted}", absent=True
             )
     return UnitFault(f"{name} is invalid", f"See: systemd-analyze verify {quoted}", absent=True)
+
+
+def _trigger_faults(systemd: Systemd, units: list[Unit]) -> Iterator[tuple[str, UnitFault]]:
+    """Yield each timer, socket, path or automount whose unit systemd cannot load.
+
+    systemd refuses to start such a trigger, and fails a running one when it next fires.
+    """
+    triggers = {target: unit.name for unit in units for target in unit.names("Triggers")}
+    for name, target in systemd.show(triggers, "LoadState").items():
+        if fault := _load_fault(target):
+            message = f"{triggers[name]} cannot start, because {fault.message}"
+            yield triggers[name], UnitFault(message, fault.remedy, absent=True)
 
 
 def _denials(systemd: Systemd, system: System, names: list[str]) -> Iterator[tuple[str, UnitFault]]:

@@ -70,6 +70,8 @@ def _unlisted_mounts(systemd: Systemd, system: System, units: Units) -> Findings
         )
         if system.fence is None:
             message += ', and for a block device add "exclusive": true, "fence": "watchdog"'
+        if name in coverage.installed():
+            message += ". If a different system lists it, append these units to that one instead"
         yield name, message
 
 

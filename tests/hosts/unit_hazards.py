@@ -114,6 +114,31 @@ class WarningTests(HostCase):
                 assert_that(set(named), equal_to(unlisted), output)
 
 
+class TriggerTests(HostCase):
+    def test_job_that_systemd_cannot_load_is_reported_before_its_timer_fails(self):
+        timer = "[Timer]\nOnCalendar=yearly\n"
+        self.install_units({"job.timer": timer, "job.service": IDLE, "other.timer": timer})
+        self.host.run(INSTALL)
+        self.init("--unit job.timer")
+        self.host.run(ENABLE)
+        self.wait_until_healthy()
+
+        change = 'flip config 2> /dev/null | sed \'s/"job.timer"/&, "other.timer"/\''
+        refusal = self.host.attempt(f"flip allow other.timer; {change} | flip apply --yes -")
+        assert_that(refusal.returncode, equal_to(1), refusal.stdout)
+        assert_that(refusal.stdout, contains_string("other.service is not installed"))
+
+        self.install_units({"job.service": "[Service]\nExecStart=sh -c 'true\n"})
+        wait_until(
+            lambda: "job.service is invalid" in self.host.attempt("flip health").stdout,
+            "the node names the job",
+        )
+        assert_that(self.host.attempt("flip check").returncode, equal_to(2))
+        assert_that(self.holders(VIPS[0]), equal_to([self.host]))
+        self.install_units({"job.service": IDLE})
+        self.wait_until_healthy()
+
+
 class OrderingTests(HostCase):
     def test_start_waits_for_no_job_and_a_shutdown_still_waits_for_flip(self):
         # The delay gives systemd time to stop the job too early.

@@ -28,6 +28,18 @@ class SurveyTests(UnitsCase):
         assert_that(faults["denied.service"], contains_string("may not control denied.service"))
         assert_that(self.systemd.jobs(), empty())
 
+    def test_trigger_of_a_unit_that_cannot_be_loaded_is_a_fault(self):
+        self.systemd.install("a.timer", "t@.timer", Triggers="a.service")
+        assert_that(
+            self.faults("a.timer")["a.timer"], contains_string("a.service is not installed")
+        )
+        for state, words in (("masked", "is masked"), ("bad-setting", "is invalid")):
+            self.systemd.install("a.service", LoadState=state)
+            assert_that(self.faults("a.timer")["a.timer"], contains_string(f"a.service {words}"))
+            assert_that(self.faults("t@.timer")["t@.timer"], contains_string("t@.timer cannot"))
+        self.systemd.install("a.service", LoadState="loaded")
+        assert_that(self.faults("a.timer"), empty())
+
     def test_lack_of_polkit_is_a_missing_permission(self):
         self.systemd.install("a.service")
         self.systemd.deny("a.service", "Unit polkit.service is masked.")
