@@ -52,6 +52,8 @@ class CloudRouting:
         self._journal = journal
         self._connect = connect
         self._inherited = dict(states)
+        # Only this answer outlasts a stop, because no peer routes a VIP to a node that is down.
+        self._stored_elsewhere = frozenset(journal.run_file.previous.routed_elsewhere)
         self._changed = changed
         self._timers = Timers(node.clock)
         self._open: dict[CloudKey, _Open] = {}
@@ -108,6 +110,7 @@ class CloudRouting:
                     self._node, system, entry.session, entry.tested_by
                 )
         self._inherited = {}
+        self._stored_elsewhere = frozenset()
         if self._old_owner is not None:
             self._old_owner.switch(config, former)
         for name in sorted(former.keys() - self._systems.keys()):
@@ -145,7 +148,8 @@ class CloudRouting:
         else:
             before.session.close()
             state = before.session.state
-        known = state.routes
+        stored = {address: CloudRoute(is_here=False) for address in self._stored_elsewhere}
+        known = stored | state.routes
         state.routes = {address: known.get(address, CloudRoute()) for address in access.addresses}
         session = CloudSession(clock, self._connect(access), state, interval, self.review_soon)
         session.read_now()  # which starts the worker
@@ -177,6 +181,12 @@ class CloudRouting:
             self._note_moves(system)
         if self._old_owner is not None:
             self._old_owner.review()
+        self._journal.run_file.store_routed_elsewhere(
+            address
+            for entry in self._open.values()
+            for address, route in entry.session.state.routes.items()
+            if route.answer is False
+        )
         now = self._node.clock.seconds()
         lingers = self._old_owner is not None and self._old_owner.points
         if lingers or not all(_is_settled(entry, now) for entry in self._open.values()):

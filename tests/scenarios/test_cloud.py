@@ -377,6 +377,27 @@ class OutageTests(CloudCase):
         self.expect_server("n0")
         assert_that(self.problems("n0"), has_key("cloud-route-unknown"))
 
+    def test_host_that_has_the_route_gets_its_vip_back_after_a_power_failure_of_all(self):
+        self.routed()
+        self.fail_api()
+        for id in NODES:
+            self.world[id].reboot()
+        for id in ("n1", "n2"):
+            self.world[id].start()
+        self.world.run(30)
+        assert_that(self.critical("n2"), equal_to(["unserved"]))
+        self.world["n0"].start()
+        self.await_server("n0", 30)
+
+    def test_known_outage_outlasts_a_stop_of_the_survivors(self):
+        self.routed()
+        self.lose_api()
+        self.inject("reboot n0", then=60)
+        for id in ("n1", "n2"):
+            self.inject(f"leave {id}", 2, then=60)
+            assert_that([self.critical("n1"), self.critical("n2")], only_contains(["unserved"]))
+        assert_that(self.reports()[-1].served, equal_to("no"))
+
     def test_change_of_the_configuration_is_not_blocked(self):
         self.routed()
         self.lose_api()

@@ -2,7 +2,8 @@
 
 It is synced, because the crash of a host loses the last writes of the state database. It is apart
 from the grant store, so that no lease waits for it. A missing, damaged or unwritable file only
-means that a crash is not counted, and that no service has reacted to a plain TCP check yet.
+means that a crash is not counted, that no service has reacted to a plain TCP check yet, and that
+any VIP in a cloud may be routed to this host.
 """
 
 from __future__ import annotations
@@ -34,11 +35,13 @@ class RunRecord(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar crashes: the recent crashes before this run.
     :ivar peers: the boot IDs of some peers' runs; none if the end of this run is no crash.
     :ivar reactions: the plain TCP checks whose services have reacted.
+    :ivar routed_elsewhere: the VIPs that their cloud does not route to this host.
     """
 
     crashes: int = 0
     peers: dict[str, int] = {}
     reactions: tuple[StoredReaction, ...] = ()
+    routed_elsewhere: tuple[str, ...] = ()
 
 
 class RunFile:
@@ -73,6 +76,10 @@ class RunFile:
     def store_reactions(self, reactions: Iterable[StoredReaction]) -> None:
         """Begin to write the reactions, unless the file has them."""
         self._store(replace(self._run, reactions=tuple(reactions)))
+
+    def store_routed_elsewhere(self, addresses: Iterable[str]) -> None:
+        """Begin to write these VIPs, unless the file has them."""
+        self._store(replace(self._run, routed_elsewhere=tuple(sorted(addresses))))
 
     def _store(self, run: RunRecord) -> None:
         if run != self._run:
