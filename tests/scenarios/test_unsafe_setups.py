@@ -239,6 +239,27 @@ class LastReleaseTests(UnsafeCase):
         self.restart("n2")
         self.expect_changed(ACCEPTED)
 
+    def forget(self, id):
+        """Power a host off, and restart both others together, so that none knows its version."""
+        self.world[id].reboot()
+        self.restart("n0", "n1")
+
+    def test_new_setting_waits_for_a_node_of_unknown_version_until_it_is_confirmed_down(self):
+        self.existing(UNSAFE)
+        self.expect_changed(with_system(UNSAFE, retry_after=7000))
+        self.downgrade("n2")
+        self.forget("n2")
+        self.expect_refused(ACCEPTED, "n2 may still run an older")
+        self.expect_changed(UNSAFE)
+        assert_that(self.flip("confirm-down", "n2", "--force", "--socket", "n0"), equal_to(0))
+        self.expect_changed(ACCEPTED)
+
+    def test_unknown_version_does_not_matter_once_a_new_setting_is_in_use(self):
+        self.existing(UNSAFE)
+        self.expect_changed(ACCEPTED)
+        self.forget("n2")
+        self.expect_changed(with_system(ACCEPTED, retry_after=7000))
+
     def test_units_keep_their_strays_only_after_the_last_upgrade(self):
         keeping = described(**UNITS, remove_on_start=False)
         self.launch(SERVICE)

@@ -34,15 +34,26 @@ def refusals(roster: Roster) -> Iterator[ValidationIssue]:
         yield ValidationIssue(("servers", id), message)
 
 
-def unreadable_settings(roster: Roster, file: Values) -> Iterator[ValidationIssue]:
+def unreadable_settings(roster: Roster, before: Values, file: Values) -> Iterator[ValidationIssue]:
     """Yield an objection to each setting of a file that one of its servers could not read.
 
     A peer that is down or has left counts too, because it would return with the same version.
+
+    :param before: the present settings. If they have a newer one, all servers could read it.
     """
-    ids = [id for id in _of_last_release(roster) if id in file["servers"]]
-    if ids:
-        message = f"needs a newer flip on {few(ids)}; upgrade all nodes first"
-        yield from (ValidationIssue(path, message) for path in additions_in(file))
+    servers = file["servers"]
+    old = [id for id in _of_last_release(roster) if id in servers]
+    unseen = [id for id in _unseen(roster) if id in servers]
+    if old:
+        message = f"needs a newer flip on {few(old)}; upgrade all nodes first"
+    elif unseen and not any(additions_in(before)):
+        message = (
+            f"{few(unseen)} may still run an older flip, which cannot read this. Start flip there;"
+            " or, if the host is lost, run 'flip confirm-down'"
+        )
+    else:
+        return
+    yield from (ValidationIssue(path, message) for path in additions_in(file))
 
 
 def all_upgraded(roster: Roster) -> bool:
@@ -54,6 +65,11 @@ def all_upgraded(roster: Roster) -> bool:
 def _of_last_release(roster: Roster) -> list[str]:
     records = (roster[id].record for id in roster.others)
     return [record.member for record in records if record and not record.features & READS_ADDITIONS]
+
+
+def _unseen(roster: Roster) -> list[str]:
+    """Return the peers whose version no running node knows, unless they are confirmed down."""
+    return [id for id in roster.others if roster[id].record is None and id not in roster.confirmed]
 
 
 def _condition(id: str) -> str:

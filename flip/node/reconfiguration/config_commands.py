@@ -351,7 +351,7 @@ class ConfigCommands:
         answers = await _survey(parts, consensus, wanted)
         roster = parts.membership.roster
         _reject(older_nodes.refusals(roster))  # after the survey, during which one may appear
-        _reject(older_nodes.unreadable_settings(roster, file))
+        _reject(older_nodes.unreadable_settings(roster, now.file, file))
         vouching = await self._vouching(file, answers)
         present, departed = await self._participants(wanted)
         held = claims_of(roster, present)

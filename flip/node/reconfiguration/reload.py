@@ -475,7 +475,7 @@ class Reload:
             problems += moved_exclusive(before, after)
         roster = self._parts.membership.roster
         problems += older_nodes.refusals(roster)
-        problems += older_nodes.unreadable_settings(roster, loaded.shared)
+        problems += older_nodes.unreadable_settings(roster, self.loaded.shared, loaded.shared)
         return problems
 
     async def _unsafe_fences(self, after: Config) -> list[ValidationIssue]:
