@@ -84,3 +84,14 @@ def stopped_with(systemd: Systemd, names: Collection[str]) -> dict[str, frozense
         aliases = (alias for unit in reached for alias in known[unit].names("Names"))
         affected[name] = frozenset(reached.union(aliases))
     return affected
+
+
+def triggered(unit: Unit) -> list[str]:
+    """Return the units that a timer, socket, path or automount starts.
+
+    :param unit: must have the properties `Triggers` and `Accept`.
+    """
+    if unit["Accept"] == "yes":  # one instance per connection
+        stem = unit["Id"].partition("@")[0].removesuffix(".socket")
+        return [f"{stem}@.service"]
+    return unit.names("Triggers")

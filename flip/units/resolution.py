@@ -8,6 +8,7 @@ from collections.abc import Collection, Iterable
 from flip.base.unit_names import ORDERING_TARGET, is_template
 from flip.hooks.guarded_mounts import is_helper
 from flip.hooks.units import STATE
+from flip.units.dependencies import triggered
 from flip.units.permissions import CONTROL, STARTER_SERVICE, STOP
 from flip.units.systemd import ANY_INSTANCE, Systemd
 
@@ -38,12 +39,8 @@ def resolve(systemd: Systemd, names: Iterable[str]) -> tuple[dict[str, tuple[str
             problems.append(f'{name} is flip\'s own unit; remove it from "units"')
         else:
             verbs[_general(unit["Id"], name)] = CONTROL
-            triggered = [_general(service, name) for service in unit.names("Triggers")]
-            if unit["Accept"] == "yes":  # one instance per connection
-                stem = unit["Id"].partition("@")[0].removesuffix(".socket")
-                triggered = [f"{stem}@.service"]
-            for service in triggered:  # the hook stops them with their trigger, but starts none
-                verbs.setdefault(service, STOP)
+            for service in triggered(unit):  # the hook stops them, but starts none
+                verbs.setdefault(_general(service, name), STOP)
             for part in unit.parts:  # systemd stops them, but the hook may have to kill them
                 if part.endswith(".service") and not _is_own(part):
                     verbs.setdefault(_general(part, name), STOP)

@@ -13,15 +13,16 @@ from flip.config import System
 from flip.errors import SystemdUnavailable
 from flip.hooks.guarded_mounts import evictor_of, gate_of, record_of
 from flip.hooks.units import RESTART_RULES, STATE, Unit
+from flip.units.dependencies import triggered
 from flip.units.findings import RestartingUnit, Survey, UnitFault
 from flip.units.mount_guard.coverage import blocked_units, installed
-from flip.units.systemd import Systemd, as_configured
+from flip.units.systemd import Systemd
 
-PROPERTIES = f"{STATE},{RESTART_RULES},NRestarts,Triggers"
+PROPERTIES = f"{STATE},{RESTART_RULES},NRestarts,Triggers,Accept"
 
 
 def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) -> Survey:
-    """Survey the units of a node's systems, with one query, and a second if some are triggers.
+    """Survey the units of a node's systems, with one query, and more for those that are triggers.
 
     :param permissions: whether to find what polkit or a mount's guard would refuse.
     """
@@ -31,7 +32,9 @@ def survey(systemd: Systemd, systems: Sequence[System], *, permissions: bool) ->
     try:
         units = systemd.show([*names, *gates], PROPERTIES, instances=True)
         faults = {name: fault for name in names if (fault := _load_fault(units[name]))}
-        faults |= _trigger_faults(systemd, [units[name] for name in names if name not in faults])
+        for system in systems:
+            loaded = [units[name] for name in system.units if name not in faults]
+            faults |= _trigger_faults(systemd, system, loaded)
         if permissions:
             for system in systems:
                 faultless = [name for name in system.units if name not in faults]
@@ -55,7 +58,7 @@ def _restarting(units: dict[str, Unit]) -> dict[str, RestartingUnit]:
 
 def _load_fault(unit: Unit) -> UnitFault | None:
     """Return the fault of a unit that systemd cannot load, or None."""
-    name = as_configured(unit.name)
+    name = unit.name
     quoted = shlex.quote(name)
     match unit["LoadState"]:
         case "loaded":
@@ -70,16 +73,24 @@ def _load_fault(unit: Unit) -> UnitFault | None:
     return UnitFault(f"{name} is invalid", f"See: systemd-analyze verify {quoted}", absent=True)
 
 
-def _trigger_faults(systemd: Systemd, units: list[Unit]) -> Iterator[tuple[str, UnitFault]]:
+def _trigger_faults(
+    systemd: Systemd, system: System, units: list[Unit]
+) -> Iterator[tuple[str, UnitFault]]:
     """Yield each timer, socket, path or automount whose unit systemd cannot load.
 
-    systemd refuses to start such a trigger, and fails a running one when it next fires.
+    systemd refuses to start such a trigger, or fails it when it next fires.
     """
-    triggers = {target: unit.name for unit in units for target in unit.names("Triggers")}
-    for name, target in systemd.show(triggers, "LoadState").items():
-        if fault := _load_fault(target):
-            message = f"{triggers[name]} cannot start, because {fault.message}"
-            yield triggers[name], UnitFault(message, fault.remedy, absent=True)
+    for unit in filter(triggered, units):
+        triggers = [unit]
+        if is_template(unit.name):  # each instance may have a file of its own
+            names = (instance(unit.name, datum) for datum in system.data)
+            triggers = [*systemd.show(names, "Triggers,Accept").values()]
+        targets = (target for trigger in triggers for target in triggered(trigger))
+        for target in systemd.show(targets, "LoadState").values():
+            if fault := _load_fault(target):
+                message = f"{unit.name} cannot work, because {fault.message}"
+                yield unit.name, UnitFault(message, fault.remedy, absent=True)
+                break
 
 
 def _denials(systemd: Systemd, system: System, names: list[str]) -> Iterator[tuple[str, UnitFault]]:

@@ -75,7 +75,7 @@ def _unlisted_mounts(systemd: Systemd, system: System, units: Units) -> Findings
         yield name, message
 
 
-def _unlisted_triggers(_systemd: Systemd, system: System, units: Units) -> Findings:
+def _unlisted_triggers(systemd: Systemd, system: System, units: Units) -> Findings:
     """Yield each trigger that its own service starts, but a release does not stop."""
     if system.type == "replicate":
         return
@@ -83,7 +83,11 @@ def _unlisted_triggers(_systemd: Systemd, system: System, units: Units) -> Findi
     released = {name for unit in installed for name in (unit["Id"], *unit.parts)}
     for unit in installed:
         triggers = set(unit.names("TriggeredBy")).intersection(related(unit, STARTS))
-        for trigger in map(as_configured, sorted(triggers - released)):
+        unlisted = systemd.show(sorted(triggers - released), "LoadState,StopWhenUnneeded")
+        for name, properties in unlisted.items():
+            if properties["LoadState"] != "loaded" or properties["StopWhenUnneeded"] == "yes":
+                continue
+            trigger = as_configured(name)
             message = (
                 f'{unit.name} starts {trigger}, which is not in "units", so that can start a'
                 " second instance on a former owner; list it before the service"

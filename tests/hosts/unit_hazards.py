@@ -138,6 +138,24 @@ class TriggerTests(HostCase):
         self.install_units({"job.service": IDLE})
         self.wait_until_healthy()
 
+    def test_only_the_units_that_a_trigger_really_starts_are_needed(self):
+        self.install_units(
+            {
+                "job@.timer": "[Timer]\nOnCalendar=yearly\n",
+                f"job@{VIPS[0]}.service": IDLE,
+                "echo.socket": "[Socket]\nListenStream=8001\nAccept=yes\n",
+                "echo@.service": IDLE,
+                "app.service": f"{IDLE}Sockets=absent.socket\n",
+            }
+        )
+        self.host.run(INSTALL)
+        self.init("--unit job@.timer --unit echo.socket --unit app.service")
+        self.host.run(f"flip check; {ENABLE}")
+        self.wait_until_healthy()
+        self.host.run("rm /etc/systemd/system/echo@.service; systemctl daemon-reload")
+        refusal = self.host.attempt("flip check").stdout
+        assert_that(refusal, contains_string("echo@.service is not installed"))
+
 
 class OrderingTests(HostCase):
     def test_start_waits_for_no_job_and_a_shutdown_still_waits_for_flip(self):

@@ -6,7 +6,7 @@ from hamcrest import assert_that, contains_exactly, contains_string, empty, equa
 
 from flip.units.hazards import hazards
 from flip.units.survey import survey
-from flip.units.systemd import Systemd
+from flip.units.systemd import ANY_INSTANCE, Systemd
 from tests.units.case import UnitsCase
 
 TRUE = "{ path=/bin/true ; argv[]=/bin/true ; ignore_errors=no }"
@@ -29,16 +29,31 @@ class SurveyTests(UnitsCase):
         assert_that(self.systemd.jobs(), empty())
 
     def test_trigger_of_a_unit_that_cannot_be_loaded_is_a_fault(self):
-        self.systemd.install("a.timer", "t@.timer", Triggers="a.service")
-        assert_that(
-            self.faults("a.timer")["a.timer"], contains_string("a.service is not installed")
-        )
+        self.systemd.install("a.timer", "b.timer", Triggers="a.service")
+        faults = self.faults("a.timer", "b.timer")
+        assert_that(sorted(faults), equal_to(["a.timer", "b.timer"]))
+        assert_that(faults["a.timer"], contains_string("a.service is not installed"))
         for state, words in (("masked", "is masked"), ("bad-setting", "is invalid")):
             self.systemd.install("a.service", LoadState=state)
             assert_that(self.faults("a.timer")["a.timer"], contains_string(f"a.service {words}"))
-            assert_that(self.faults("t@.timer")["t@.timer"], contains_string("t@.timer cannot"))
         self.systemd.install("a.service", LoadState="loaded")
         assert_that(self.faults("a.timer"), empty())
+
+    def test_template_of_a_trigger_needs_only_the_units_of_its_data_points(self):
+        self.systemd.install("t@.timer", Triggers=f"t@{ANY_INSTANCE}.service")
+        for datum in "ab":
+            self.systemd.install(f"t@{datum}.timer", Triggers=f"t@{datum}.service")
+        self.systemd.install("t@a.service")
+        assert_that(self.faults("t@.timer", data="a"), empty())
+        fault = self.faults("t@.timer", data="ab")["t@.timer"]
+        assert_that(fault, contains_string("t@b.service is not installed"))
+
+    def test_socket_with_a_service_for_each_connection_needs_its_template(self):
+        self.systemd.install("a.socket", Accept="yes")
+        fault = self.faults("a.socket")["a.socket"]
+        assert_that(fault, contains_string("a@.service is not installed"))
+        self.systemd.install("a@.service")
+        assert_that(self.faults("a.socket"), empty())
 
     def test_lack_of_polkit_is_a_missing_permission(self):
         self.systemd.install("a.service")

@@ -80,6 +80,13 @@ class UnsafeUnitTests(UnitsCase):
         self.systemd.set("a.service", ConsistsOf="a.socket")  # it stops with the service
         self.expect("a.service")
 
+    def test_socket_that_cannot_outlast_its_service_need_not_be_listed(self):
+        self.systemd.install("a.service", Wants="a.socket", TriggeredBy="a.socket")
+        self.expect("a.service")
+        for properties in ({"LoadState": "masked"}, {"StopWhenUnneeded": "yes"}):
+            self.systemd.install("a.socket", **{"LoadState": "loaded"} | properties)
+            self.expect("a.service")
+
     def test_service_that_restarts_behind_a_socket_must_be_listed(self):
         self.systemd.install("a.socket", Triggers="a.service")
         self.systemd.install("a.service", Restart="always")
