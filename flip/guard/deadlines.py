@@ -6,7 +6,7 @@ in one of these states; `arm` and `disarm` lead from each to the first and the l
     state                     meaning
     armed                     it has a deadline
     released by the guard     that guard ignores new deadlines for it, until it gets a `Disarm`
-    released by the fallback  it is down, so a requested `down` succeeds without running
+    released by the fallback  it was armed and is down, so a requested `down` succeeds at once
     unarmed                   nothing is recorded
 """
 
@@ -76,8 +76,13 @@ class ArmedDeadlines:
         self._released_by_guard.add(point)
 
     def fallback_released(self, point: Point, duration: float) -> None:
-        """Record a forced release by the fallback; `drop_deadline` must follow."""
-        self._released_by_fallback[point] = duration
+        """Record a forced release by the fallback; `drop_deadline` must follow.
+
+        A cleanup is not recorded. It has no claim whose end would disarm the data point, so its
+        result would answer every later `down`, such as that of a stray unit.
+        """
+        if point in self.armed:
+            self._released_by_fallback[point] = duration
         self._forget_leases((point,))
 
     def drop_deadline(self, point: Point) -> None:

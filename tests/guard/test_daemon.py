@@ -429,6 +429,18 @@ class DeadlineTests(RemoteGuardTestCase):
         self.links[-1].take_orders()
         assert_that(absences, equal_to([True, False]))
 
+    def test_cleanup_by_the_daemon_does_not_answer_a_later_down(self) -> None:
+        self.guard.start()
+        cleanup = self.guard.run(call("down"))
+        self.wait(PATIENCE + 2 * CHECK_INTERVAL)
+        self.local_hooks[0][1].callback(HookResult(0.1))
+        self.successResultOf(cleanup)
+        link = self.links[0]
+        link.take_orders()
+        self.assertNoResult(self.guard.run(call("down")))
+        (order,) = link.take_orders()
+        assert_that(order.call, equal_to(call("down")))
+
     def test_daemon_waits_for_the_lock_and_for_orphaned_hooks(self) -> None:
         self.lock.free = False
         self.lock.left = {A: OrphanedHook(1000.0, 17)}

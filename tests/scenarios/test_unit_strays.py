@@ -65,6 +65,21 @@ class StopTests(StrayCase):
             assert_that(self.alarms(), empty())
             assert_that(self.parts().reconciler.systems["ip"].holdings, empty())
 
+    def test_strays_are_stopped_after_a_start_at_which_the_guard_was_slow(self):
+        for settings in (EXCLUSIVE, FENCED):
+            self.running(**UNITS, **settings)
+            self.world.run_until(lambda: POINT in self.world["n0"].addressed, 30)
+            standby = self.world["n2"]
+            standby.kill()
+            standby.starve_guards()
+            standby.kill_guard()
+            standby.start()
+            self.world.run(5)
+            standby.feed_guards()
+            self.world.run(15)
+            self.start_strays()
+            self.expect_steps(CONFIRMATION + 1, *STOPPED)
+
     def test_only_the_instance_of_a_different_owner_is_stopped(self):
         self.running(type="shard", data=["a", "b", "c"], units=["job@.service"])
         self.fault("start-unit n2/job@a.service")
