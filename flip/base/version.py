@@ -14,7 +14,7 @@ from pathlib import Path
 from flip.errors import NoExitStatus
 
 NEXT = "0.5.0"  # the release that this code is, or leads to
-RELEASED = False  # False in a development build
+RELEASED = True  # False in a development build
 GIT_TIMEOUT = 5  # timeout for git, in seconds
 _ROOT = Path(__file__).parents[2]
 
