@@ -166,6 +166,7 @@ class DatabaseTests(GuardedCase):
         for directory in (dead.disk, self.network.shared / dead.name):
             shutil.rmtree(directory)
         new = Host(self.network, dead.number)
+        new.tree = dead.tree  # it has the packages, which a host cannot download
         new.power_on()
         new.wait_until_booted()
         new.run(self.preparation.replace("./flip-ha_*.deb", "/mnt/flip-ha.deb"))
