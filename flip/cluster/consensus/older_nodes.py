@@ -41,6 +41,9 @@ def unreadable_settings(roster: Roster, before: Values, file: Values) -> Iterato
 
     :param before: the present settings. If they have a newer one, all servers could read it.
     """
+    additions = list(additions_in(file))
+    if not additions:
+        return
     servers = file["servers"]
     old = [id for id in _of_last_release(roster) if id in servers]
     unseen = [id for id in _unseen(roster) if id in servers]
@@ -53,7 +56,7 @@ def unreadable_settings(roster: Roster, before: Values, file: Values) -> Iterato
         )
     else:
         return
-    yield from (ValidationIssue(path, message) for path in additions_in(file))
+    yield from (ValidationIssue(path, message) for path in additions)
 
 
 def all_upgraded(roster: Roster) -> bool:
