@@ -7,7 +7,7 @@ from pathlib import Path
 
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, is_not
 
-from tests.hosts import packages
+from tests.hosts import packages, pip_install
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import GATEWAY, ROOT, output
 from tests.hosts.procedures import WIPE
@@ -298,7 +298,8 @@ class WheelTests(PlaybookCase):
         wheels, sources = self.network.shared / "wheels", self.network.directory / "sources"
         generated = shutil.ignore_patterns(".*", "build", "dist", "_trial_temp*")
         shutil.copytree(ROOT, sources, ignore=generated)
-        output(sys.executable, "-m", "pip", "wheel", "-q", "-w", wheels, sources)
+        output(sys.executable, "-m", "pip", "wheel", "-q", "--no-deps", "-w", wheels, sources)
+        pip_install.download_libraries(self.hosts[0], sources, wheels)
         (wheel,) = wheels.glob("flip-*.whl")
         self.variables |= {
             "flip_package": "",

@@ -55,8 +55,7 @@ class InstallationTests(ClusterCase):
         # With the whole history, because pip's partial clone of a shallow repository never ends.
         output("git", "clone", "--quiet", "--bare", ROOT, shared / "flip.git")
         pip_install.copy_checkout(shared / "checkout")  # names the libraries to download
-        platform = self.hosts[0].run(f"python3 -c '{pip_install.DESCRIBE}'").split()
-        pip_install.download_libraries(shared, *platform)
+        pip_install.download_libraries(self.hosts[0], shared / "checkout", shared / "index")
         shutil.rmtree(shared / "checkout")
         for command in (pip_install.CREATE.format(python="python3"), FROM_GIT, pip_install.SETUP):
             self.everywhere(command)

@@ -40,8 +40,7 @@ def build_wheels(hosts, python="python3"):
     for host in hosts:
         host.environment["PATH"] = PATH
     copy_checkout(shared / "checkout")
-    python_version, libc_version = builder.run(f"{python} -c '{DESCRIBE}'").split()
-    download_libraries(shared, python_version, libc_version)
+    download_libraries(builder, shared / "checkout", shared / "index", python)
     with ThreadPoolExecutor() as pool:
         list(pool.map(lambda host: host.run(CREATE.format(python=python)), hosts))
     builder.run(f"cd /mnt/checkout; export PIP_NO_INDEX=1 PIP_FIND_LINKS=/mnt/index; {BUILD}")
@@ -59,16 +58,17 @@ def copy_checkout(target):
             shutil.copy(ROOT / name, target / name)
 
 
-def download_libraries(shared, python_version, libc_version):
-    """Fill the directory `index` with what a platform needs to build and run the checkout."""
+def download_libraries(host, checkout, directory, python="python3"):
+    """Fill a directory with what a host's Python needs to build and run a checkout."""
+    python_version, libc_version = host.run(f"{python} -c '{DESCRIBE}'").split()
     newest = int(libc_version.split(".")[1])
     tags = ["manylinux2014", *(f"manylinux_2_{minor}" for minor in range(17, newest + 1))]
     output(
         *(sys.executable, "-m", "pip", "download", "--quiet", "--only-binary=:all:"),
         f"--python-version={python_version}",
         *(f"--platform={tag}_{platform.machine()}" for tag in tags),
-        f"--dest={shared / 'index'}",
+        f"--dest={directory}",
         "setuptools",
         "wheel",
-        shared / "checkout",
+        checkout,
     )
