@@ -26,7 +26,7 @@ from flip.base.log import Logger
 from flip.units.bus import SYSTEMD, BusConnection
 from flip.units.endings import PROBATION
 from flip.units.findings import CrashObserver
-from flip.units.systemd import UNITS, unit_name
+from flip.units.object_paths import UNITS, unit_name
 
 MATCH = (
     f"type='signal',sender='{SYSTEMD.bus_name}',path_namespace='{UNITS}',"

@@ -14,7 +14,7 @@ from flip.base.timers import Timers
 from flip.hooks.units import ACTIVE_STATES
 from flip.units.bus import SYSTEMD, BusConnection
 from flip.units.endings import lasting_crash
-from flip.units.systemd import unit_name, unit_path
+from flip.units.object_paths import unit_name, unit_path
 
 TIMEOUT = 25.0  # seconds; as long as systemctl waits
 _ACTIVE_STATE = 3  # its index in a row of ListUnitsByNames; see org.freedesktop.systemd1(5)

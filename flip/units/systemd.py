@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import pwd
-import re
 import signal
 from collections.abc import Collection, Iterable
 from pathlib import Path
@@ -14,11 +13,11 @@ from flip.base.subprocesses import run_command
 from flip.base.unit_names import instance, is_template
 from flip.errors import NoExitStatus, SystemdUnavailable
 from flip.hooks.units import Unit, first_line
+from flip.units.object_paths import unit_path
 
 ANY_INSTANCE = "flip_probe"  # stands for all instances of a template; systemd shows no template
 MANAGER = ("org.freedesktop.systemd1", "/org/freedesktop/systemd1")  # bus name, object path
 _BUS_NAME, _OBJECT_PATH = MANAGER
-UNITS = f"{_OBJECT_PATH}/unit"
 # What `busctl call` takes before the method, its D-Bus signature and its arguments.
 _CALLEE = (_BUS_NAME, _OBJECT_PATH, f"{_BUS_NAME}.Manager")
 _CALL_WITHOUT_PASSWORD = ("busctl", "--allow-interactive-authorization=no", "call")
@@ -139,18 +138,6 @@ class Systemd(NamedTuple):
         except NoExitStatus as error:
             raise SystemdUnavailable(error.details) from error
         return result.returncode, result.stdout, result.stderr
-
-
-def unit_path(name: str) -> str:
-    """Return the D-Bus object path of a unit, in which ``_2e`` stands for a dot."""
-    label = re.sub(r"^\d|[^A-Za-z\d]", lambda match: f"_{ord(match[0]):02x}", name)
-    return f"{UNITS}/{label}"
-
-
-def unit_name(path: str) -> str:
-    """Return the name of the unit at a D-Bus object path."""
-    label = path.removeprefix(f"{UNITS}/")
-    return re.sub(r"_([0-9a-f]{2})", lambda match: chr(int(match[1], 16)), label)
 
 
 def former_user_id(service: Unit) -> int | None:
