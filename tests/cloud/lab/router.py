@@ -54,7 +54,7 @@ class Router:
         lines = (
             f"route replace {vip} via {target}" if target else f"route replace blackhole {vip}"
             for vip, target in targets.items()
-            if ":" not in vip
+            if ":" not in f"{vip} {target}"  # the lab routes only IPv4
         )
         self._run("\n".join(lines), "ip", "-batch", "-")
 
