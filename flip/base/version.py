@@ -1,7 +1,7 @@
 """The version of this build.
 
 `NEXT` and `RELEASED` state it. Git and package metadata only add the commit to the version of a
-development build, as in 0.5.0.dev20270102+g1a2b3c4d.
+development build, as in 0.6.0.dev20270102+g1a2b3c4d.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ from pathlib import Path
 
 from flip.errors import NoExitStatus
 
-NEXT = "0.5.0"  # the release that this code is, or leads to
-RELEASED = True  # False in a development build
+NEXT = "0.6.0"  # the release that this code is, or leads to
+RELEASED = False  # False in a development build
 GIT_TIMEOUT = 5  # timeout for git, in seconds
 _ROOT = Path(__file__).parents[2]
 
