@@ -70,7 +70,6 @@ def measuring_watchdogs(spawn):
 def measure_process():
     """Measure this process, and the watchdogs that it starts."""
     measurement = start()
-    os.posix_spawn = measuring_watchdogs(os.posix_spawn)
     os.execve = measuring_watchdogs(os.execve)
     subprocess.Popen.__init__ = measuring_watchdogs(subprocess.Popen.__init__)
     if any(Path(word).name in ("twist", "twistd") for word in sys.orig_argv):

@@ -1,6 +1,6 @@
 """Hook processes that the guard forks, reads from and reaps.
 
-Forking is cheap in such a small process, and allows setup that posix_spawn does not: an `alive`
+Forking is cheap in such a small process, and allows setup that `spawn` does not: an `alive`
 asks the kernel to kill it when the guard dies (Linux), and every hook gets a SIGALRM timer that
 ends it if the guard cannot.
 """
@@ -26,8 +26,9 @@ from flip.process.programs.output import (
     THROTTLE_INTERVAL,
     HookOutput,
 )
-from flip.process.programs.spawning import CANNOT_EXEC, discard_output, restore_signals
+from flip.process.programs.spawning import discard_output, restore_signals
 
+CANNOT_EXEC = 127  # the exit status of a child that has not reached its program, as in a shell
 PR_SET_PDEATHSIG = 1  # from <linux/prctl.h>
 _SHORTEST_ALARM = 0.001  # seconds; 0 would disable the timer
 

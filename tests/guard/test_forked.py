@@ -11,10 +11,9 @@ from unittest.mock import Mock
 from hamcrest import assert_that, contains_string, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.guard.forked import ForkedHooks
+from flip.guard.forked import CANNOT_EXEC, ForkedHooks
 from flip.guard.messages import OutputLine
 from flip.process.programs.call import Hook, HookCall
-from flip.process.programs.spawning import CANNOT_EXEC
 
 
 class ForkedTests(SynchronousTestCase):

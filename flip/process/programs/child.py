@@ -1,9 +1,9 @@
 """A hook's process, spawned in its own session.
 
 reactor.spawnProcess is not used because it cannot call setsid. Twisted could do that only in a
-forked child, and a fork costs five to ten times as much as posix_spawn (4 to 10 ms versus 0.8 ms)
+forked child, and a fork costs five to ten times as much as a vfork (4 to 10 ms versus 0.8 ms)
 and grows with the daemon's memory. A launcher such as setsid(1) costs another exec (1.4 to 4 ms),
-hides the cause of a failed exec, and does not exist on macOS. os.posix_spawn creates the session
+hides the cause of a failed exec, and does not exist on macOS. `spawn` creates the session
 itself and reports a failed exec as an OSError. The rest uses the same public APIs as Twisted's
 Process: descriptors in the reactor, and the reactor's SIGCHLD reaper.
 """

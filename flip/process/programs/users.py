@@ -1,6 +1,6 @@
 """Runs a program as a different user.
 
-posix_spawn cannot change the user, so util-linux's setpriv does. It replaces itself with the
+Only a fork could change the user, so util-linux's setpriv does. It replaces itself with the
 program, which therefore keeps the process ID, the signals and the exit status of any other hook.
 """
 

@@ -19,8 +19,8 @@ from flip.monitoring.alerts.destinations.courier.job import Job, JobOutcome
 
 ARGUMENTS = ("-P", "-m", "flip.monitoring.alerts.destinations.courier")
 MOST_PROCESSES = 4  # of one destination; on a disk that hangs, even killed ones may remain
-# A working directory makes Twisted fork. With posix_spawn, which hooks use, the node would stand
-# still until the kernel has read the interpreter from the disk.
+# A working directory makes Twisted fork. With posix_spawn, the node would stand still until
+# the kernel has read the interpreter from the disk.
 DIRECTORY = os.path.dirname(os.devnull)
 
 
