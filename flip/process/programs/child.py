@@ -10,6 +10,7 @@ Process: descriptors in the reactor, and the reactor's SIGCHLD reaper.
 
 from __future__ import annotations
 
+import ctypes
 import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
@@ -32,6 +33,10 @@ from flip.process.programs.spawning import above_standard_streams, discard_outpu
 
 Received = Callable[[int, bytes], None]  # called with the stream number and the data
 Ended = Callable[[int | None], None]  # called with the exit code; see `Child.watch`
+
+MFD_CLOEXEC = 1  # from <linux/memfd.h>
+# Portable builds of Python lack `os.memfd_create`, and a temporary file needs a working disk.
+_memfd_create = getattr(ctypes.CDLL(None, use_errno=True), "memfd_create", None)
 
 
 class Child:
@@ -218,8 +223,11 @@ def _input_file(given: bytes) -> int:
 
     A pipe might be too small, and would have to be refilled while the program reads.
     """
-    if hasattr(os, "memfd_create"):
-        fd = os.memfd_create("given")
+    if _memfd_create is not None:
+        fd: int = _memfd_create(b"given", MFD_CLOEXEC)
+        if fd < 0:
+            number = ctypes.get_errno()
+            raise OSError(number, os.strerror(number))
     else:
         with TemporaryFile() as file:
             fd = os.dup(file.fileno())

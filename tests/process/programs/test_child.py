@@ -9,13 +9,14 @@ import sys
 from pathlib import Path
 from tempfile import NamedTemporaryFile
 from typing import Any
+from unittest import mock
 
-from hamcrest import assert_that, equal_to
+from hamcrest import assert_that, equal_to, starts_with
 from twisted.internet.main import CONNECTION_DONE
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.process.programs.child import Child, _Pipe
+from flip.process.programs.child import Child, _input_file, _Pipe
 from flip.process.programs.output import CHUNK, FREE_BYTES, THROTTLE_INTERVAL
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -141,3 +142,17 @@ class StandardStreamsTests(SynchronousTestCase):
             )
             expected = ([(1, b"out\n"), (2, b"err\n")], 7)
             assert_that(file.read().decode(), equal_to(repr(expected)))
+
+
+class InputTests(SynchronousTestCase):
+    if sys.platform != "linux":
+        skip = "needs memfd_create"
+
+    def test_input_needs_no_disk_even_if_python_lacks_memfd_create(self) -> None:
+        """A disk that is full or hangs must not keep a program from reporting that."""
+        self.enterContext(mock.patch.dict(vars(os)))
+        vars(os).pop("memfd_create", None)
+        with open(_input_file(b"given"), "rb") as file:
+            assert_that(file.read(), equal_to(b"given"))
+            assert_that(os.readlink(f"/proc/self/fd/{file.fileno()}"), starts_with("/memfd:"))
+            assert_that(os.get_inheritable(file.fileno()), equal_to(False))
