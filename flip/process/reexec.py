@@ -15,6 +15,9 @@ from flip.process import realtime
 STATE = "FLIP_RESTART"  # carries state to the next run; it is set, but empty, if there is none
 # Blocked until the next run has installed its handlers, because by default they would kill it.
 DEFERRED = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGUSR1}
+# The Python that runs this process. `sys.executable` may be a link, which the package points at the
+# Python of whichever version is installed. Every node imports this module when it starts.
+INTERPRETER = os.path.realpath(sys.executable)
 
 
 def inherited_state() -> str | None:

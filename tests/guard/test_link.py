@@ -6,11 +6,12 @@ import os
 import select
 import signal
 import socket
+import subprocess
 import sys
 from pathlib import Path
 from typing import Any
 
-from hamcrest import assert_that, equal_to, less_than_or_equal_to
+from hamcrest import assert_that, equal_to, is_not, less_than_or_equal_to
 from twisted.internet.error import ConnectionDone
 from twisted.internet.protocol import Factory
 from twisted.internet.task import Clock
@@ -20,8 +21,25 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.guard.link import LIMIT, ProcessLink
 from flip.guard.messages import Begin, GuardPing, GuardPong, Report, encode
+from flip.process import reexec
 from tests import waiting
 from tests.waiting import wait_until
+
+# A node whose `sys.executable` is a link, which changes before the node needs its first guard.
+DOWNGRADED = """
+import os, socket, sys
+sys.executable = sys.argv[1]
+import flip.tap
+os.remove(sys.executable)
+os.symlink("/bin/false", sys.executable)
+from flip.guard.link import _start
+ours, theirs = socket.socketpair()
+pid = _start("-ISB", ["me", sys.argv[2]], {}, theirs)
+theirs.close()
+ours.sendall(sys.stdin.buffer.read())
+print(ours.makefile().readline())
+os.kill(pid, 9)
+"""
 
 
 class Transport(StringTransport):
@@ -168,7 +186,29 @@ class ProcessLinkTests(SynchronousTestCase):
 
     def test_spawn_error_propagates_and_leaks_no_descriptor(self) -> None:
         self.patch(sys, "executable", "/nowhere/python")
+        self.patch(reexec, "INTERPRETER", "/nowhere/python")
         before = len(os.listdir("/dev/fd"))
         with self.assertRaises(FileNotFoundError):
             ProcessLink(self.reactor, ["me"], os.environ, self.reports.append, self.lost)
         assert_that(len(os.listdir("/dev/fd")), less_than_or_equal_to(before))
+
+    def test_guard_has_the_interpreter_of_the_daemon_after_a_downgrade(self) -> None:
+        python = self.directory / "python3"
+        python.symlink_to(sys.executable)
+        command = [sys.executable, "-c", DOWNGRADED, python, self.directory / "other"]
+        orders = encode(Begin(1.0)) + b"\n" + encode(GuardPing(7)) + b"\n"
+        printed = subprocess.check_output(command, input=orders, timeout=waiting.LIMIT)
+        assert_that(printed.strip(), is_not(b""), "the guard has answered")
+
+    def test_guard_starts_after_the_interpreter_of_the_daemon_was_removed(self) -> None:
+        """uv and Homebrew install each patch release in a new directory."""
+        self.link.kill()
+        wait_until(self.ended, "the process ends")
+        self.patch(reexec, "INTERPRETER", "/nowhere/python")
+        arguments = ["me", str(self.directory / "guard")]
+        self.link = ProcessLink(self.reactor, arguments, os.environ, self.reports.append, self.lost)
+        self.addCleanup(self.reactor.end.close)
+        self.link.send(Begin(1.0))
+        self.link.send(GuardPing(7))
+        self.forward()
+        assert_that(self.reactor.end.recv(1), is_not(b""), "the guard has answered")
