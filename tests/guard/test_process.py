@@ -524,7 +524,7 @@ class SizeTests(GuardTestCase):
         assert_that(fields["Name"].strip(), equal_to("flip-guard"))
         # The interpreter and its library differ by megabytes between versions of Python.
         # From 3.14 on, a postponed annotation in a NamedTuple loads the module ast.
-        script = "import contextlib, ctypes, json, selectors, signal, socket, typing"
+        script = "import contextlib, ctypes, json, selectors, signal, socket, subprocess, typing"
         script += "; typing.NamedTuple('A', [('a', 'int')])"
         script += "; print(open('/proc/self/status').read(), end='')"
         status = subprocess.check_output([sys.executable, "-IS", "-c", script], text=True)
