@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import errno
 import os
-import ssl
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -23,6 +22,7 @@ from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from flip.base.abbreviation import few
+from flip.base.trust import host_store
 from flip.config.locations import printable, shown
 from flip.errors import CheckFailed, NoAnswer
 
@@ -132,9 +132,8 @@ def load_context(ca_file: Path | None, now: float = 0.0) -> SSL.Context:
 
 def _system_version() -> list[tuple[int, int, int]]:
     """Return a value that changes with the operating system's file or directory of authorities."""
-    paths = ssl.get_default_verify_paths()
     version = []
-    for path in filter(None, (paths.cafile, paths.capath)):
+    for path in filter(None, host_store(os.environ)):
         with suppress(OSError):  # OpenSSL skips it too
             status = os.stat(path)
             version.append((status.st_ino, status.st_size, status.st_ctime_ns))
@@ -155,7 +154,12 @@ def _read(ca_file: Path) -> bytes:
 def _new_context(ca_file: Path | None) -> SSL.Context:
     context: SSL.Context = CertificateOptions().getContext()
     if ca_file is None:
-        context.set_default_verify_paths()
+        bundle, directory = host_store(os.environ)
+        if bundle is not None:
+            with suppress(SSL.Error):  # as `flip.base.trust.load_store` does
+                context.load_verify_locations(bundle)
+        if directory is not None:
+            context.load_verify_locations(None, directory)
         return context
     try:
         context.load_verify_locations(str(ca_file))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 import smtplib
 import socket
@@ -10,6 +11,7 @@ from base64 import b64encode
 from contextlib import closing, suppress
 from pathlib import Path
 
+from flip.base.trust import client_context, host_store
 from flip.config.sections.secret_files import read_secret
 from flip.config.values import SecretFile
 from flip.errors import DeliveryFailed
@@ -59,6 +61,10 @@ def _look_up(host: str) -> list[str]:
     return [*dict.fromkeys(str(address[0]) for *_, address in found)]
 
 
+def _context() -> ssl.SSLContext:
+    return client_context(host_store(os.environ))
+
+
 class _Session(smtplib.SMTP):
     """A session with one address of the server, whose certificate must have the server's name."""
 
@@ -74,7 +80,7 @@ class _Session(smtplib.SMTP):
         connection = socket.create_connection((self._address, port), self._connect_timeout)
         connection.settimeout(timeout)
         if self._job.tls == "tls":
-            return ssl.create_default_context().wrap_socket(connection, server_hostname=host)
+            return _context().wrap_socket(connection, server_hostname=host)
         return connection
 
     def putcmd(self, cmd: str, args: str = "") -> None:
@@ -117,7 +123,7 @@ class _Session(smtplib.SMTP):
         if self._job.tls == "starttls":
             if not self.has_extn("starttls"):
                 raise DeliveryFailed("the mail server does not offer STARTTLS")
-            self.starttls(context=ssl.create_default_context())
+            self.starttls(context=_context())
             self.ehlo_or_helo_if_needed()
 
     def _log_in(self, user: str, password: str) -> None:

@@ -2,26 +2,42 @@
 
 from __future__ import annotations
 
+import os
 import re
 import socket
-import ssl
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from http.client import responses
 from typing import Any
 from urllib.parse import urlsplit
 
+import certifi
 import requests
 from requests.adapters import HTTPAdapter
 from urllib3 import Retry
 from urllib3.exceptions import InvalidHeader
 
+from flip.base.trust import TrustStore, client_context, host_store
 from flip.monitoring.alerts.destinations.courier.network import TIMEOUT, network_problem
 
 CONNECT_TIMEOUT = 4.0  # seconds for each address
 
 _send = HTTPAdapter.send
 _getaddrinfo = socket.getaddrinfo
+
+
+class _HostAdapter(HTTPAdapter):
+    """Verifies with the host's authorities; with those of certifi only if the host has none."""
+
+    def build_connection_pool_key_attributes(self, request: Any, *_: Any, **__: Any) -> Any:
+        server, _options = super().build_connection_pool_key_attributes(request, verify=True)
+        store = host_store(os.environ)
+        context = client_context(store if any(store) else TrustStore(certifi.where(), None))
+        context.hostname_checks_common_name = False
+        return server, {"ssl_context": context}
+
+    def cert_verify(self, *_: Any, **__: Any) -> None:
+        """Do nothing, because requests would add the authorities of certifi."""
 
 
 class AppriseTransport:
@@ -53,7 +69,7 @@ class AppriseTransport:
     def installed(self) -> Iterator[None]:
         """Handle all requests of this process."""
         library: Any = HTTPAdapter
-        library.send = lambda adapter, request, **_: self._request(adapter, request)
+        library.send = lambda _adapter, request, **_: self._request(request)
         socket.getaddrinfo = self._look_up
         try:
             yield
@@ -65,19 +81,17 @@ class AppriseTransport:
         targets = self._addresses.get(host) or [host]
         return [entry for name in targets for entry in _getaddrinfo(name, *arguments, **options)]
 
-    def _request(self, adapter: HTTPAdapter, request: Any) -> requests.Response:
+    def _request(self, request: Any) -> requests.Response:
         host = urlsplit(self._proxy or request.url).hostname or ""
         if host not in self._hosts:
             self._hosts.append(host)
         if self._is_offline:
             raise requests.ConnectionError
-        paths = ssl.get_default_verify_paths()
         try:
             response = _send(
-                adapter,
+                _HostAdapter(),
                 request,
                 timeout=(CONNECT_TIMEOUT, TIMEOUT),
-                verify=paths.cafile or paths.capath or True,  # lastly, those of certifi
                 proxies={"all": self._proxy} if self._proxy else {},
             )
         except requests.RequestException as error:

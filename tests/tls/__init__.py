@@ -1,0 +1,1 @@
+"""Which certificates each of flip's TLS clients accepts, with real servers on loopback."""
