@@ -1,4 +1,4 @@
-"""docs/guides/cloud.md, typed as it is printed, with the package and Debian's SDKs."""
+"""docs/guides/cloud.md, typed as it is printed, with the package."""
 
 import json
 import shutil
@@ -103,7 +103,6 @@ class AwsTests(HetznerTests):
         self.boot(1)
         (host,) = self.hosts
         self.follow("Install")
-        self.type(host, self.steps(self.section)[0])
         endpoints = {name: value for name, value in self.environment.items() if "ENDPOINT" in name}
         host.write(CREDENTIALS, lines_of(endpoints))
         init, _ = self.init_and_start()
@@ -158,7 +157,6 @@ class MistakeTests(CloudCase):
             host.run(f"cat /mnt/cloud.env > {CREDENTIALS}")
             report(self.assert_refused(host, command, reason).strip())
 
-        refuse("apt install python3-hcloud")
         self.follow(self.section)
         refuse(f"HCLOUD_TOKEN=... in {CREDENTIALS}", HCLOUD_TOKEN="")
         refuse(f"check the credentials in {CREDENTIALS}", HCLOUD_TOKEN="wrong")
@@ -236,14 +234,14 @@ class ScriptTests(CloudCase):
 
 
 class AnsibleTests(CloudCase, PlaybookCase):
-    def test_role_installs_the_sdk_and_the_credentials(self):
+    def test_role_installs_the_credentials(self):
         self.set_up_inventory(3, 3)
         self.everywhere("apt-get install -y nginx python3-apt")
         self.name_pages()
         for host in self.hosts:
             self.config["servers"][host.name]["ip"] = self.private(host)
         self.system |= {"type": "failover", "data": [self.vip], "cloud": "hetzner"}
-        inventory = {"flip_cloud_sdk": "hetzner", "flip_cloud_env": lines_of(self.environment)}
+        inventory = {"flip_cloud_env": lines_of(self.environment)}
         run = self.attempt("--diff", "-vvv", **inventory)
         assert_that(run.failed, empty())
         assert_that(run.output, is_not(contains_string(hetzner.TOKEN)))

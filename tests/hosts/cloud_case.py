@@ -27,7 +27,7 @@ from tests.waiting import wait_until
 GUIDE = "guides/cloud.md"
 GUIDES_VIP = "203.0.113.7"
 GUIDES_NETWORK = "10.0.0."
-DOWNLOADS = ["nginx", "python3-apt", "python3-boto3", "python3-hcloud", "python3-openstacksdk"]
+DOWNLOADS = ["nginx", "python3-apt"]
 CLIENT = "198.18.0.2"
 # A public and a private address, and nothing but a route to the gateway.
 INTERFACE = """\

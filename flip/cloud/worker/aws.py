@@ -77,15 +77,13 @@ class Aws:
                 "there are no credentials; give the instance a role, or put AWS_ACCESS_KEY_ID=..."
                 " and AWS_SECRET_ACCESS_KEY=..."
             )
-        # Debian 12's SDK ignores these variables.
-        endpoint = os.environ.get("AWS_ENDPOINT_URL_EC2") or os.environ.get("AWS_ENDPOINT_URL")
         config = Config(
             connect_timeout=CONNECT_TIMEOUT,
             read_timeout=access.timeout,
             retries={"total_max_attempts": 1},
         )
         try:
-            self._ec2 = session.client("ec2", region, endpoint_url=endpoint, config=config)
+            self._ec2 = session.client("ec2", region, config=config)
         except ValueError as error:
             cause = str(error).removesuffix(".")
             raise self._missing(f"{cause}; correct the region or the endpoint") from None

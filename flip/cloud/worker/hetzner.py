@@ -1,6 +1,6 @@
 """The floating IPs of Hetzner Cloud.
 
-The SDK's models differ between the versions that distributions ship, so this uses its plain calls.
+The SDK's models change between its versions, so this uses its plain calls.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Hetzner:
         self._ids: dict[str, int] = {}  # of the floating IPs, by VIP
         self._client: Any = hcloud.Client(token, *([endpoint] if endpoint else []))
         # A repeated write could arrive after a later owner's. There is no public setting for this.
-        getattr(self._client, "_client", self._client)._retry_max_retries = 0
+        self._client._client._retry_max_retries = 0
 
     def read(self) -> CloudReply:
         """See `CloudDriver.read`."""
@@ -143,7 +143,7 @@ class Hetzner:
 
 
 def _raise_refusal(response: Any, **_: object) -> None:
-    """Raise an error before the SDK sees it. Debian 12's would retry some, and misread others."""
+    """Raise an error with its HTTP status, which the SDK's own errors lack."""
     if response.ok:
         return
     try:

@@ -129,7 +129,7 @@ class Neutron:
     def _update(
         self, id: str, fields: dict[str, str], headers: dict[str, str] | None = None
     ) -> None:
-        """Write once. Debian 12's `update_ip` repeats a write that has timed out."""
+        """Write once, because a repeated write could arrive after that of a later owner."""
         body = {"floatingip": fields}
         response = self._connection.network.put(
             f"/floatingips/{id}", json=body, headers=dict(headers or {}), connect_retries=0

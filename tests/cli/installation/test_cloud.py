@@ -132,7 +132,7 @@ class ScriptedTests(CloudCase):
     def test_error_that_needs_an_operator_stops_init_but_not_check(self):
         for verb, error, advice in (
             ("read", "unable to authenticate", "check the credentials in"),
-            ("read", "the SDK is missing; run: apt install python3-hcloud", "python3-hcloud\n"),
+            ("read", "the SDK is missing; run: python -m pip install hcloud", "install hcloud\n"),
             ("rehearse", "the token may only read", "give the credentials the permissions"),
         ):
             self.move_to("127.0.0.1")

@@ -37,10 +37,10 @@ ACCESS = Access(
 class Worker:
     """A worker process; `environ` is nearly its whole environment."""
 
-    def __init__(self, access, environ, prefix=(), python=sys.executable):
+    def __init__(self, access, environ, prefix=()):
         self._ids = count(1)
         self.process = subprocess.Popen(
-            [*prefix, python, *ARGUMENTS],
+            [*prefix, sys.executable, *ARGUMENTS],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
@@ -85,8 +85,6 @@ class Worker:
 class WorkerCase(SynchronousTestCase):
     """Has the directory of a configuration file."""
 
-    python = sys.executable
-
     def setUp(self):
         self.directory = Path(self.mktemp()).absolute()
         self.directory.mkdir()
@@ -95,7 +93,7 @@ class WorkerCase(SynchronousTestCase):
     def start(self, environ, prefix=(), **fields):
         """Start a worker; `fields` are those of `Access`."""
         access = replace(ACCESS, directory=str(self.directory), **fields)
-        worker = Worker(access, environ, prefix, self.python)
+        worker = Worker(access, environ, prefix)
         self.addCleanup(worker.close)
         return worker
 
@@ -111,13 +109,11 @@ class DriverCase(WorkerCase):
     """Has a cloud with three hosts.
 
     :cvar api_class: makes the cloud from its hosts and `vips`.
-    :cvar libraries: a directory whose SDK replaces that of the tests' environment.
     """
 
     skip = unavailable()
     api_class = None
     vips = ("198.51.100.7", "198.51.100.8", "198.51.100.9")
-    libraries = None
 
     def setUp(self):
         super().setUp()
@@ -133,8 +129,6 @@ class DriverCase(WorkerCase):
         """Start a worker for the first VIP. `environ` changes variables, and None removes one."""
         host = host or self.host
         variables = self.network.environment() | (environ or {})
-        if self.libraries:
-            variables["PYTHONPATH"] = f"{ROOT}:{self.libraries}"
         defaults = {"ip": host.address, "addresses": [self.vip], "vips": self.vips}
         return self.start(
             {name: value for name, value in variables.items() if value is not None},
