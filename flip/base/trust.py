@@ -23,8 +23,7 @@ STORES = (
     ("etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", "etc/pki/tls/certs"),  # RHEL and Fedora
     ("etc/ssl/ca-bundle.pem", "etc/ssl/certs"),  # SUSE
 )
-# Whether this Python has a list of ciphers of its own. A distribution's leaves that to OpenSSL.
-NARROWS_CIPHERS = sysconfig.get_config_var("PY_SSL_DEFAULT_CIPHERS") == 1
+PYTHONS_OWN_CIPHERS = 1  # a value of the build option PY_SSL_DEFAULT_CIPHERS
 
 
 class TrustStore(NamedTuple):
@@ -79,5 +78,6 @@ def tolerate(context: ssl.SSLContext) -> None:
     """
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    if NARROWS_CIPHERS:
+    # A distribution's Python leaves the ciphers to the host's crypto policy.
+    if sysconfig.get_config_var("PY_SSL_DEFAULT_CIPHERS") == PYTHONS_OWN_CIPHERS:
         context.set_ciphers("DEFAULT")

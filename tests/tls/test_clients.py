@@ -129,6 +129,10 @@ class KeystoneTests(EveryCloud, TlsCase):
     client = "keystone"
     settings = ("OS_CACERT", *EveryCloud.settings)
 
+    def test_verification_can_be_turned_off(self):
+        stranger = issue(authority(), names=["other.test"])
+        self.assertTrue(self.accepts(stranger, OS_INSECURE="true"), self.error)
+
 
 class NeutronTests(EveryCloud, TlsCase):
     client = "neutron"
