@@ -30,11 +30,11 @@ BUILD = TemporaryDirectory(prefix="flip-build-")
 TEST = [
     "PyHamcrest==2.1.0",
     "hcloud==2.28.0",
-    "hypothesis==6.179.0",
+    "hypothesis==6.187.2",
     "pyOpenSSL==26.5.1",
     "setuptools>=64",  # tests run setup.py; not in a new venv since Python 3.12
 ]
-CHECKERS = ["mypy==2.4.1", "mypy-zope==1.0.19", "ruff==0.17.9", "types-jsonschema==4.26.0.20261224"]
+CHECKERS = ["mypy==2.5.0", "mypy-zope==1.0.19", "ruff==0.17.9", "types-jsonschema==4.26.0.20270108"]
 
 
 class BuildWithManual(build_py):
@@ -65,7 +65,7 @@ setup(
         "Topic :: System :: Clustering",
         "Typing :: Typed",
     ],
-    python_requires=">=3.11",
+    python_requires=">=3.15",
     package_dir={"": "."},
     packages=[*find_packages(include=["flip", "flip.*"]), "twisted.plugins"],
     package_data={
@@ -74,24 +74,24 @@ setup(
         "flip.control.web": ["page/*"],
     },
     data_files=[(str("share/flip" / file.parent), [str(file)]) for file in sorted(SHARED)],
+    # Only the latest releases are tested. packaging/requirements.txt locks them for the packages.
     install_requires=[
-        "Twisted>=24.7",
+        "Twisted>=26.10",
         "apprise>=2.5.1,<3",
-        "cryptography>=42",
-        "jeepney>=0.8",
-        "jsonschema>=4.18",
-        "msgspec>=0.18.6",
-        "prometheus_client>=0.20",
-        "pyOpenSSL>=24",
-        "requests>=2.32",
-        "rich>=13",
-        "service-identity>=23.1",
+        "cryptography>=51",
+        "jeepney>=0.10",
+        "jsonschema>=4.26",
+        "msgspec>=0.23",
+        "prometheus_client>=0.27",
+        "pyOpenSSL>=26.5",
+        "requests>=2.34",
+        "rich>=15",
+        "service-identity>=26.1",
     ],
     extras_require={
-        "https": [],  # the manual of 0.4.0 installs it; every installation has what it needs
-        "aws": ["boto3>=1.26"],
-        "hetzner": ["hcloud>=1.18"],
-        "openstack": ["openstacksdk>=0.101"],
+        "aws": ["boto3>=1.45"],
+        "hetzner": ["hcloud>=2.28"],
+        "openstack": ["openstacksdk>=4.27"],
         "test": TEST,
         "dev": TEST + CHECKERS,
     },

@@ -1,16 +1,16 @@
-"""Tests of the package in dist/, without installing it: `make test-deb`.
+"""Tests of the packages in dist/, without installing them: `make test-deb`.
 
 The module is not named ``test_*``, so trial runs it only when asked to.
 """
 
 import json
 import os
+import platform
 import re
 import shutil
 import socket
 import subprocess
 import sys
-from collections import defaultdict
 from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -23,6 +23,7 @@ from hamcrest import (
     has_item,
     has_items,
     is_not,
+    less_than_or_equal_to,
     only_contains,
     starts_with,
 )
@@ -39,11 +40,13 @@ from tests.ports import free_ports
 from tests.required import require
 from tests.shells import InteractiveShell
 from tests.waiting import wait_until
-from tools.bundle import PYTHONS
-from tools.deb import copy_sources
+from tools.package.deb import ARCHITECTURES
+from tools.package.sources import copy_sources
 
 ROOT = Path(__file__).resolve().parent.parent
 HOME = "usr/lib/flip-ha"
+MACHINE = platform.machine()
+OLDEST_GLIBC = (2, 28)
 ENVIRONMENT = {"PATH": "/usr/bin:/bin", "LANG": "C.UTF-8"}  # nothing of the checkout
 # The command without the time limit of completion, which a busy machine may exceed.
 PATIENT_FLIP = """
@@ -53,9 +56,15 @@ raise SystemExit(flip.cli.main())
 """
 
 
-def built_package():
+def built_package(machine=MACHINE):
     """Return the path of the package that `make deb` built."""
-    (package,) = (ROOT / "dist").glob("flip-ha_*.deb")
+    (package,) = (ROOT / "dist").glob(f"flip-ha_*_{ARCHITECTURES[machine]}.deb")
+    return package
+
+
+def built_rpm():
+    """Return the path of the package that `make rpm` built."""
+    (package,) = (ROOT / "dist").glob(f"flip-ha-*.{MACHINE}.rpm")
     return package
 
 
@@ -64,7 +73,8 @@ def extracted():
     """Return a directory with the package's files and a runtime, which is removed at exit."""
     directory = TemporaryDirectory(prefix="flip-package-")
     subprocess.run(["dpkg-deb", "--extract", built_package(), directory.name], check=True)
-    run("/usr/bin/python3", "-IB", f"{directory.name}/{HOME}/maintainer/runtime.py", "update")
+    scripts = Path(directory.name, HOME, "maintainer")
+    run(scripts / "python3", "-IB", scripts / "runtime.py", "update")
     return directory
 
 
@@ -89,6 +99,35 @@ class PolicyTests(SynchronousTestCase):
     def test_lintian_finds_no_error(self):
         require("lintian")
         run("lintian", "--allow-root", "--fail-on=error", built_package())
+
+
+class RpmTests(SynchronousTestCase):
+    """The package for RHEL. tests.hosts.rpm installs it."""
+
+    def query(self, option):
+        require("rpm")
+        directory = self.enterContext(TemporaryDirectory())
+        return run("rpm", f"--dbpath={directory}", "--query", option, "--package", built_rpm())
+
+    def test_files_are_those_of_the_debian_package(self):
+        rpm = {line.split()[0]: line.split()[1] for line in self.query("--dump").splitlines()}
+        deb = {}
+        for line in run("dpkg-deb", "--contents", built_package()).splitlines():
+            mode, _, size, _, _, name, *_ = line.split()
+            if mode.startswith("-"):
+                deb[name.removeprefix(".")] = size
+        only_for_debian = {
+            "/etc/needrestart/conf.d/flip-ha.conf",
+            "/usr/share/doc/flip-ha/changelog.gz",
+            "/usr/share/lintian/overrides/flip-ha",
+            "/usr/share/zsh/vendor-completions/_flip",
+        }
+        assert_that({name for name in deb if rpm.get(name) != deb[name]}, equal_to(only_for_debian))
+
+    def test_package_needs_no_python_and_offers_no_library(self):
+        depends = run("dpkg-deb", "--field", built_package(), "Depends", "Recommends")
+        assert_that(self.query("--requires") + depends, is_not(contains_string("python")))
+        assert_that(self.query("--provides").splitlines(), only_contains(starts_with("flip-ha")))
 
 
 class WheelTests(SynchronousTestCase):
@@ -135,8 +174,7 @@ class ContentTests(SynchronousTestCase):
             "servers": {"only": {"ip": "127.0.0.1", "port": port, "systems": ["jobs"]}},
             "cluster": {"system": {"jobs": system}},
         }
-        # Early versions of Python 3.11, such as Debian 12's, have bugs in regular expressions.
-        file.write_text(f"// A comment.\n{json.dumps(configuration)[:-1]}, /* Another. */}}")
+        file.write_text(json.dumps(configuration))
         command = node_command(file, runner=[self.python, self.bin / "twistd"])
         daemon = Process(command, directory / "log", environ=ENVIRONMENT, inherit=False)
         self.addCleanup(daemon.close)
@@ -163,7 +201,7 @@ class ContentTests(SynchronousTestCase):
 
     def test_units_and_scripts_name_only_existing_programs_and_modules(self):
         texts = [path.read_text() for path in self.root.glob("usr/lib/systemd/system/*.service")]
-        texts += [run("dpkg-deb", "--info", built_package(), "postinst")]
+        texts += [(self.root / HOME / "maintainer/configure").read_text()]
         text = "".join(texts)
         modules = re.findall(r"-IBm (flip[\w.]+)", text)
         assert_that(modules, has_items("flip.control.stop_command", "flip.units.upgrade"))
@@ -184,14 +222,38 @@ class ContentTests(SynchronousTestCase):
         )
         assert_that(run(self.python, "-IB", "-c", code, *URLS.values()).strip(), equal_to(""))
 
-    def test_every_extension_module_exists_for_every_python(self):
-        versions = defaultdict(set)
-        for module in self.site.rglob("*.cpython-*.so"):
-            name, major, minor = re.match(r"(.*)\.cpython-(\d)(\d+)", str(module)).groups()
-            versions[name].add(f"{major}.{minor}")
-        assert_that(list(versions.values()), only_contains(set(PYTHONS)))
+    def test_each_cloud_has_its_sdk(self):
+        code = (
+            "import boto3, hcloud, openstack\n"
+            "session = boto3.Session('id', 'secret', region_name='eu-west-1')\n"
+            "for name in 'ec2', 'sts': session.client(name, endpoint_url='http://127.0.0.1:9')\n"
+            "import flip.cloud.worker.server"
+        )
+        run(self.python, "-IB", "-c", code)
 
-    def test_runtime_uses_no_file_of_the_hosts_python_or_the_replaceable_library(self):
+    def test_binaries_need_only_glibc_and_libgcc_of_the_oldest_host(self):
+        require("readelf")
+        payload = self.root / HOME / "payload"
+        binaries = [*payload.glob("bin/*"), *payload.rglob("*.so"), *payload.rglob("*.so.*")]
+        text = run("readelf", "--dynamic", "--version-info", *binaries)
+        versions = {(2, int(minor)) for minor in re.findall(r"Name: GLIBC_2\.(\d+)", text)}
+        assert_that(max(versions), less_than_or_equal_to(OLDEST_GLIBC))
+        needed = set(re.findall(r"Shared library: \[(.*)\]", text))
+        foreign = {name.partition(".")[0] for name in needed - {path.name for path in binaries}}
+        glibc = {"libc", "libdl", "libm", "libpthread", "librt", "libutil"}
+        loaders = {"ld-linux-x86-64", "ld-linux-aarch64"}
+        assert_that(foreign - glibc - loaders, equal_to({"libgcc_s"}))
+
+    def test_openssl_reads_its_configuration_where_only_root_writes(self):
+        program = "import ssl; print(ssl.get_default_verify_paths().openssl_capath)"
+        assert_that(run(self.python, "-IB", "-c", program), starts_with(f"/{HOME}/"))
+
+    def test_scripts_of_the_last_release_find_the_version_of_a_runtime(self):
+        """Its preinst refuses a downgrade otherwise."""
+        runtime = self.python.resolve().parents[1]
+        assert [*runtime.glob("lib/python3/dist-packages/flip-*.dist-info")]
+
+    def test_runtime_uses_no_file_of_the_hosts_python_or_the_replaceable_payload(self):
         program = (
             "import flip.node.daemon, ssl, sys\n"
             "for one in list(sys.modules.values()): print(getattr(one, '__file__', None) or '')"
@@ -213,6 +275,11 @@ class ContentTests(SynchronousTestCase):
         libraries = [path.name for path in self.site.glob("*.dist-info")]
         missing = [name.partition("-")[0] for name in libraries if name not in text]
         assert_that(missing, equal_to(["flip"]))
+        for line in (ROOT / f"packaging/python-{MACHINE}.lock").read_text().splitlines()[1:]:
+            name, version, *_ = line.split()
+            assert_that(text, contains_string(f"Comment: {name} {version}\n"))
+        apache = self.root / "usr/share/doc/flip-ha/LICENSE.Apache-2.0"
+        assert_that(apache.read_text(), contains_string("END OF TERMS AND CONDITIONS"))
 
     def test_handover_units_name_the_installed_environment(self):
         for name in ("flip-handover.service", "flip-handover@.service"):

@@ -1,6 +1,6 @@
 """Build the files of a release: ``python -m tools.dist DIRECTORY``, which `make dist` runs.
 
-The wheel and the Debian package are built from the source archive, which shows that it is complete.
+The wheel and the packages are built from the source archive, which shows that it is complete.
 """
 
 from __future__ import annotations
@@ -13,10 +13,10 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from flip.base.version import version
-from tools.deb import CHECKSUMS, ROOT, commit_time, record_version
+from tools.package.sources import CHECKSUMS, ROOT, commit_time, record_version
 
-PRODUCTS = ("flip-*.tar.gz", "flip-*.whl", "flip-ha_*.deb")
+MACHINES = ("x86_64", "aarch64")
+PRODUCTS = ("flip-*.tar.gz", "flip-*.whl", "flip-ha_*.deb", "flip-ha-*.rpm")
 # setuptools would add every file that an earlier build listed in its egg-info.
 NOT_SOURCES = (".venv", "build", "dist", "*.egg-info", "_trial_temp*", "__pycache__", "*.key")
 
@@ -34,10 +34,10 @@ def copy_sources(root: Path, target: Path) -> None:
 
 
 def build(scratch: Path) -> list[Path]:
-    """Build the source archive, the wheel and the package in an empty directory."""
+    """Build the source archive, the wheel and the packages in an empty directory."""
     sources = scratch / "sources"
     copy_sources(ROOT, sources)
-    record_version(sources, version())
+    record_version(sources)
     committed = commit_time().timestamp()
     os.utime(sources / "setup.py", (committed, committed))  # for `commit_time` in the archive
 
@@ -46,7 +46,10 @@ def build(scratch: Path) -> list[Path]:
     (archive,) = built.glob("*.tar.gz")
     subprocess.check_call(["tar", "--extract", "--file", archive], cwd=scratch)
     unpacked = scratch / archive.name.removesuffix(".tar.gz")
-    subprocess.check_call([sys.executable, "tools/deb.py", built], cwd=unpacked)
+    for machine in MACHINES:
+        subprocess.check_call(["make", "deb", "rpm", f"MACHINE={machine}"], cwd=unpacked)
+    for package in (unpacked / "dist").iterdir():
+        package.move_into(built)
     return sorted(built.iterdir())
 
 

@@ -19,7 +19,7 @@ from flip.base.unit_names import LONGEST_NAME, ORDERING_TARGET
 from flip.hooks.guarded_mounts import evictor_of, gate_of, is_helper
 from flip.units.mount_guard import guard_files
 
-# Relative to the root directory. debian/flip-ha.postrm deletes the same files.
+# Relative to the root directory. debian/postrm deletes the same files.
 SYSTEMD = guard_files.SYSTEMD
 POLKIT_RULE = Path("etc/polkit-1/rules.d/49-flip-allow.rules")
 UDEV_RULE = Path("etc/udev/rules.d/60-flip-allow.rules")

@@ -12,8 +12,9 @@ import sys
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tools import bundle
 from tools.deb import ROOT
+
+from tools import bundle
 
 MACHINE = "aarch64"
 TREE = ROOT / "build" / "arm64"

@@ -7,8 +7,9 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 from tests.hosts.machines import ROOT, output
-from tests.package import built_package
+from tests.package import MACHINE, built_package
 from tests.versions import state_version
+from tools.package.layout import PAYLOAD, SITE
 
 LATER = "99.0.0"
 
@@ -32,11 +33,15 @@ def _checkout(commit):
 
 
 def earlier(commit):
-    """Return the package of a commit, which is built on first use."""
+    """Return the package of a commit, which is built on first use.
+
+    Releases up to 0.5.0 need debhelper, lowdown and python3-pip for that.
+    """
     directory = ROOT / "build" / f"package-{commit}"
     if not directory.exists():
         with _checkout(commit) as sources:
-            output(sys.executable, "tools/deb.py", directory, cwd=sources)
+            output("make", "deb", cwd=sources)
+            Path(sources, "dist").move(directory)
     (package,) = directory.glob("*.deb")
     return package
 
@@ -51,18 +56,37 @@ def earlier_wheel(commit):
     return wheel
 
 
+def _make_later(tree, defect):
+    """Give the files of a package the version `LATER`, and append a defect to the daemon."""
+    site = tree / PAYLOAD / SITE
+    state_version(site, LATER)
+    (metadata,) = site.glob("flip-*.dist-info")
+    _state_later_version(metadata.rename(site / f"flip-{LATER}.dist-info") / "METADATA")
+    with (site / "flip" / "tap.py").open("a") as module:
+        print(defect, file=module)
+
+
+def _state_later_version(file):
+    file.write_text(re.sub(r"(?m)^Version: .*", f"Version: {LATER}", file.read_text()))
+
+
 def repack(target, defect=""):
-    """Write the package with the version `LATER`, and optionally with a defect."""
-    with TemporaryDirectory(dir=target.parent) as directory:
+    """Write the Debian package with the version `LATER`, and optionally with a defect."""
+    with TemporaryDirectory() as directory:
         tree = Path(directory, "tree")
         output("dpkg-deb", "--raw-extract", built_package(), tree)
-        site = tree / "usr/lib/flip-ha/library"
-        state_version(site, LATER)
-        (metadata,) = site.glob("flip-*.dist-info")
-        metadata = metadata.rename(site / f"flip-{LATER}.dist-info")
-        for file in (tree / "DEBIAN" / "control", metadata / "METADATA"):
-            file.write_text(re.sub(r"(?m)^Version: .*", f"Version: {LATER}", file.read_text()))
-        with (site / "flip" / "tap.py").open("a") as module:
-            print(defect, file=module)
+        _make_later(tree, defect)
+        _state_later_version(tree / "DEBIAN" / "control")
         (tree / "DEBIAN" / "md5sums").unlink()
         output("dpkg-deb", "-Znone", "--build", tree, target)
+
+
+def repack_rpm(target, defect=""):
+    """Do the same for the package for RHEL."""
+    with TemporaryDirectory() as directory:
+        tree = Path(directory, "tree")
+        output("cp", "-a", ROOT / f"build/package/tree-{MACHINE}", tree)
+        _make_later(tree, defect)
+        output(sys.executable, "-m", "tools.package.rpm", MACHINE, tree, directory, cwd=ROOT)
+        (package,) = Path(directory).glob("*.rpm")
+        package.move(target)

@@ -9,7 +9,7 @@ from flip.cli.maintenance import restart
 from tools.maintainer.nodes import FLIP, HOME, PATIENCE, Daemon, main
 
 UNIT = "flip.service"
-OLD, NEW = (Path(HOME, "runtimes", name, "bin/python3.11") for name in ("old", "new"))
+OLD, NEW = (Path(HOME, "runtimes", name, "bin/python3.15") for name in ("old", "new"))
 RESTART = (FLIP, "restart", "--config=/etc/flip/flip.json")
 
 
@@ -186,15 +186,6 @@ class UpgradeTests(SynchronousTestCase):
         self.host.running = lambda: {} if self.host.time >= 5 else {UNIT: "activating"}
         self.assert_outcome(1, "does NOT start")
 
-    def test_update_of_python_restarts_nothing(self):
-        """A restart would move exclusive resources during an unattended security update."""
-        self.assert_outcome(0, "Python was updated", "python")
-        assert_that(self.host.calls, empty())
-
-    def test_new_minor_version_of_python_restarts_the_node(self):
-        self.host.python = lambda: NEW.with_name("python3.13")
-        assert_that((main(self.host, "python"), self.host.calls), equal_to((0, [RESTART])))
-
     def test_units_that_run_together_are_reported(self):
         self.host.units["flip@a.service"] = "active"
         main(self.host, "upgraded")
@@ -229,10 +220,6 @@ class EnabledUnitTests(SynchronousTestCase):
         self.host.failed.add(UNIT)
         assert_that(main(self.host, "upgraded"), equal_to(0))
         assert_that(self.host.calls, equal_to([("systemctl", "start", UNIT)]))
-
-    def test_update_of_python_does_not_start_it(self):
-        self.host.failed.add(UNIT)
-        assert_that((main(self.host, "python"), self.host.calls), equal_to((0, [])))
 
     def test_failed_start_fails_the_installation(self):
         self.host.failed.add(UNIT)

@@ -13,10 +13,10 @@ from tests.required import require
 from tools.maintainer.nodes import HOME
 from tools.maintainer.runtime import SITE
 
-PREINST = Path(__file__).resolve().parents[2] / "debian/flip-ha.preinst"
+PREINST = Path(__file__).resolve().parents[2] / "debian/preinst"
 NODE = f"{HOME}/bin/python3 -s {HOME}/bin/twistd --nodaemon flip"
-TOO_OLD = ("0.2.0.dev20261231+g61165770", "0.3.0", "0.4.0.dev0", "0.4.0.dev20270104+gbbec269b")
-RECENT = ("0.4.0", "0.4.1.dev0", "0.5.0.dev20270105+g98003275.changed", "0.10.0", "1.0.0")
+TOO_OLD = ("0.2.0.dev20261231+g61165770", "0.4.0", "0.5.0.dev0", "0.5.0.dev20270104+gbbec269b")
+RECENT = ("0.5.0", "0.5.1.dev0", "0.6.0.dev20270105+g98003275.changed", "0.10.0", "1.0.0")
 
 
 class PreinstTests(SynchronousTestCase):
@@ -47,11 +47,11 @@ class PreinstTests(SynchronousTestCase):
         environ = os.environ | {"DPKG_ROOT": str(self.root)}
         return subprocess.run(command, env=environ, capture_output=True, text=True)
 
-    def assert_accepted(self, installed="0.3.0"):
+    def assert_accepted(self, installed="0.4.0"):
         ended = self.upgrade(installed)
         assert_that((ended.returncode, ended.stderr), equal_to((0, "")))
 
-    def assert_refused(self, installed="0.3.0"):
+    def assert_refused(self, installed="0.4.0"):
         ended = self.upgrade(installed)
         ways = f"to {OLDEST_SUPPORTED} first", "or stop flip on all hosts"
         assert_that(ended.stderr, string_contains_in_order(*ways))
@@ -69,17 +69,17 @@ class PreinstTests(SynchronousTestCase):
     def test_recent_nodes_are_upgraded_even_after_a_refused_downgrade(self):
         for version in RECENT:
             self.start(version)
-        self.assert_accepted(installed="0.3.0")
+        self.assert_accepted(installed="0.4.0")
 
     def test_node_that_was_never_restarted_into_the_installed_version_is_named(self):
+        self.start("0.5.0")
         self.start("0.4.0")
-        self.start("0.3.0")
-        self.assert_refused(installed="0.4.0")
-        assert_that(self.upgrade("0.4.0").stderr, contains_string("process 101"))
+        self.assert_refused(installed="0.5.0")
+        assert_that(self.upgrade("0.5.0").stderr, contains_string("process 101"))
 
     def test_commands_containers_and_other_installations_do_not_count(self):
-        self.start("0.3.0", f"{HOME}/bin/python3 -s /usr/bin/flip health")
-        self.start("0.3.0", root=self.root / "usr")
+        self.start("0.4.0", f"{HOME}/bin/python3 -s /usr/bin/flip health")
+        self.start("0.4.0", root=self.root / "usr")
         self.start(None, NODE.replace(HOME, "/opt/flip"))
         (self.root / "proc/200").mkdir()  # it is exiting
         self.assert_accepted()

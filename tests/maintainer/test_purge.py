@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli.installation.setup import STAMP, UNIT_DIRECTORY
 
-POSTRM = Path(__file__).resolve().parents[2] / "debian/flip-ha.postrm"
+POSTRM = Path(__file__).resolve().parents[2] / "debian/postrm"
 FILES = [
     "etc/flip/flip.key",
     "etc/systemd/system/multi-user.target.wants/flip.service",

@@ -1,15 +1,12 @@
-"""The runtimes that keep a node's files in place while dpkg replaces the originals."""
+"""The runtimes that keep a node's files in place while dpkg or rpm replaces the originals."""
 
 import errno
 import os
-import re
-import sysconfig
 from pathlib import Path
 
-from hamcrest import assert_that, calling, equal_to, has_items, raises
+from hamcrest import assert_that, calling, equal_to, raises
 from twisted.trial.unittest import SynchronousTestCase
 
-from tools.bundle import LOCK, PYTHONS, locked
 from tools.maintainer.runtime import (
     HOOKS,
     HOOKS_LINK,
@@ -20,7 +17,7 @@ from tools.maintainer.runtime import (
     link_tree,
 )
 
-ROOT = Path(__file__).resolve().parents[2]
+PYTHON = "bin/python3.15"
 MODULE = "flip/node/daemon.py"
 
 
@@ -31,10 +28,9 @@ def install(path, text=""):
     path.write_text(text)
 
 
-def build(library, runtime):
-    link_tree(library, runtime / SITE)
-    install(runtime / "bin/python3.11")
-    return runtime / "bin/python3.11"
+def build(payload, runtime):
+    link_tree(payload, runtime)
+    return runtime / PYTHON
 
 
 class RuntimeTests(SynchronousTestCase):
@@ -42,7 +38,8 @@ class RuntimeTests(SynchronousTestCase):
         directory = Path(self.mktemp()).resolve()
         self.home, self.processes = directory / "flip-ha", directory / "proc"
         self.runtimes = Runtimes(self.home, self.processes)
-        install(self.home / "library/flip/hooks/ip_up")
+        install(self.home / "payload" / SITE / "flip/hooks/ip_up")
+        install(self.home / "payload" / PYTHON)
         self.start(1, "/sbin/init")
 
     def start(self, pid, command, maps=""):
@@ -51,7 +48,7 @@ class RuntimeTests(SynchronousTestCase):
 
     def upgrade(self, version=""):
         """Install a version, and return its runtime."""
-        install(self.home / "library" / MODULE, version)
+        install(self.home / "payload" / SITE / MODULE, version)
         self.runtimes.update(build)
         return self.current()
 
@@ -68,7 +65,7 @@ class RuntimeTests(SynchronousTestCase):
 
     def test_earlier_runtime_can_become_current_again(self):
         first, _ = self.upgrade("1"), self.upgrade("2")
-        self.runtimes.select(first / "bin/python3.11")
+        self.runtimes.select(first / PYTHON)
         self.runtimes.prune()
         assert_that((self.current(), self.existing()), equal_to((first, {first})))
         assert_that((self.home / "runtimes/library" / MODULE).read_text(), equal_to("1"))
@@ -83,24 +80,18 @@ class RuntimeTests(SynchronousTestCase):
         self.patch(os, "link", refuse)
         assert_that((self.upgrade("1") / SITE / MODULE).read_text(), equal_to("1"))
 
-    def test_python_without_extension_modules_leaves_the_current_runtime(self):
+    def test_payload_that_fails_its_test_leaves_the_current_runtime(self):
         first = self.upgrade()
+        python = self.home / "payload" / PYTHON
+        install(python, "#!/bin/sh\necho 'GLIBC_2.28 not found' >&2; exit 1")
+        python.chmod(0o755)
         update = calling(self.runtimes.update).with_args(build_runtime)
-        assert_that(update, raises(Unusable, "does not support python"))
+        assert_that(update, raises(Unusable, "GLIBC_2.28 not found"))
         assert_that((self.current(), self.existing()), equal_to((first, {first})))
-
-    def test_library_that_fails_its_test_leaves_the_current_runtime(self):
-        first = self.upgrade()
-        install(self.home / "library" / f"core{sysconfig.get_config_var('EXT_SUFFIX')}")
-        install(self.home / "library" / MODULE, "not Python (")
-        self.patch(sysconfig, "get_path", lambda name: self.processes)  # a small tree to link
-        update = calling(self.runtimes.update).with_args(build_runtime)
-        assert_that(update, raises(Unusable, "flip fails with python"))
-        assert_that(self.current(), equal_to(first))
 
     def test_only_the_current_runtime_and_those_in_use_are_kept(self):
         mapped, named, _, current = (self.upgrade() for _ in range(4))
-        self.start(2, f"{self.home}/bin/python3", f"0-1 r-xp {mapped}/bin/python3.11")
+        self.start(2, f"{self.home}/bin/python3", f"0-1 r-xp {mapped}/{PYTHON}")
         self.start(3, f"python3\0{named}/{SITE}/flip/guard")
         (self.processes / "4").mkdir()  # it is exiting
         self.runtimes.prune()
@@ -132,15 +123,3 @@ class RuntimeTests(SynchronousTestCase):
         link.unlink()
         link.symlink_to(recorded)
         assert_that((self.upgrade() / SITE / HOOKS_LINK).readlink(), equal_to(recorded))
-
-
-class DeclarationTests(SynchronousTestCase):
-    def test_every_supported_python_triggers_a_new_runtime(self):
-        words = (ROOT / "debian/flip-ha.triggers").read_text().split()
-        assert_that(words, has_items(*(f"/usr/bin/python{one}" for one in ("3", *PYTHONS))))
-
-    def test_every_requirement_is_locked(self):
-        text = (ROOT / "setup.py").read_text()
-        lists = re.findall(r'(?:install_requires=|"https": )\[(.*?)\]', text, re.S)
-        names = [name.lower().replace("_", "-") for name in re.findall(r'"([\w-]+)', str(lists))]
-        assert_that(list(locked()), has_items("twisted", *names), f"run 'make lock' for {LOCK}")

@@ -10,7 +10,7 @@ from hamcrest import assert_that, equal_to, has_items, string_contains_in_order
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.required import require
-from tools.deb import ROOT
+from tools.package.sources import ROOT
 
 PYTHON = (
     "import platform, runpy, sys; platform.machine = lambda: {machine!r}; sys.maxsize = {maxsize}; "
@@ -25,7 +25,7 @@ def make(target, bits, machine):
     python = shlex.join([sys.executable, "-S", "-c", program])
     options = ["--dry-run", "--always-make", "--keep-going", "--jobs"]
     return subprocess.run(
-        ["make", *options, f"PYTHON={python}", "IMAGE_VERSION=1", target],
+        ["make", *options, f"HOST_PYTHON={python}", "IMAGE_VERSION=1", target],
         cwd=ROOT,
         env={"PATH": os.environ["PATH"]},  # without the flags of a calling make
         capture_output=True,
@@ -43,9 +43,9 @@ class ArchitectureTests(SynchronousTestCase):
 
     def test_every_build_stops_on_a_32_bit_system_with_a_64_bit_kernel(self):
         rules = (ROOT / "Makefile").read_text()
-        dependents = re.findall(r"(?m)^([\w-]+):[^#\n]* (?:deb|dist|image)\s", rules)
+        dependents = re.findall(r"(?m)^([\w-]+):[^#\n]* (?:deb|rpm|dist|image)\s", rules)
         assert_that(dependents, has_items("test-deb", "pacemaker"))
-        for target in ("deb", "dist", "image", *dependents):
+        for target in ("python", "deb", "rpm", "dist", "image", *dependents):
             self.assert_refused(make(target, 32, "aarch64"), "32-bit")
 
     def test_build_stops_on_other_architectures(self):

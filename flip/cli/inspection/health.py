@@ -10,11 +10,12 @@ from typing import Any
 from flip.cli import UNKNOWN
 from flip.cli.arguments import add_node, selected_socket
 from flip.cli.help_text import add_command
+from flip.cli.inspection.installed_version import failed_upgrade
 from flip.cli.local_nodes import belongs_to_other_user, explained, service_outage
 from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
 
-CRITICAL = 2  # exit status, by the monitoring plugin convention
+WARNING, CRITICAL = 1, 2  # exit statuses, by the monitoring plugin convention
 WORDS = ("OK", "WARNING", "CRITICAL", "UNKNOWN")  # by exit status
 OTHER_USER = (
     "Cannot find the control socket: the node belongs to a different user, or has never started."
@@ -74,6 +75,10 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
     except FlipError as error:
         return UNKNOWN, str(error), ""
     problems = find_problems(status)
+    failure = failed_upgrade()
+    if failure and severity(problems) < CRITICAL:
+        more = f" (and {len(problems)} more: flip status)" if problems else ""
+        return WARNING, f"{failure}{more}", _performance_data(status)
     more = f" (and {len(problems) - 1} more: flip status)" if len(problems) > 1 else ""
     return severity(problems), f"{headline(status, problems)}{more}", _performance_data(status)
 

@@ -27,11 +27,11 @@ from collections.abc import Container, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias
 
-import flip
 from flip.base.abbreviation import few
 from flip.base.plurals import quantity
 from flip.cli.arguments import add_node, control_socket, selected_socket
 from flip.cli.help_text import add_command
+from flip.cli.inspection.installed_version import installation_notes
 from flip.cli.page import Cell, Page, Row, lasted, listing, when
 from flip.config.quorum import nodes_needed
 from flip.control import client
@@ -221,10 +221,7 @@ def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
             Cell(f"incarnation {status['incarnation']},"),
             f"boot ID {status['boot']}, digest {config['digest']}",
         )
-    notes = [*config["notes"]]
-    if status["version"] != flip.__version__:
-        notes.append(f"flip {flip.__version__} is installed; run 'flip restart' to switch to it")
-    for note in notes:
+    for note in (*config["notes"], *installation_notes(status["version"])):
         page.paragraph(Cell("note:", "yellow"), note)
     page.line()
 

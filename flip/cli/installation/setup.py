@@ -34,6 +34,7 @@ HANDOVER_DIRECTORY = Path("usr/local/lib/systemd/system")
 PACKAGED_UNIT = Path("usr/lib/systemd/system/flip.service")
 LINK = Path("usr/local/bin/flip")
 FIREWALLD = Path("etc/firewalld")
+NEEDRESTART = Path("etc/needrestart/conf.d/flip.conf")
 
 USER = f'u {ACCOUNT} - "flip failover daemon" /var/lib/flip'  # in the format of sysusers.d
 UNITS = ("flip.service", "flip@.service")
@@ -74,9 +75,9 @@ def add(subparsers: Any) -> None:
         "setup",
         help="install the system service after 'pip install'",
         description=f"Create the user {ACCOUNT}, /{CONFIGURATION}, the systemd units and the link"
-        f" /{LINK}, and define a service for firewalld if that is installed. Run it as root after"
-        " each installation or upgrade with pip; the Debian package does not need it. It starts"
-        " no node, and does not replace files that were modified.",
+        f" /{LINK}, a rule for needrestart, and a service for firewalld if that is installed. Run"
+        " it as root after each installation or upgrade with pip; the packages do not need it. It"
+        " starts no node, and does not replace files that were modified.",
         notes=["exit status: 0 everything is in place; 1 otherwise"],
         examples=["/opt/flip/bin/flip setup"],
     )
@@ -134,6 +135,7 @@ def _install(root: Path, *, force: bool) -> None:
     for path, text in units.items():
         _write_file(path, text)
     _define_firewalld_service(root / FIREWALLD)
+    _exempt_from_needrestart(root / NEEDRESTART)
     if needs_link:
         link.parent.mkdir(parents=True, exist_ok=True)
         link.symlink_to(command)
@@ -311,6 +313,12 @@ def _define_firewalld_service(configuration: Path) -> None:
     if configuration.is_dir() and not os.path.lexists(definition):
         distributed = _distributed_files() / "etc/firewalld/flip.xml"
         _write_file(definition, distributed.read_text(encoding="utf-8"))
+
+
+def _exempt_from_needrestart(rule: Path) -> None:
+    """Install the rule unless there is one, also for a needrestart that is installed later."""
+    if not os.path.lexists(rule):
+        _write_file(rule, (_distributed_files() / "etc/needrestart/flip.conf").read_text())
 
 
 def _write_file(path: Path, text: str) -> None:

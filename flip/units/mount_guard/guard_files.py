@@ -18,7 +18,7 @@ from flip.hooks import guarded_mounts
 from flip.hooks.guarded_mounts import EVICTOR, GATE
 
 ROOT = Path("/")
-# Relative to the root directory. debian/flip-ha.postrm deletes the same files.
+# Relative to the root directory. debian/postrm deletes the same files.
 SYSTEMD = Path("etc/systemd/system")
 DROP_IN = "50-flip-allow.conf"
 # A line in /etc/fstab without "noauto" makes one of these require the mount.

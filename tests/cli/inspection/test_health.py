@@ -16,7 +16,7 @@ from hamcrest import assert_that, contains_string, equal_to, has_length, matches
 import flip.control.client
 from flip.base.alarms import Alarm, AlarmCode
 from flip.cli import local_nodes
-from flip.cli.inspection import health
+from flip.cli.inspection import health, installed_version
 from flip.errors import RequestRefused
 from flip.units.systemd import Systemd
 from tests.cli.case import CommandCase
@@ -50,6 +50,15 @@ class HealthTests(CommandCase):
             " | servers=3;;;0;3 unserved=0;;;0;2\n"
         )
         assert_that(self.answered(0), equal_to(line))
+
+    def test_failed_upgrade_of_the_package_is_a_warning_that_hides_no_outage(self) -> None:
+        failure = Path(self.mktemp())
+        self.patch(installed_version, "FAILURE", failure)
+        self.answered(0)
+        failure.write_text("dpkg --configure flip-ha\n")
+        assert_that(self.answered(1), contains_string("run 'dpkg --configure flip-ha'"))
+        self.status["active_alarms"] = [Alarm(AlarmCode.ADDRESS_NOT_MUTED, "outage").plain()]
+        assert_that(self.answered(2), contains_string("outage"))
 
     def test_drained_nodes_are_named_but_exit_0(self) -> None:
         for id, standing, ending in (

@@ -136,6 +136,14 @@ class SetupTests(CommandCase):
         assert_that(self.install("--force"), equal_to(0))
         assert_that(definition.read_text(), equal_to("edited"))
 
+    def test_needrestart_gets_a_rule_that_is_never_replaced(self):
+        assert_that(self.install(), equal_to(0))
+        rule = self.path / "etc/needrestart/conf.d/flip.conf"
+        assert_that(rule.read_text(), contains_string("override_rc"))
+        rule.write_text("edited")
+        assert_that(self.install("--force"), equal_to(0))
+        assert_that(rule.read_text(), equal_to("edited"))
+
     def test_files_of_flip_allow_are_updated_or_the_setup_fails(self):
         install_earlier_files(self.path)
         rule = self.path / POLKIT_RULE

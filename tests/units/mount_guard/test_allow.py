@@ -16,7 +16,8 @@ from flip.units.permissions import CONTROL, DROP_IN, POLKIT_RULE, SYSTEMD
 from tests.matchers import has_items
 from tests.units.mount_guard.case import EVICTOR, GATE, MOUNT, SERVICE, GuardCase
 
-POSTRM = Path(__file__).resolve().parents[3] / "debian/flip-ha.postrm"
+POSTRM = Path(__file__).resolve().parents[3] / "debian/postrm"
+DECONFIGURE = POSTRM.parents[1] / "tools/maintainer/deconfigure"
 
 
 class ChoiceTests(GuardCase):
@@ -203,7 +204,7 @@ class FileTests(GuardCase):
     def test_removal_names_the_guards_that_end_with_the_package(self):
         def remove():
             environ = os.environ | {"DPKG_ROOT": str(self.root)}
-            command = ["sh", POSTRM, "remove"]
+            command = ["sh", DECONFIGURE]
             return subprocess.check_output(command, env=environ, stderr=subprocess.STDOUT).decode()
 
         name = r"srv-a\x2db\x5cn.mount"

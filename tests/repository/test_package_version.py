@@ -1,4 +1,4 @@
-"""The version of the Debian package, and the order of versions for apt and pip."""
+"""The version of the packages, and the order of versions for dpkg, rpm and pip."""
 
 import subprocess
 from datetime import UTC, datetime
@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.version import NEXT, version
 from tests.required import require
-from tools.deb import debian_version
+from tools.package.sources import package_version
 
 # The versions that the released commits gave their builds. The first two had no package.
 EARLIER_WHEELS = (
@@ -22,6 +22,7 @@ EARLIER_WHEELS = (
     "0.2.0",
     "0.3.0",
     "0.4.0",
+    "0.5.0",
 )
 EARLIER_PACKAGES = (
     "0.2.0~dev20261226.113045+g7c2254b0",
@@ -30,6 +31,7 @@ EARLIER_PACKAGES = (
     "0.2.0",
     "0.3.0",
     "0.4.0",
+    "0.5.0",
 )
 
 
@@ -40,11 +42,18 @@ def current_and_later():
     return [version(), f"{later}.dev0", f"{later}.dev20270102+g00000000", later]
 
 
-class VersionTests(SynchronousTestCase):
-    """`debian_version`."""
+def assert_ascending(versions):
+    require("dpkg", "rpm")
+    for earlier, later in pairwise(versions):
+        subprocess.run(["dpkg", "--compare-versions", earlier, "lt", later], check=True)
+        comparison = f"%{{lua: print(rpm.vercmp('{earlier}', '{later}'))}}"
+        assert_that(int(subprocess.check_output(["rpm", "--eval", comparison])), less_than(0))
 
-    def test_dpkg_sorts_builds_by_commit_time_and_before_the_release(self):
-        require("dpkg")
+
+class VersionTests(SynchronousTestCase):
+    """`package_version`."""
+
+    def test_dpkg_and_rpm_sort_builds_by_commit_time_and_before_the_release(self):
         builds = [
             ("0.2.0.dev0", "2026-03-01T00:00Z"),
             ("0.2.0.dev20260103+gffffffff", "2026-01-03T01:00+09:00"),
@@ -54,16 +63,13 @@ class VersionTests(SynchronousTestCase):
             ("0.2.0", "2026-01-04T00:00Z"),
             ("0.2.1.dev20260105+g00000000", "2026-01-05T00:00Z"),
         ]
-        versions = [debian_version(name, datetime.fromisoformat(time)) for name, time in builds]
-        for earlier, later in pairwise(versions):
-            subprocess.run(["dpkg", "--compare-versions", earlier, "lt", later], check=True)
+        versions = [package_version(name, datetime.fromisoformat(time)) for name, time in builds]
+        assert_ascending(versions)
 
-    def test_dpkg_sorts_this_version_between_earlier_and_later_ones(self):
-        require("dpkg")
+    def test_dpkg_and_rpm_sort_this_version_between_earlier_and_later_ones(self):
         committed = datetime(2020, 1, 1, tzinfo=UTC)  # the date must not decide
-        packages = [debian_version(name, committed) for name in current_and_later()]
-        for earlier, later in pairwise([*EARLIER_PACKAGES, *packages]):
-            subprocess.run(["dpkg", "--compare-versions", earlier, "lt", later], check=True)
+        packages = [package_version(name, committed) for name in current_and_later()]
+        assert_ascending([*EARLIER_PACKAGES, *packages])
 
     def test_pip_sorts_this_version_between_earlier_and_later_ones(self):
         for earlier, later in pairwise([*EARLIER_WHEELS, *current_and_later()]):

@@ -1,12 +1,12 @@
-"""Print why this system cannot build the package or the image, or nothing if it can.
+"""Print why this system cannot build the packages or the image, or nothing if it can.
 
-The Makefile runs this before anything else, so it needs only the standard library.
+The Makefile runs this before anything else, with any Python 3 that the host has.
 """
 
 import platform
 import sys
 
-# The locked libraries have wheels for these. debian/control lists them too.
+# The locked libraries have wheels for these. `interpreter` and `deb` list them too.
 MACHINES = ("x86_64", "amd64", "aarch64", "arm64")
 
 if __name__ == "__main__":
@@ -14,7 +14,7 @@ if __name__ == "__main__":
     system = platform.machine().lower() if sys.maxsize > 2**32 else "32-bit"
     if system not in MACHINES:
         print(
-            f"This is a {system} system, but the package and the image need amd64 or arm64. "
+            f"This is a {system} system, but the packages and the image need amd64 or arm64. "
             "Install flip with pip instead: see 'Other architectures' in "
             "docs/reference/platforms.md"
         )

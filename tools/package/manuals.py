@@ -1,21 +1,21 @@
-"""Generate the manual pages and shell completions: ``python tools/manuals.py DIRECTORY``.
+"""The manual pages and shell completions of the packages.
 
 They are derived from the argument parser and the declarations of the settings. This needs the
-libraries in debian/build-requirements.txt, and the program lowdown.
+libraries in packaging/build-requirements.txt.
 """
 
 from __future__ import annotations
 
 import argparse
 import re
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 import shtab
 from argparse_manpage.compat import get_reproducible_date
 from argparse_manpage.manpage import Manpage
+from docutils.core import publish_string
+from myst_parser.parsers.docutils_ import Parser
 
 import flip
 from flip.cli import command_line
@@ -119,34 +119,16 @@ def configuration_page() -> str:
     text = reference().partition("-->")[2]
     text = re.sub(r"(?:^\|.*\n)+", definitions, text, flags=re.M)
     text = re.sub(r"\[([^\]]+)\]\([^)]+\)", r"*\1*", text)  # links to pages of the manual
-    text = re.sub(r"^## (.*)", lambda title: f"# {title[1].upper()}", text, flags=re.M)
+    text = text.replace("\n#", "\n##")  # below the title and the subtitle
     page = (
-        f"# NAME\n\nflip.json - configuration of a flip cluster\n\n# DESCRIPTION\n{text}\n"
-        f"# SEE ALSO\n\n**flip**(1), and the manual in *{MANUAL}*.\n"
+        "# flip.json\n\n## configuration of a flip cluster\n\n"
+        ":Manual section: 5\n:Manual group: flip manual\n"
+        f":Date: {get_reproducible_date()}\n:Version: flip {flip.__version__}\n\n"
+        f"### Description\n{text}\n"
+        f"### See also\n\n**flip**(1), and the manual in *{MANUAL}*.\n"
     )
-    header = {
-        "title": "FLIP.JSON",
-        "section": "5",
-        "date": get_reproducible_date(),
-        "source": f"flip {flip.__version__}",
-        "volume": "flip manual",
-    }
-    options = [f"-M{name}={value}" for name, value in header.items()]
-    command = ["lowdown", "-s", "-Tman", "--out-no-smarty", "--parse-no-autolink", *options]
-    return subprocess.check_output(command, input=page, encoding="utf-8")
-
-
-def main(directory: Path) -> None:
-    """Write all files."""
-    for name, text in {
-        "flip.1": command_page(),
-        "flip.json.5": configuration_page(),
-        "bash/flip": completion("bash"),
-        "zsh/_flip": completion("zsh"),
-    }.items():
-        (directory / name).parent.mkdir(parents=True, exist_ok=True)
-        (directory / name).write_text(text, encoding="utf-8")
-
-
-if __name__ == "__main__":
-    main(Path(sys.argv[1]))
+    settings = {"myst_enable_extensions": ["deflist", "fieldlist"], "halt_level": 2}
+    roff: bytes = publish_string(
+        page, parser=Parser(), writer="manpage", settings_overrides=settings
+    )
+    return roff.decode()
