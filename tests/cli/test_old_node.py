@@ -10,7 +10,7 @@ from flip.errors import ControlUnavailable, RequestRefused
 from tests.cli.case import CommandCase
 from tests.cli.statuses import MEMBER, STATUS
 
-STEP = "Upgrade all nodes to 0.4.0 first, or stop flip on all hosts"
+STEP = "Upgrade all nodes to 0.5.0 first, or stop flip on all hosts"
 
 
 class OldNodeTests(CommandCase):
@@ -19,7 +19,7 @@ class OldNodeTests(CommandCase):
     def setUp(self):
         super().setUp()
         self.patch(arguments, "refuse_old_node", local_nodes.refuse_old_node)
-        self.status = copy.deepcopy(STATUS) | {"version": "0.3.0"}
+        self.status = copy.deepcopy(STATUS) | {"version": "0.4.0"}
         self.status["members"]["flip2"] = dict(MEMBER)
         self.commands = []
         self.patch(client, "request", self.request)
@@ -55,7 +55,7 @@ class OldNodeTests(CommandCase):
 
     def test_json_status_shows_the_version(self):
         assert_that(self.flip("status", "--json", "--socket", "x"), equal_to(0))
-        assert_that(self.out.getvalue(), contains_string('"version": "0.3.0"'))
+        assert_that(self.out.getvalue(), contains_string('"version": "0.4.0"'))
 
     def test_node_that_gives_no_status_still_gets_the_command(self):
         for error in (ControlUnavailable("stalled"), RequestRefused("internal error")):

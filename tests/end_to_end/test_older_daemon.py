@@ -60,7 +60,7 @@ class OlderDaemonTests(ReleaseTestCase):
                 check=False,
             )
             assert_that(done.returncode, equal_to(code), done.stdout)
-            assert_that(done.stdout, contains_string("Upgrade all nodes to 0.4.0 first"))
+            assert_that(done.stdout, contains_string("Upgrade all nodes to 0.5.0 first"))
             assert_that(done.stdout, not_(contains_string(TRACEBACK)))
 
     def test_stop_command_lets_0_3_0_stop(self):

@@ -34,7 +34,7 @@ class RefusalTests(ReleaseTestCase):
         return status and status["settled"] and self.nodes.served(id) == {*ALL_ACTIVE.holds[id]}
 
     def assert_refusal(self, message):
-        ways = VERSIONS[self.release], "to 0.4.0 first", "or stop flip on all hosts"
+        ways = VERSIONS[self.release], "to 0.5.0 first", "or stop flip on all hosts"
         assert_that(message, string_contains_in_order(*ways))
         self.assert_nothing_moved()
 

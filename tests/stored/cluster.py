@@ -14,9 +14,10 @@ from tests.end_to_end.cluster import LOOPBACK, QUICK_GOSSIP, Cluster
 from tests.ports import is_free
 
 FROZEN = Path(__file__).with_name("releases")
-# The commits, oldest first: 0.1.0, four without a version of their own, 0.2.0, 0.3.0 and 0.4.0.
+# The commits, oldest first: 0.1.0, four without a version of their own, and 0.2.0 to 0.5.0.
 RELEASES = (
     "d5be8e7", "8b399aa", "7c2254b", "f0a11edb", "61165770", "2358fcfe", "e2217122", "278fbab9",
+    "e7de659c",
 )  # fmt: skip
 # The first release that has each feature.
 REVISIONS = "8b399aa"

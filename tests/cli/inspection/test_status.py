@@ -56,7 +56,7 @@ class ShowTests(SynchronousTestCase):
         lines = self.shown()
         assert_that(lines[0], equal_to("healthy: 3 of 3 nodes online"))
         assert_that(lines[2], equal_to("flip1 is active, has quorum (needs 2 of 3)"))
-        assert_that(lines[3], equal_to("up for 3 h, flip 0.4.0, /etc/flip/flip.json"))
+        assert_that(lines[3], equal_to("up for 3 h, flip 0.5.0, /etc/flip/flip.json"))
         assert_that(lines[4], equal_to(""))
         assert_that(lines[5], starts_with("NODE "))
 
@@ -69,7 +69,7 @@ class ShowTests(SynchronousTestCase):
 
     def test_note_appears_if_the_installed_version_differs(self):
         self.status["version"] = "0.4.1"
-        assert_that(self.line("note:"), starts_with("note: flip 0.4.0 is installed; run 'flip res"))
+        assert_that(self.line("note:"), starts_with("note: flip 0.5.0 is installed; run 'flip res"))
 
     def test_lost_quorum_comes_first_and_peers_are_shown_unreachable(self) -> None:
         self.status |= {"in_touch": False, "settled": False, "health": 3}

@@ -55,7 +55,7 @@ class ProgressTests(SynchronousTestCase):
 
     def test_only_an_upgrade_adds_the_guards_of_mounts(self):
         self.patch(guard_upgrade, "add_guards", Mock())
-        for former_version, calls in (("1", 0), ("0.4.0", 1)):
+        for former_version, calls in (("1", 0), ("0.5.0", 1)):
             self.printed(former_version=former_version)
             assert_that(guard_upgrade.add_guards.call_count, equal_to(calls))
 

@@ -133,8 +133,8 @@ class CommandTests(FileTestCase):
         assert_that(str(error), contains_string("does not complete a write"))
 
     def test_downgrade_to_a_version_that_is_too_old_is_refused(self):
-        self.patch(restart_command, "check_installed", lambda *arguments: "0.3.0")
-        self.refused("Downgrade all nodes to 0.4.0 first")
+        self.patch(restart_command, "check_installed", lambda *arguments: "0.4.0")
+        self.refused("Downgrade all nodes to 0.5.0 first")
 
     def test_writing_the_file_invalidates_the_check(self):
         self.successResultOf(self.restart())
