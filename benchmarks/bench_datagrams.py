@@ -108,7 +108,7 @@ class Sender:
 
     def send(self, message: Any) -> None:
         """Send one datagram to the node."""
-        self.socket.send(self.seal.seal(encode(message), Transport.UDP, NODE))
+        self.socket.send(self.seal.seal(encode(message), Transport.UDP))
 
     def ask(self) -> Ack:
         """Ping the node once and wait for its answer."""
@@ -140,7 +140,6 @@ class Sender:
                     )
                 ),
                 Transport.UDP,
-                NODE,
             )
             for at, nonce in enumerate(nonces)
         ]
@@ -215,10 +214,10 @@ def bare(payload: int = 150) -> float:
     """Return the seconds to decrypt and encrypt one packet, and nothing else."""
     members = [NODE, SENDER]
     sender, node = Seal([KEY], SENDER, 1, members), Seal([KEY], NODE, 2, members)
-    packets = [sender.seal(bytes(payload), Transport.UDP, NODE) for _ in range(20_000)]
+    packets = [sender.seal(bytes(payload), Transport.UDP) for _ in range(20_000)]
     started = time.process_time()
     for packet in packets:
-        node.seal(node.unseal(packet, Transport.UDP).payload, Transport.UDP, SENDER)
+        node.seal(node.unseal(packet, Transport.UDP).payload, Transport.UDP)
     return (time.process_time() - started) / len(packets)
 
 

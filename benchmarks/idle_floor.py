@@ -30,7 +30,7 @@ def minimal_node(me: str, ports: dict[str, int]) -> None:
     seal, successor = Seal([bytes(32)], me, 1, ports), IDS[(IDS.index(me) + 1) % len(IDS)]
 
     def send(peer: str, message: Ping | Ack) -> None:
-        packet = seal.seal(encode(message), Transport.UDP, peer)
+        packet = seal.seal(encode(message), Transport.UDP)
         port.socket.sendto(packet, (LOOPBACK, ports[peer]))
 
     class Responder(protocol.DatagramProtocol):

@@ -40,10 +40,7 @@ class ProtocolPageTests(SynchronousTestCase):
         message = messages.decode_datagram(payload)
         assert_that(message, equal_to(messages.Ping(1_700_000_000_000, 5, 9)))
         assert_that(self.page, contains_string(f"`{payload.hex()}`"))
-        sealed = seal.Seal((key,), "flip", 7, ("flip",)).seal_constant(payload)
-        assert_that(self.example("version1"), equal_to(sealed))
-        newer = seal.Seal((key,), "flip", 7, ("flip",))
-        sealed = newer.seal(payload, seal.Transport.UDP, "flip1")
+        sealed = seal.Seal((key,), "flip", 7, ("flip",)).seal(payload, seal.Transport.UDP)
         assert_that(self.example("version2"), equal_to(sealed))
 
     def test_every_pseudo_voter_is_documented(self) -> None:

@@ -63,14 +63,14 @@ async def inquire(
         protocol = await _connect(reactor, seal, address, pause)
     except ConnectError:
         return None
-    protocol.send(peer, QUESTION)
+    protocol.send(QUESTION)
     try:
         sender, answer = await protocol.message
     except SyncFailed:  # the connection ended without an answer
         if not protocol.rejected:
             return None
         # A daemon that still uses a revoked key rejects this node too, but does not count.
-        has_revoked_key = await _has_any_revoked_key(reactor, seal, peer, address)
+        has_revoked_key = await _has_any_revoked_key(reactor, seal, address)
         return None if has_revoked_key else Reaction.REJECTS
     except UnknownSender:  # the answer names a sender that this node does not know
         return Reaction.REPLACED
@@ -91,21 +91,21 @@ def _reaction(peer: str, sender: str, answer: SyncMessage) -> Reaction:
     return Reaction.YIELDS if yields else Reaction.ANSWERS
 
 
-async def _has_any_revoked_key(reactor: Any, seal: Seal, peer: str, address: Address) -> bool:
+async def _has_any_revoked_key(reactor: Any, seal: Seal, address: Address) -> bool:
     """Try all revoked keys at once; return whether the daemon at `address` accepts one."""
-    checks = [_has_key(reactor, seal, peer, address, key) for key in seal.revoked]
+    checks = [_has_key(reactor, seal, address, key) for key in seal.revoked]
     started = [Deferred.fromCoroutine(check) for check in checks]
     accepted = await gatherResults(started, consumeErrors=True)
     return any(accepted)
 
 
-async def _has_key(reactor: Any, seal: Seal, peer: str, address: Address, key: bytes) -> bool:
+async def _has_key(reactor: Any, seal: Seal, address: Address, key: bytes) -> bool:
     """Return whether the daemon at `address` still accepts a revoked key."""
     try:
         protocol = await _connect(reactor, seal, address, pause=0.0)
     except ConnectError:
         return False
-    protocol.send(peer, QUESTION, key)
+    protocol.send(QUESTION, key)
     try:
         await protocol.message
     except RevokedKeyPacket as reply:

@@ -1,4 +1,4 @@
-"""A peer that runs a build before 0.4.0 is reported, and blocks changes, on simulated nodes."""
+"""A peer that runs a build before 0.5.0 is reported, and blocks changes, on simulated nodes."""
 
 from hamcrest import assert_that, contains_string, equal_to, has_key, not_, string_contains_in_order
 from msgspec.structs import replace
@@ -6,16 +6,16 @@ from twisted.internet.defer import Deferred
 
 from flip.cluster.membership import service
 from flip.cluster.membership.roster import Roster
-from flip.cluster.wire.messages import Update
+from flip.cluster.wire.messages import SUPPORTED, Update
 from tests.node.reconfiguration.case import ReconfigurationCase, with_data, with_servers
 
-REFUSED = string_contains_in_order("n2", "before 0.4.0", "to 0.4.0 first")
+REFUSED = string_contains_in_order("n2", "before 0.5.0", "to 0.5.0 first")
 
 
 class OlderNodeTests(ReconfigurationCase):
     def begin_mixed(self, *, founded=True):
         self.running(founded=founded)
-        older = self.patch(service, "FEATURES", 511)
+        older = self.patch(service, "FEATURES", SUPPORTED - 1)
         self.restart("n2")
         older.restore()
         self.changed = with_data(self.file, "d0")
@@ -54,7 +54,8 @@ class OlderNodeTests(ReconfigurationCase):
             ({"features": 0}, "n1", []),
             ({"features": 0}, "n2", ["n2"]),
             ({"features": 0, "protocol": 1}, "n1", ["n2"]),
-            ({"features": 511}, "n1", ["n2"]),
+            ({"features": 1023}, "n1", ["n2"]),  # 0.4.0
+            ({"features": 8191}, "n2", []),  # 0.5.0
         ):
             roster = Roster("n0", self.world.machines, 2, {})
             update = Update("n2", replace(complete, **fields))

@@ -63,7 +63,7 @@ class Member:
 
     def send(self, payload: bytes) -> None:
         """Send an authentic datagram with an arbitrary payload."""
-        packet = self.seal.seal(payload, Transport.UDP, "a")
+        packet = self.seal.seal(payload, Transport.UDP)
         self._node.protocol.datagramReceived(packet, ("10.0.0.9", 999))
 
     def send_message(self, message: Datagram) -> None:

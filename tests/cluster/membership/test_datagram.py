@@ -28,7 +28,7 @@ from hypothesis import strategies as st
 from twisted.logger import LogLevel, capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.membership.datagram import FALLBACK_PERIOD, LOG_PAUSE, piggyback_room
+from flip.cluster.membership.datagram import LOG_PAUSE, OFFER_PAUSE, piggyback_room
 from flip.cluster.membership.dissemination import SMALL
 from flip.cluster.wire.claims import Phase, claims_hash, data_digest, encode_claims
 from flip.cluster.wire.messages import (
@@ -135,49 +135,12 @@ class PingTests(NodeTestCase):
         )
 
     def test_packets_of_old_runs_do_not_evict_the_current_replay_window(self) -> None:
-        present = self.member.seal.seal(encode(Gossip(BIRTH + 100, 0)), Transport.UDP, "a")
+        present = self.member.seal.seal(encode(Gossip(BIRTH + 100, 0)), Transport.UDP)
         self.deliver(present)
         for boot in range(10, 20):
             Member(self.node, boot=boot).send_message(Gossip(BIRTH, 0))
         self.deliver(present)
         assert_that(self.traffic["dropped_ReplayedPacket"], equal_to(1))
-
-    def test_peer_is_answered_in_the_newest_version_that_its_run_offers(self) -> None:
-        """Like 0.1.0 and 0.4.0, each run begins with version 1."""
-        for boot, offered in ((2, 1), (3, 2), (4, 1)):
-            member = Member(self.node, boot=boot)
-            member.seal.set_version(ME, 1)
-            run_record = record(PEER, BIRTH + boot, boot=boot, protocol=offered)
-            for updates in ((Update(PEER, run_record, b""),), ()):
-                self.node.sent.clear()
-                member.send_message(Ping(BIRTH + boot, 0, 1, updates))
-                assert_that({packet[0] for packet, _ in self.node.sent}, equal_to({offered}))
-
-    def versions_of_pings(self, count: int) -> list[int]:
-        self.node.sent.clear()
-        for nonce in range(count):
-            self.node.protocol.ping(PEER, nonce + 1)
-        return [packet[0] for packet, _ in self.node.sent]
-
-    def test_contact_begins_with_version_2(self) -> None:
-        node = Node(config(id="a", servers="abc"))
-        self.addCleanup(node.stop)
-        node.reactor.advance(0)
-        assert_that({packet[0] for packet, _ in node.sent}, equal_to({2}))
-
-    def test_peer_that_was_never_heard_gets_a_constant_ping_in_version_1(self) -> None:
-        self.versions_of_pings(1)
-        assert_that(self.versions_of_pings(2), equal_to([2, 1, 2, 1]))
-        assert_that(self.member.receive()[1::2], equal_to([Ping(BIRTH, 0, 0)] * 2))
-
-    def test_peer_that_has_fallen_silent_rarely_gets_version_1(self) -> None:
-        self.member.send_message(Gossip(BIRTH, 0))
-        assert_that(self.versions_of_pings(2 * FALLBACK_PERIOD).count(1), equal_to(1))
-
-    def test_fallback_ping_is_not_answered_and_lowers_no_version(self) -> None:
-        self.deliver(self.member.seal.seal_constant(encode(Ping(BIRTH, 0, 0))))
-        assert_that(self.node.sent, empty())
-        assert_that(self.node.seal.version_for(PEER), equal_to(2))
 
     def test_peer_agrees_while_its_last_digest_matches(self) -> None:
         protocol = self.node.protocol
@@ -230,6 +193,58 @@ class PingTests(NodeTestCase):
         assert_that(self.traffic, has_entries(unheard=1))
 
 
+class ProtocolOneTests(NodeTestCase):
+    """Datagrams in protocol 1, of which a node reads only the header."""
+
+    PING = Ping(BIRTH, 2**63, 2**63)
+
+    def deliver_in_version_1(self, message: Ping, sender: str = PEER) -> None:
+        packet = Seal((KEY,), sender, 2, [sender]).seal(encode(message), Transport.UDP)
+        self.deliver(b"\1" + packet[1:])
+
+    def test_silent_peer_gets_only_version_2(self) -> None:
+        for nonce in range(1, 4):
+            self.node.protocol.ping(PEER, nonce)
+        assert_that([packet[0] for packet, _ in self.node.sent], equal_to([2, 2, 2]))
+
+    def test_fallback_ping_is_neither_answered_nor_counted_nor_logged(self) -> None:
+        before = self.traffic.copy()
+        self.deliver_in_version_1(Ping(1_800_000_000_000, 0, 0))
+        assert_that([self.node.sent, self.warnings(), self.traffic], equal_to([[], [], before]))
+
+    def test_any_other_packet_is_reported_and_changes_no_belief(self) -> None:
+        digest = self.node.roster.digest
+        self.deliver_in_version_1(self.PING)
+        assert_that(self.traffic, has_entries(dropped_UnknownProtocolVersion=1))
+        assert_that(self.warnings(), has_item(contains_string("version 1")))
+        assert_that(self.node.roster.digest, equal_to(digest))
+
+    def test_peer_gets_the_record_twice_at_its_configured_address(self) -> None:
+        self.deliver_in_version_1(self.PING)
+        assert_that({address for _, address in self.node.sent}, equal_to({("10.0.0.2", 2200)}))
+        offered = [message.updates[0].record for message in self.member.receive()]
+        assert_that(offered, equal_to([self.node.roster[ME].record] * 2))
+
+    def test_flood_causes_one_offer_per_pause(self) -> None:
+        for _ in range(2):
+            self.node.reactor.advance(1.1 * OFFER_PAUSE)
+            self.node.sent.clear()
+            for _ in range(50):
+                self.deliver_in_version_1(self.PING)
+            assert_that(self.node.sent, has_length(2))
+
+    def test_only_a_peer_gets_an_offer(self) -> None:
+        for sender in (ME, "stranger"):
+            self.deliver_in_version_1(self.PING, sender)
+        assert_that(self.node.sent, empty())
+        assert_that(self.traffic, has_entries(dropped_UnknownProtocolVersion=2))
+
+    def test_muted_node_makes_no_offer(self) -> None:
+        self.node.protocol.mute = True
+        self.deliver_in_version_1(self.PING)
+        assert_that(self.node.sent, empty())
+
+
 class SendTests(NodeTestCase):
     """Socket errors."""
 
@@ -275,7 +290,7 @@ class InvalidPacketTests(NodeTestCase):
         self.assert_dropped("MalformedPacket", b"")
 
     def test_truncated_packet_is_dropped(self) -> None:
-        packet = self.member.seal.seal(encode(Ping(BIRTH, 0, 1)), Transport.UDP, "a")
+        packet = self.member.seal.seal(encode(Ping(BIRTH, 0, 1)), Transport.UDP)
         self.node.sent.clear()
         for end in range(len(packet)):
             self.deliver(packet[:end])
@@ -285,21 +300,21 @@ class InvalidPacketTests(NodeTestCase):
         assert_that(assert_dropped, equal_to(len(packet)))
 
     def test_replayed_packet_is_dropped(self) -> None:
-        packet = self.member.seal.seal(encode(Gossip(BIRTH, 0)), Transport.UDP, "a")
+        packet = self.member.seal.seal(encode(Gossip(BIRTH, 0)), Transport.UDP)
         self.deliver(packet)
         self.deliver(packet)
         assert_that(self.traffic, has_entries(received=1, dropped_ReplayedPacket=1))
 
     def test_packet_with_the_wrong_key_is_dropped(self) -> None:
-        forged = Member(self.node, key=bytes([1]) * 32).seal.seal(b"", Transport.UDP, "a")
+        forged = Member(self.node, key=bytes([1]) * 32).seal.seal(b"", Transport.UDP)
         self.assert_dropped("UnauthenticPacket", forged)
 
     def test_maximum_size_padded_packet_is_dropped(self) -> None:
-        packet = self.member.seal.seal(b"", Transport.UDP, "a")
+        packet = self.member.seal.seal(b"", Transport.UDP)
         self.assert_dropped("UnauthenticPacket", packet + bytes(65_507 - len(packet)))
 
     def test_unknown_sender_is_dropped_and_named_in_the_log(self) -> None:
-        packet = Seal((KEY,), "unknown", 5, ["unknown"]).seal(b"", Transport.UDP, "a")
+        packet = Seal((KEY,), "unknown", 5, ["unknown"]).seal(b"", Transport.UDP)
         self.assert_dropped("UnknownSender", packet)
         assert_that(self.warnings(), has_item(contains_string("'unknown'")))
 
@@ -309,7 +324,7 @@ class InvalidPacketTests(NodeTestCase):
         self.assert_dropped("ReplayedPacket", packet)
 
     def test_unsupported_version_is_dropped_and_logged_with_both_versions(self) -> None:
-        packet = self.member.seal.seal(b"", Transport.UDP, "a")
+        packet = self.member.seal.seal(b"", Transport.UDP)
         self.assert_dropped("UnknownProtocolVersion", bytes([PROTOCOL_VERSION + 1]) + packet[1:])
         assert_that(
             self.warnings(),

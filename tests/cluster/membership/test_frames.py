@@ -76,7 +76,7 @@ class SyncProtocolTests(SynchronousTestCase):
 
     def frame(self, chunk: bytes, more: bytes = LAST, by: Seal | None = None) -> bytes:
         """Return one encrypted frame of a message."""
-        return framed((by or self.b).seal(more + chunk, Transport.TCP, "a"))
+        return framed((by or self.b).seal(more + chunk, Transport.TCP))
 
     def assert_refused(self, error: type[Exception], words: str = "") -> None:
         """Assert that the message failed with this error and the connection was aborted."""
@@ -91,7 +91,7 @@ class SyncProtocolTests(SynchronousTestCase):
     ) -> None:
         sender, wire = self.connect(seal("b", 2))
         receiver, other = self.connect(seal("a"))
-        sender.send("b", message)
+        sender.send(message)
         sent = wire.value()
         for at in range(0, len(sent), step):
             receiver.dataReceived(sent[at : at + step])
@@ -104,7 +104,7 @@ class SyncProtocolTests(SynchronousTestCase):
         for size in (CHUNK - 100, CHUNK, 3 * CHUNK + 1):
             sender, wire = self.connect(seal("b", size))
             receiver, _ = self.connect(seal("a"))
-            sender.send("b", large(size))
+            sender.send(large(size))
             (first,) = struct.unpack(">I", wire.value()[:4])
             assert_that(first, less_than(SyncProtocol.MAX_LENGTH))
             receiver.dataReceived(wire.value())
@@ -114,7 +114,7 @@ class SyncProtocolTests(SynchronousTestCase):
         message = large(CHUNK - (len(encode(large(CHUNK))) - CHUNK))
         assert_that(encode(message), has_length(CHUNK))
         sender, wire = self.connect(self.b)
-        sender.send("b", message)
+        sender.send(message)
         self.protocol.dataReceived(wire.value())
         assert_that(self.successResultOf(self.protocol.message), equal_to(("b", message)))
 
@@ -159,7 +159,7 @@ class SyncProtocolTests(SynchronousTestCase):
             (framed(b"\x01\x01"), MalformedPacket),
             (framed(b"\x01\x01\x01xGET / HTTP/1.1" + bytes(40)), UnknownSender),
             (self.frame(b"", by=seal("b", 3, bytes([1]) * 32)), UnauthenticPacket),
-            (framed(self.b.seal(LAST, Transport.UDP, "a")), MalformedPacket),
+            (framed(self.b.seal(LAST, Transport.UDP)), MalformedPacket),
         ):
             self.protocol, self.transport = self.connect(seal("a"))
             self.protocol.dataReceived(frame)

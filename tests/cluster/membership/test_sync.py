@@ -218,13 +218,13 @@ class ExchangeTests(SyncTestCase):
         points = [(str(n),) for n in range(100)]
         lists: dict[bytes, tuple[str, ...]] = {self.digest(point): point for point in points}
         answer = encode(SyncResponse(5, asked.nonce, (), lists))
-        client.dataReceived(framed(self.b.seal.seal(b"\0" + answer, Transport.TCP, "a")))
+        client.dataReceived(framed(self.b.seal.seal(b"\0" + answer, Transport.TCP)))
         assert_that(self.a.learnt, equal_to(["b"]))
         assert_that(self.a.roster.lists, equal_to(before))
         server, down = self.b.accept()
         assert server is not None
         request = encode(SyncRequest(5, 1, (), tuple(lists)))
-        server.dataReceived(framed(self.a.seal.seal(b"\0" + request, Transport.TCP, "a")))
+        server.dataReceived(framed(self.a.seal.seal(b"\0" + request, Transport.TCP)))
         assert_that(self.opened(down), has_properties(nonce=1, lists={}))
 
     def opened(self, wire: Wire) -> Any:
@@ -297,8 +297,8 @@ class FailureTests(SyncTestCase):
             other.dropped[0],
             contains_exactly(instance_of(UnauthenticPacket), equal_to(("10.0.0.2", 4711))),
         )
-        server.send("a", SyncResponse(1, 1))
-        client.dataReceived(framed(other.seal.seal(b"\0", Transport.TCP, "a")))
+        server.send(SyncResponse(1, 1))
+        client.dataReceived(framed(other.seal.seal(b"\0", Transport.TCP)))
         assert_that(
             self.a.dropped[0],
             contains_exactly(instance_of(UnauthenticPacket), equal_to(ADDRESSES["b"])),
@@ -319,7 +319,7 @@ class FailureTests(SyncTestCase):
             if message is None:
                 server.dataReceived(up.value())
             else:
-                server.send("a", message)
+                server.send(message)
             client.dataReceived(down.value())
             assert_that(self.a.sync.errors["b"], contains_string("not match"))
             assert_that(up.disconnecting, equal_to(True))
@@ -329,7 +329,7 @@ class FailureTests(SyncTestCase):
         server, wire = self.b.accept()
         assert server is not None
         server.dataReceived(
-            framed(self.a.seal.seal(b"\0" + encode(SyncResponse(1, 1)), Transport.TCP, "a"))
+            framed(self.a.seal.seal(b"\0" + encode(SyncResponse(1, 1)), Transport.TCP))
         )
         assert_that(self.b.dropped[0][0], instance_of(MalformedPacket))
         assert_that(wire.aborting, equal_to(True))
@@ -340,7 +340,7 @@ class FailureTests(SyncTestCase):
         assert server is not None
         for _ in range(LARGEST // CHUNK + 1):
             assert_that(wire.aborting, equal_to(False))
-            server.dataReceived(framed(self.a.seal.seal(MORE + bytes(CHUNK), Transport.TCP, "a")))
+            server.dataReceived(framed(self.a.seal.seal(MORE + bytes(CHUNK), Transport.TCP)))
         assert_that(str(self.b.dropped[0][0]), contains_string(str(LARGEST)))
         assert_that(wire.aborting, equal_to(True))
 
@@ -349,9 +349,7 @@ class FailureTests(SyncTestCase):
         server, wire = self.b.accept()
         assert server is not None
         request = SyncRequest(5, 1, (duplicate.roster["b"].update,))
-        server.dataReceived(
-            framed(duplicate.seal.seal(b"\0" + encode(request), Transport.TCP, "a"))
-        )
+        server.dataReceived(framed(duplicate.seal.seal(b"\0" + encode(request), Transport.TCP)))
         assert_that(wire.value(), not_(empty()))
         assert_that(self.b.learnt, empty())
 
@@ -397,7 +395,7 @@ class ConnectionsTests(SyncTestCase):
     def test_authenticated_connection_is_not_evicted(self) -> None:
         member, wire = self.b.accept()
         assert member is not None
-        member.dataReceived(framed(self.a.seal.seal(MORE + b"x", Transport.TCP, "a")))
+        member.dataReceived(framed(self.a.seal.seal(MORE + b"x", Transport.TCP)))
         for _ in range(3 * CONNECTIONS):
             self.b.accept("192.0.2.1")
         assert_that(wire.aborting, equal_to(False))
@@ -407,7 +405,7 @@ class ConnectionsTests(SyncTestCase):
             member, _ = self.b.accept()
             assert member is not None
             run = Seal((KEY,), "a", 100 + boot, IDS)
-            member.dataReceived(framed(run.seal(MORE + b"x", Transport.TCP, "a")))
+            member.dataReceived(framed(run.seal(MORE + b"x", Transport.TCP)))
         refused, _ = self.b.accept()
         assert_that(refused, equal_to(None))
         assert_that(len(self.b.sync._accepted), less_than_or_equal_to(CONNECTIONS))

@@ -22,7 +22,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.cluster.wire.seal import (
     KEPT_RUNS,
     PROTOCOL_VERSION,
-    VERSIONS,
     Cipher,
     Opened,
     Seal,
@@ -74,25 +73,23 @@ class SealTests(SynchronousTestCase):
         st.binary(min_size=1, max_size=200),
         st.sampled_from(Transport),
         st.integers(0, 2**64 - 1),
-        st.sampled_from(VERSIONS),
     )
     def test_round_trip_yields_the_payload_sender_and_boot_id(
-        self, payload: bytes, channel: Transport, boot: int, version: int
+        self, payload: bytes, channel: Transport, boot: int
     ) -> None:
         sender = seal("ü", boot)
-        sender.set_version("b", version)
-        packet = sender.seal(payload, channel, "b")
-        assert_that(packet[0], equal_to(version))
+        packet = sender.seal(payload, channel)
+        assert_that(packet[0], equal_to(PROTOCOL_VERSION))
         opened = seal("b", 2).unseal(packet, channel)
-        assert_that(opened, equal_to(Opened("ü", boot, payload, OLD, version)))
+        assert_that(opened, equal_to(Opened("ü", boot, payload, OLD)))
 
     def test_overhead_is_the_size_added_to_a_payload(self) -> None:
         sealed = seal("ü", 3)
-        assert_that(sealed.seal(b"four", Transport.UDP, "b"), has_length(4 + sealed.overhead))
+        assert_that(sealed.seal(b"four", Transport.UDP), has_length(4 + sealed.overhead))
 
     @given(st.data())
     def test_packet_with_any_changed_byte_is_refused(self, data: st.DataObject) -> None:
-        packet = bytearray(self.a.seal(b"the payload", Transport.UDP, "b"))
+        packet = bytearray(self.a.seal(b"the payload", Transport.UDP))
         at = data.draw(st.integers(0, len(packet) - 1))
         packet[at] ^= data.draw(st.integers(1, 255))
         assert_that(
@@ -100,7 +97,7 @@ class SealTests(SynchronousTestCase):
         )
 
     def test_truncated_or_extended_packet_is_refused(self) -> None:
-        packet = self.a.seal(b"the payload", Transport.UDP, "b")
+        packet = self.a.seal(b"the payload", Transport.UDP)
         for end in range(len(packet)):
             assert_that(
                 calling(self.b.unseal).with_args(packet[:end], Transport.UDP), raises(WireError)
@@ -113,14 +110,14 @@ class SealTests(SynchronousTestCase):
         assert_that(calling(self.b.unseal).with_args(packet, Transport.UDP), raises(WireError))
 
     def test_wrong_transport_is_refused_without_using_up_the_counter(self) -> None:
-        packet = self.a.seal(b"x", Transport.UDP, "b")
+        packet = self.a.seal(b"x", Transport.UDP)
         assert_that(
             calling(self.b.unseal).with_args(packet, Transport.TCP), raises(MalformedPacket)
         )
         self.b.unseal(packet, Transport.UDP)
 
     def test_transport_label_is_authenticated(self) -> None:
-        packet = bytearray(self.a.seal(b"x", Transport.UDP, "b"))
+        packet = bytearray(self.a.seal(b"x", Transport.UDP))
         packet[1] = Transport.TCP
         assert_that(
             calling(self.b.unseal).with_args(bytes(packet), Transport.TCP),
@@ -128,47 +125,47 @@ class SealTests(SynchronousTestCase):
         )
 
     def test_replayed_packet_is_refused(self) -> None:
-        packet = self.a.seal(b"x", Transport.UDP, "b")
+        packet = self.a.seal(b"x", Transport.UDP)
         self.b.unseal(packet, Transport.UDP)
         self.assert_refused(packet, ReplayedPacket)
 
     def test_forged_high_counter_does_not_block_genuine_packets(self) -> None:
-        packet = self.a.seal(b"x", Transport.UDP, "b")
+        packet = self.a.seal(b"x", Transport.UDP)
         forged = bytearray(packet)
         forged[12:20] = b"\xff" * 8
         self.assert_refused(bytes(forged), UnauthenticPacket)
         self.b.unseal(packet, Transport.UDP)
 
     def test_packet_with_the_wrong_key_is_refused(self) -> None:
-        self.assert_refused(seal("a", 1, OTHER).seal(b"x", Transport.UDP, "b"), UnauthenticPacket)
+        self.assert_refused(seal("a", 1, OTHER).seal(b"x", Transport.UDP), UnauthenticPacket)
 
     def test_first_key_encrypts_and_all_keys_decrypt(self) -> None:
         """This allows rotating a key one node at a time."""
         before, between, after = seal("a", 1, OLD), seal("a", 2, OLD, NEW), seal("a", 3, NEW, OLD)
         for sender in (before, between, after):
             for keys in ((OLD, NEW), (NEW, OLD)):
-                seal("b", 9, *keys).unseal(sender.seal(b"x", Transport.UDP, "b"), Transport.UDP)
+                seal("b", 9, *keys).unseal(sender.seal(b"x", Transport.UDP), Transport.UDP)
         self.assert_refused(
-            after.seal(b"x", Transport.UDP, "b"), UnauthenticPacket, by=seal("b", 9, OLD)
+            after.seal(b"x", Transport.UDP), UnauthenticPacket, by=seal("b", 9, OLD)
         )
         self.assert_refused(
-            between.seal(b"x", Transport.UDP, "b"), UnauthenticPacket, by=seal("b", 9, NEW)
+            between.seal(b"x", Transport.UDP), UnauthenticPacket, by=seal("b", 9, NEW)
         )
 
     def test_counters_are_unique_across_transports(self) -> None:
-        packets = [self.a.seal(b"x", channel, "b") for channel in [*Transport] * 50]
+        packets = [self.a.seal(b"x", channel) for channel in [*Transport] * 50]
         assert_that({packet[12:20] for packet in packets}, has_length(100))
 
     def test_each_member_and_run_has_its_own_key(self) -> None:
         sealed = {
-            seal(sender, boot).seal(b"the payload", Transport.UDP, "b")[20:]
+            seal(sender, boot).seal(b"the payload", Transport.UDP)[20:]
             for sender in ("a", "b")
             for boot in (1, 2)
         }
         assert_that(sealed, has_length(4))
 
     def test_unknown_sender_is_refused_before_key_derivation(self) -> None:
-        packet = Seal((OLD,), "unknown", 1, ["unknown"]).seal(b"x", Transport.UDP, "b")
+        packet = Seal((OLD,), "unknown", 1, ["unknown"]).seal(b"x", Transport.UDP)
         derived: list[str] = []
 
         def ciphers(key: bytes, sender: str, boot: int) -> Cipher:
@@ -188,30 +185,30 @@ class SealTests(SynchronousTestCase):
         assert_that(len(str(caught.exception)), less_than_or_equal_to(1200))
 
     def test_unsupported_version_error_names_both_versions(self) -> None:
-        for version in (0, PROTOCOL_VERSION + 1, 255):
-            packet = bytes((version,)) + self.a.seal(b"x", Transport.UDP, "b")[1:]
+        for version in (0, 1, PROTOCOL_VERSION + 1, 255):
+            packet = bytes((version,)) + self.a.seal(b"x", Transport.UDP)[1:]
             self.assert_refused(packet, UnknownProtocolVersion)
             with self.assertRaises(UnknownProtocolVersion) as caught:
                 self.b.unseal(packet, Transport.UDP)
             assert_that(str(caught.exception), contains_string(f"version {version};"))
-            assert_that(str(caught.exception), contains_string(f"supports 1 to {PROTOCOL_VERSION}"))
+            assert_that(str(caught.exception), contains_string(f"supports {PROTOCOL_VERSION}"))
 
     def test_own_packet_is_refused_but_another_run_with_the_same_id_is_not(self) -> None:
-        self.assert_refused(self.a.seal(b"x", Transport.UDP, "b"), ReplayedPacket, by=self.a)
-        duplicate = seal("a", 3).seal(b"twin", Transport.UDP, "b")
+        self.assert_refused(self.a.seal(b"x", Transport.UDP), ReplayedPacket, by=self.a)
+        duplicate = seal("a", 3).seal(b"twin", Transport.UDP)
         assert_that(self.a.unseal(duplicate, Transport.UDP), equal_to(Opened("a", 3, b"twin", OLD)))
 
     def test_reverted_run_is_accepted_again_after_renumbering_by_the_clock(self) -> None:
         wall = [1_700_000_000.0]
         reverted = Seal((OLD,), "a", 1, MEMBERS, wall=lambda: wall[0])
         for _ in range(9):
-            self.b.unseal(self.a.seal(b"x", Transport.UDP, "b"), Transport.UDP)
-        self.assert_refused(reverted.seal(b"x", Transport.UDP, "b"), ReplayedPacket)
+            self.b.unseal(self.a.seal(b"x", Transport.UDP), Transport.UDP)
+        self.assert_refused(reverted.seal(b"x", Transport.UDP), ReplayedPacket)
         reverted.renumber()
-        self.b.unseal(reverted.seal(b"x", Transport.UDP, "b"), Transport.UDP)
+        self.b.unseal(reverted.seal(b"x", Transport.UDP), Transport.UDP)
         wall[0] -= 3600
         reverted.renumber()
-        self.b.unseal(reverted.seal(b"x", Transport.UDP, "b"), Transport.UDP)
+        self.b.unseal(reverted.seal(b"x", Transport.UDP), Transport.UDP)
 
     def test_reused_counter_does_not_leak_the_xor_of_the_payloads(self) -> None:
         """Reverting to a snapshot reuses counters. Under GCM the ciphertexts would differ in the
@@ -220,33 +217,27 @@ class SealTests(SynchronousTestCase):
         payloads, sealed = (b"before the revert", b"after that, again"), []
         for payload in payloads:
             reverted = seal("a", 1)
-            sealed.append(reverted.seal(payload, Transport.UDP, "b"))
+            sealed.append(reverted.seal(payload, Transport.UDP))
         assert_that(sealed[0][:20], equal_to(sealed[1][:20]))
         assert_that(xor(*payloads) in xor(*sealed), equal_to(False))
 
-    def test_newer_peer_gets_the_highest_locally_supported_version(self) -> None:
-        self.a.set_version("b", PROTOCOL_VERSION + 5)
-        assert_that(self.a.seal(b"x", Transport.UDP, "b")[0], equal_to(PROTOCOL_VERSION))
-
     def test_forged_runs_are_not_stored(self) -> None:
         for boot in range(100):
-            self.assert_refused(
-                seal("a", boot, OTHER).seal(b"x", Transport.UDP, "b"), UnauthenticPacket
-            )
+            self.assert_refused(seal("a", boot, OTHER).seal(b"x", Transport.UDP), UnauthenticPacket)
         assert_that(self.b._runs.get("a", {}), has_length(0))
 
     def test_only_the_latest_runs_are_stored(self) -> None:
         for boot in range(100):
-            self.b.unseal(seal("a", boot).seal(b"x", Transport.UDP, "b"), Transport.UDP)
+            self.b.unseal(seal("a", boot).seal(b"x", Transport.UDP), Transport.UDP)
             assert_that(len(self.b._runs["a"]), less_than_or_equal_to(KEPT_RUNS))
         assert_that(list(self.b._runs["a"]), equal_to(list(range(100 - KEPT_RUNS, 100))))
 
     def test_replaying_old_runs_does_not_evict_the_current_run(self) -> None:
-        present = self.a.seal(b"x", Transport.UDP, "b")
+        present = self.a.seal(b"x", Transport.UDP)
         self.b.unseal(present, Transport.UDP)
         self.b.keep("a", 1)
         for boot in range(10, 30):
-            self.b.unseal(seal("a", boot).seal(b"x", Transport.UDP, "b"), Transport.UDP)
+            self.b.unseal(seal("a", boot).seal(b"x", Transport.UDP), Transport.UDP)
         self.assert_refused(present, ReplayedPacket)
         assert_that(self.b._runs["a"], has_length(KEPT_RUNS))
 
@@ -274,10 +265,10 @@ class StretchTests(SynchronousTestCase):
             stretch("secret").hex(),
             equal_to("4f8eae86a6efba4491b2235108ebfff71552809a3229933b1bce63822a4ea140"),
         )
-        packet = Seal((stretch("secret"),), "a", 7, MEMBERS).seal_constant(b"payload")
+        packet = Seal((stretch("secret"),), "a", 7, MEMBERS).seal(b"payload", Transport.UDP)
         assert_that(
             packet.hex(),
             equal_to(
-                "0100016100000000000000070000000000000001f8ddb4ad2480be02a60e06bc24037385caddba3b00ce01"
+                "0200016100000000000000070000000000000001b2407c74e58e9745a9c829a43383db44713579c22c7219"
             ),
         )
