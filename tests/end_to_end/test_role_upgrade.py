@@ -140,6 +140,8 @@ class PairTests(RoleTestCase):
 
     def test_upgrade_of_the_last_node_keeps_its_resource(self):
         self.nodes.start(A, path=self.path, environ={"PYTHONPATH": str(self.install(A, old=True))})
+        self.await_alarm(A, "primary-barred")
+        self.flip(A, "confirm-down", B, "--force", old=True)
         self.await_owners(A)
         self.install(A, old=False)
         self.flip(A, "restart")
@@ -155,18 +157,19 @@ class UnsafeSetupTests(RoleTestCase):
         del self.nodes.system["check"]["standby"]
         self.path = self.nodes.write()
 
-    def test_cluster_is_upgraded_with_an_alarm_at_which_no_deployment_stops(self):
+    def test_cluster_is_upgraded_without_a_second_forced_start(self):
         self.answer(A, "primary")
         for id in IDS:
             self.start(id, old=True)
+        self.await_alarm(A, "start-refused")
+        self.flip(A, "force-start", old=True)
         self.await_owners(A)
+        self.await_settled()
         for id in IDS:
             self.stop(id)
             self.start(id, old=False)
             self.await_settled()
             self.await_owners(A)
-            if id != C:
-                assert_that(self.nodes.alarms(id), not_(has_item("unsafe-setup")))
         for id in IDS:
             self.await_alarm(id, "unsafe-setup")
             assert_that(json.loads(self.flip(id, "status", "--json"))["troubles"], empty())

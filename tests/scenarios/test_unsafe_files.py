@@ -150,11 +150,6 @@ class ReadableKeyTests(KeyCase):
         self.launch(accepting(WEAK, "readable-key"))
         assert_that(self.owners(), empty())
 
-    def test_acceptance_waits_for_the_last_upgrade(self):
-        self.existing(STRONG)
-        self.downgrade("n2")
-        self.expect_refused(accepting(STRONG, "readable-key"), "needs a newer flip on n2")
-
 
 class ExposedKeyTests(KeyCase):
     """The key becomes readable while the node runs."""

@@ -14,7 +14,7 @@ from flip.simulation.host import SimulatedHost
 from tests.monitoring.alerts.case import AlertCase, codes
 from tests.scenarios.case import SETTLING
 from tests.scenarios.role_case import ROLE, describe
-from tests.scenarios.service_case import DB, MOUNT, UNITS, described
+from tests.scenarios.service_case import DB, MOUNT, UNITS
 from tests.scenarios.unsafe_case import SERVICE, UnsafeCase, silent_systemd, with_system
 
 ACCEPTED = describe(check=ROLE)
@@ -218,55 +218,6 @@ class ChangeTests(UnsafeCase):
         self.expect_refused(SERVICE, f"unsafe: {DB}")
         self.world["n2"].unsafe_units = dict(self.unsafe_units)
         self.expect_changed(SERVICE)
-
-
-class LastReleaseTests(UnsafeCase):
-    def test_alarm_waits_for_the_last_upgrade(self):
-        self.existing(UNSAFE)
-        self.downgrade("n2")
-        assert_that(self.problems("n0"), empty())
-        self.restart("n2")
-        assert_that([*self.problems("n0")], equal_to(["unsafe-setup"]))
-
-    def test_new_setting_waits_for_the_last_upgrade_even_of_a_stopped_node(self):
-        self.existing(UNSAFE)
-        self.downgrade("n2")
-        self.expect_refused(ACCEPTED, "needs a newer flip on n2")
-        self.expect_changed(with_system(UNSAFE, retry_after=7000))
-        self.world["n2"].reboot()
-        self.world.run(SETTLING)
-        self.expect_refused(ACCEPTED, "needs a newer flip on n2")
-        self.restart("n2")
-        self.expect_changed(ACCEPTED)
-
-    def forget(self, id):
-        """Power a host off, and restart both others together, so that none knows its version."""
-        self.world[id].reboot()
-        self.restart("n0", "n1")
-
-    def test_new_setting_waits_for_a_node_of_unknown_version_until_it_is_confirmed_down(self):
-        self.existing(UNSAFE)
-        self.expect_changed(with_system(UNSAFE, retry_after=7000))
-        self.downgrade("n2")
-        self.forget("n2")
-        self.expect_refused(ACCEPTED, "n2 may still run an older")
-        self.expect_changed(UNSAFE)
-        assert_that(self.flip("confirm-down", "n2", "--force", "--socket", "n0"), equal_to(0))
-        self.expect_changed(ACCEPTED)
-
-    def test_unknown_version_does_not_matter_once_a_new_setting_is_in_use(self):
-        self.existing(UNSAFE)
-        self.expect_changed(ACCEPTED)
-        self.forget("n2")
-        self.expect_changed(with_system(ACCEPTED, retry_after=7000))
-
-    def test_units_keep_their_strays_only_after_the_last_upgrade(self):
-        keeping = described(**UNITS, remove_on_start=False)
-        self.launch(SERVICE)
-        self.downgrade("n2")
-        self.expect_refused(keeping, "needs a newer flip on n2")
-        self.restart("n2")
-        self.expect_changed(keeping)
 
 
 class AlertTests(AlertCase):

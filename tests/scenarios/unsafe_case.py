@@ -4,8 +4,6 @@ import copy
 
 from hamcrest import assert_that, contains_string, equal_to, is_not
 
-from flip.cluster.membership import service
-from flip.cluster.wire.messages import FEATURES, READS_ADDITIONS
 from flip.errors import SystemdUnavailable
 from flip.monitoring.reports.status import status
 from flip.simulation.world import World
@@ -83,11 +81,6 @@ class UnsafeCase(CommandLineCase):
 
     def expect_changed(self, description):
         assert_that(self.change(description), equal_to(0), self.err.getvalue())
-
-    def downgrade(self, id):
-        old = self.patch(service, "FEATURES", FEATURES & ~READS_ADDITIONS)
-        self.restart(id)
-        old.restore()
 
     def restart(self, *ids, stateless=False):
         for id in ids:

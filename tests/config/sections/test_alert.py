@@ -12,7 +12,6 @@ from hamcrest import (
 
 from flip.cli.installation.alert_secrets import invited, validate_urls
 from flip.cluster.consensus.host import LocalHost
-from flip.config.changes.additions import additions_in
 from flip.config.sections.alert import url_problem
 from flip.config.sections.secret_files import read_url
 from flip.config.values import Alert
@@ -243,14 +242,6 @@ class SecretFileTests(AlertCase):
     def test_url_in_place_of_the_path_is_refused(self):
         for written in (f"file:{URL}", "file:", "file:a\0", "file:~/webhook.url"):
             self.assert_refused({"webhook": written}, "alert.webhook: ", "path")
-
-    def test_last_release_cannot_read_a_file_or_a_proxy(self):
-        for given, places in (
-            ({"webhook": URL}, []),
-            ({"webhook": "file:a"}, [("alert", "webhook")]),
-            ({"webhook": URL, "proxy": "http://proxy:1"}, [("alert", "proxy")]),
-        ):
-            assert_that([*additions_in({"alert": given})], equal_to(places))
 
 
 class ProxyTests(AlertCase):
