@@ -97,9 +97,7 @@ def is_ready(status: Status | None) -> bool:
 
 def is_flapping(status: Status) -> bool:
     """Return whether flap damping applies, at whose end resources move."""
-    codes = [alarm["code"] for alarm in status.get("active_alarms", ())]
-    reasons = [system["ineligible"] or "" for system in status["systems"].values()]  # up to 0.3.0
-    return "flapping" in codes or any("flapping" in reason for reason in reasons)
+    return any(alarm["code"] == "flapping" for alarm in status.get("active_alarms", ()))
 
 
 def held(status: Status) -> set[str]:

@@ -9,7 +9,6 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_item
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cli.demo.scenario import IDS
-from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config.settings import ping_timeout
 from tests.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
 from tests.end_to_end.processes import running_hooks
@@ -76,10 +75,6 @@ class ObstacleTests(SynchronousTestCase):
 
     def test_flap_damping(self):
         self.status["active_alarms"] = [{"code": "flapping"}]
-        self.assert_obstacle("b is flapping")
-
-    def test_flap_damping_of_an_earlier_release(self):
-        self.status["systems"]["ip"]["ineligible"] = ExclusionCause.FLAPPING.message
         self.assert_obstacle("b is flapping")
 
     def test_unfinished_claim(self):

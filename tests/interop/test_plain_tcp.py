@@ -71,13 +71,12 @@ class PlainTcpTests(ReleaseTestCase):
             self.listeners.thaw(program)
         self.await_failing()
 
-    def test_nothing_moves_to_a_node_of_the_last_release_which_cannot_tell(self):
+    def test_node_of_the_last_release_reports_a_silent_service_too(self):
         self.listeners.start("redis")
         self.begin("redis", old=["flip1"])
         self.listeners.freeze("redis")
-        self.nodes.wait(lambda: self.failing("flip"), 20, "the check fails", SELDOM)
+        self.await_failing("redis")
         time.sleep(SECONDS)
-        assert_that(self.nodes.alarms("flip1"), empty())
         self.assert_nothing_moved()
 
     def test_full_queue_of_a_backend_moves_nothing(self):

@@ -40,7 +40,6 @@ EXPECTED = {
     "RESTARTING": (7, "FAILING", "restarting", "handing over for a restart"),
     "NOT_READY": (8, "FAILING", "not-ready", "not ready"),
     "UNGUARDED": (9, "FAILING", "unguarded", "the lease watchdog is not running"),
-    "FLAPPING": (10, "FAILING", "failing", "flapping"),
     "VANISHING": (11, "FAILING", "failing", "resources disappeared repeatedly"),
     "ALIVE_FAILED": (12, "FAILING", "failing", "resources repeatedly failed to start"),
     "PROGRAM": (13, "UNFIT", "unfit", "a program is missing"),
@@ -135,7 +134,7 @@ class CauseTests(SynchronousTestCase):
         assert_that(chosen(a="SETTING", b="SETTING"), equal_to(Candidates(frozenset("ab"))))
 
     def test_shared_host_setting_does_not_change_the_order(self):
-        names = (), ("RETURNED",), ("DRAINED",), ("RETURNED", "DRAINED"), ("FLAPPING",), ("LINK",)
+        names = (), ("RETURNED",), ("DRAINED",), ("RETURNED", "DRAINED"), ("VANISHING",), ("LINK",)
         nodes = list(product(names, (1, 255)))
         records = {
             (node, more): self.exclude(

@@ -17,7 +17,7 @@ from hamcrest import (
 
 from flip.cluster.journal.disk import RUN
 from flip.cluster.journal.run_file import RunRecord
-from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
+from flip.cluster.wire.eligibility import EligibilityState
 from flip.monitoring.reports.status import status
 from flip.reconciler.candidacy.crashes import Crashes
 from flip.reconciler.candidacy.damping import FLAPPING_WINDOW, VOTE_DELAY
@@ -318,13 +318,6 @@ class VoteTests(DampingCase):
         assert_that(self.failback_delay(), close_to(16 - 2, 2))
         self.expect_undamped()
         assert_that(self.events("n0", "flapping"), has_length(5))
-
-    def test_damped_peer_of_an_older_build_gets_nothing(self):
-        self.begin()
-        eligibility = self.world["n0"].running_node.parts.reconciler.eligibility
-        eligibility.add(ExclusionCause.FLAPPING, seconds=10)
-        self.world.run(1)
-        self.expect_owners("n1")
 
 
 class CrashTests(DampingCase):

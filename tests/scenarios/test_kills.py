@@ -10,12 +10,9 @@ from hamcrest import (
     equal_to,
     greater_than,
     has_item,
-    has_length,
     less_than,
 )
 
-from flip.cluster.membership import service
-from flip.cluster.wire.messages import FEATURES, KILLS_UNITS
 from flip.reconciler.exits.voter_exit import VoterExit
 from flip.simulation.observer import WorldObserver
 from flip.simulation.services import UnitState
@@ -179,46 +176,3 @@ class PlannedWorkTests(KillCase):
         self.fault("leave n1,n2")
         violation = self.assertRaises(Violation, self.world.run, STOP)
         self.assertIn(f"n0 kills {DB} although nothing has failed", str(violation))
-
-
-class OlderVoterTests(KillCase):
-    """A node of 0.4.0 lacks a feature bit, and does not wait."""
-
-    def downgrade(self, *ids):
-        systems = VoterExit._dependent_systems
-        self.patch(
-            VoterExit,
-            "_dependent_systems",
-            lambda exit: [] if exit._roster.me in ids else systems(exit),
-        )
-        older = self.patch(service, "FEATURES", FEATURES & ~KILLS_UNITS)
-        for id in ids:
-            self.fault(f"upgrade {id}")
-            self.world.run(10)
-        older.restore()
-
-    def test_their_shutdown_gets_nothing_killed(self):
-        for older in (["n2"], ["n1", "n2"]):
-            self.serve()
-            self.downgrade(*older)
-            self.fault("leave n1")
-            self.world.run(1)
-            self.fault("leave n2")
-            self.expect_whole_stop()
-
-    def test_partition_still_does_while_one_has_left(self):
-        self.serve()
-        self.downgrade("n2")
-        self.fault("leave n2")
-        self.world.run(3)
-        self.fault("cut n0")
-        self.world.run(10)
-        assert_that(self.kills.seen, has_length(1))
-
-    def test_voter_does_not_wait_for_an_older_owner(self):
-        self.serve(f"slow-stop n0/{DB}:1s", failback="auto")
-        self.downgrade("n0")
-        self.world.run_until(lambda: VIP in self.world["n0"].held(), 60)
-        self.fault("leave n1,n2")
-        self.world.run(AT_ONCE)
-        assert not any(self.world[id].node for id in ("n1", "n2"))

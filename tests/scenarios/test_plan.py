@@ -204,7 +204,7 @@ class PlanTests(PlanCase):
 
     def test_replica_beside_a_healthy_one_is_no_last_resort(self):
         self.start(2, type="replicate")
-        self.world["n1"].node.parts.reconciler.eligibility.add(ExclusionCause.FLAPPING, ["ip"])
+        self.world["n1"].node.parts.reconciler.eligibility.add(ExclusionCause.VANISHING, ["ip"])
         self.world.run(1)
         assert_that(json.loads(self.plan("--json"))["ip"]["n1"], equal_to(["d0", "d1"]))
         assert_that(self.text(""), not_(contains_string(LAST_RESORT)))

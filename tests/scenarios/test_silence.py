@@ -10,9 +10,7 @@ from hamcrest import (
     is_not,
 )
 
-from flip.cluster.membership import service
 from flip.cluster.wire.eligibility import SILENCE_PENALTY
-from flip.cluster.wire.messages import FEATURES, REPORTS_SILENCE
 from flip.reconciler.checks.health import STORE_DELAY
 from tests.scenarios.case import SETTLING, holdings
 from tests.scenarios.penalty_case import TIMING, DelayCase
@@ -26,17 +24,14 @@ class SilenceTests(DelayCase):
     def describe(self, **settings):
         return super().describe(**{"all_unfit": "release", "check": [PLAIN], **settings})
 
-    def begin_with(self, silent=(), old=(), **settings):
-        """Start a cluster with services that never react, or with nodes of the last release."""
+    def begin_with(self, silent=(), **settings):
+        """Start a cluster with services that never react."""
         self.world = self.cluster(self.describe(**settings))
         for id, machine in self.world.machines.items():
             if id in silent:
                 machine.check_faults.silent.add("ip")
-            features = FEATURES & ~REPORTS_SILENCE if id in old else FEATURES
-            patch = self.patch(service, "FEATURES", features)
             machine.start()
             self.world.run(0.01)
-            patch.restore()
         self.world.run(SETTLING)
 
     def silence(self, *ids):
@@ -114,11 +109,6 @@ class SilenceTests(DelayCase):
 
     def test_timeout_penalty_0_only_warns(self):
         self.begin(check=[PLAIN | {"timeout_penalty": 0}])
-        self.silence("n0")
-        self.expect_nothing_for(WAIT)
-
-    def test_peer_of_the_last_release_may_be_silent_too(self):
-        self.begin_with(old=["n1"])
         self.silence("n0")
         self.expect_nothing_for(WAIT)
 

@@ -108,8 +108,7 @@ class ExclusionCause(enum.IntEnum):
         "not ready: the initial sync with a quorum has not finished",
     )
     UNGUARDED = 9, _State.FAILING, "unguarded", "the lease watchdog is not running"
-    # Only 0.3.0 and earlier advertise this.
-    FLAPPING = 10, _State.FAILING, "failing", "flapping: voted down repeatedly"
+    # 10 must not be reused, because 0.5.0 reads it as flapping.
     VANISHING = 11, _State.FAILING, "failing", "resources disappeared repeatedly"
     ALIVE_FAILED = 12, _State.FAILING, "failing", "resources repeatedly failed to start"
     PROGRAM = 13, _State.UNFIT, "unfit", "a program is missing"

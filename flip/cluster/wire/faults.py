@@ -29,7 +29,6 @@ HARMLESS = frozenset(
         ExclusionCause.RESTARTING,
         ExclusionCause.NOT_READY,
         ExclusionCause.UNGUARDED,
-        ExclusionCause.FLAPPING,
         ExclusionCause.NO_WATCHDOG,
         ExclusionCause.NO_VOTERS,
     }
