@@ -109,7 +109,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _install(root: Path, *, force: bool) -> None:
     """Install the account, the configuration directory, the units and the link below `root`."""
-    from flip.cli.installation.guard_upgrade import add_guards
     from flip.units.upgrade import upgrade
 
     if (root / PACKAGED_UNIT).exists():
@@ -144,8 +143,6 @@ def _install(root: Path, *, force: bool) -> None:
         _activate()
     if problem := upgrade(root):  # updates what an earlier `flip allow` has installed
         raise SetupFailed(problem)
-    if root == ROOT:
-        add_guards()
 
 
 def _activate() -> None:

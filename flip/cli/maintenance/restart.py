@@ -120,12 +120,7 @@ def run(args: argparse.Namespace) -> int:
         return _fail("has exited instead of restarting, so its resources fail over")
     if status is None:
         return _fail(f"did not come back within {RETURNING:.0f} s, so its resources fail over")
-    exit_status = _report_new_run(status, answer, was_ready=was_ready)
-    if status["version"] != before["version"]:
-        from flip.cli.installation.guard_upgrade import add_guards
-
-        add_guards()
-    return exit_status
+    return _report_new_run(status, answer, was_ready=was_ready)
 
 
 def _report_new_run(status: Any, answer: Any, *, was_ready: bool) -> int:

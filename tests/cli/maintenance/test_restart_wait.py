@@ -11,7 +11,6 @@ from hamcrest import assert_that, equal_to, less_than
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli.installation import guard_upgrade
 from flip.cli.maintenance import restart
 from flip.control import client
 from flip.errors import ControlUnavailable
@@ -23,10 +22,10 @@ NEW_RUN |= {"in_touch": True, "active_alarms": []}
 
 
 class ProgressTests(SynchronousTestCase):
-    def printed(self, *stages, former_version="1"):
+    def printed(self, *stages):
         """Return the lines of a successful restart; a stage is its end in seconds, and a status."""
         clock = Clock()
-        answers = [{"settled": True, "version": former_version}, ANSWER]
+        answers = [{"settled": True}, ANSWER]
         active = NEW_RUN | {"status": "active", "settled": True}
 
         def request(*arguments, **options):
@@ -52,12 +51,6 @@ class ProgressTests(SynchronousTestCase):
         with contextlib.redirect_stderr(io.StringIO()) as printed:
             self.assertRaises(KeyboardInterrupt, restart.run, "socket")
         self.assertIn("still restarts", printed.getvalue())
-
-    def test_only_an_upgrade_adds_the_guards_of_mounts(self):
-        self.patch(guard_upgrade, "add_guards", Mock())
-        for former_version, calls in (("1", 0), ("0.5.0", 1)):
-            self.printed(former_version=former_version)
-            assert_that(guard_upgrade.add_guards.call_count, equal_to(calls))
 
     def test_quick_restart_prints_no_wait(self):
         assert_that(self.printed((0.8, None)), equal_to([]))
