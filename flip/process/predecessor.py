@@ -36,7 +36,7 @@ class Predecessor(msgspec.Struct, frozen=True):
 
     :ivar argv: its command line.
     :ivar serves: the systems in which it serves something.
-    :ivar version: its version of flip; None up to 0.4.0, which tells that only in its status.
+    :ivar version: its version of flip; None before 0.5.0.
     """
 
     pid: int

@@ -11,7 +11,7 @@ from flip.cli.demo.scenario import ALL_ACTIVE, DATA, IDS, SYSTEM
 from flip.cli.demo.workspace import TRACEBACK
 from flip.control import stop_command
 from tests.end_to_end.release_case import ReleaseTestCase
-from tests.end_to_end.releases import ROOT
+from tests.end_to_end.releases import LAST_RELEASE, ROOT
 from tests.launcher import BIN
 
 
@@ -26,7 +26,7 @@ class OlderDaemonTests(ReleaseTestCase):
         self.nodes.await_row(ALL_ACTIVE)
 
     def test_commands_work_with_the_oldest_supported_release(self):
-        self.start_cluster("278fbab9")
+        self.start_cluster(LAST_RELEASE)
         for line in (
             "status --verbose",
             f"status {DATA[0]}",
@@ -47,8 +47,8 @@ class OlderDaemonTests(ReleaseTestCase):
             self.flip("flip", *line.split())
         assert_that(self.flip("flip", "health"), starts_with("FLIP OK"))
 
-    def test_commands_refuse_0_3_0(self):
-        self.start_cluster("e2217122")
+    def test_commands_refuse_0_4_0(self):
+        self.start_cluster("278fbab9")
         control = str(self.nodes.root / "flip" / "control")
         for command, code in (("status", 1), ("health", 3), ("drain", 1), ("config", 1)):
             done = subprocess.run(
@@ -63,9 +63,9 @@ class OlderDaemonTests(ReleaseTestCase):
             assert_that(done.stdout, contains_string("Upgrade all nodes to 0.5.0 first"))
             assert_that(done.stdout, not_(contains_string(TRACEBACK)))
 
-    def test_stop_command_lets_0_3_0_stop(self):
+    def test_stop_command_lets_0_4_0_stop(self):
         """flip-handover.service runs it before the node gets its signal."""
-        self.start_cluster("e2217122")
+        self.start_cluster("278fbab9")
         systemd = {
             "show": ["ActiveState=active", "MainPID=7"],
             "list-jobs": ["1 unit stop waiting"],

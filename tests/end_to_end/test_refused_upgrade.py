@@ -1,4 +1,4 @@
-"""A running node of a build before 0.4.0 refuses to restart into this version."""
+"""A running node of a build before 0.5.0 refuses to restart into this version."""
 
 import shutil
 from signal import SIGTERM
@@ -33,8 +33,8 @@ class RefusalTests(ReleaseTestCase):
         status = self.nodes.status(id)
         return status and status["settled"] and self.nodes.served(id) == {*ALL_ACTIVE.holds[id]}
 
-    def assert_refusal(self, message):
-        ways = VERSIONS[self.release], "to 0.5.0 first", "or stop flip on all hosts"
+    def assert_refusal(self, message, version):
+        ways = version, "to 0.5.0 first", "or stop flip on all hosts"
         assert_that(message, string_contains_in_order(*ways))
         self.assert_nothing_moved()
 
@@ -46,7 +46,7 @@ class RefusalTests(ReleaseTestCase):
     def assert_command_refuses(self):
         ended = self.nodes.flip("restart", "--socket", str(self.control))
         assert_that(ended.returncode, equal_to(1))
-        self.assert_refusal(ended.stderr)
+        self.assert_refusal(ended.stderr, VERSIONS[self.release])
 
     def refusal_of_the_check(self):
         """Ask the daemon as an old command does, which leaves the refusal to the startup check."""
@@ -62,27 +62,12 @@ class RefusalTests(ReleaseTestCase):
         assert_that(cluster.status(ID), has_entries(version=flip.__version__))
 
     def test_release_before_the_last(self):
-        self.begin("e2217122")
+        self.begin("278fbab9")
         self.assert_command_refuses()
-        self.assert_refusal(self.refusal_of_the_check())
+        self.assert_refusal(self.refusal_of_the_check(), "a version before 0.5.0")
         self.assert_stopped_cluster_is_upgraded()
-
-    def test_last_development_build_before_the_last_release(self):
-        self.begin("bbec269b")
-        self.assert_command_refuses()
-        self.assert_refusal(self.refusal_of_the_check())
-
-    def test_build_that_does_not_describe_itself_to_the_check(self):
-        self.begin("7c2254b")
-        self.assert_refusal(self.refusal_of_the_check())
 
     def test_release_without_the_command(self):
         self.begin("d5be8e7")
         self.assert_command_refuses()
         self.assert_stopped_cluster_is_upgraded()
-
-    def test_daemon_that_the_check_cannot_ask_for_its_version(self):
-        self.begin("e2217122")
-        self.nodes.write(control=str(self.nodes.root / "{id}.new"))
-        assert_that(self.refusal_of_the_check(), string_contains_in_order("unknown", "'control'"))
-        self.assert_nothing_moved()
