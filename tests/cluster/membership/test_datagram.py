@@ -330,7 +330,7 @@ class InvalidPacketTests(NodeTestCase):
             self.warnings(),
             has_item(
                 string_contains_in_order(
-                    f"version {PROTOCOL_VERSION + 1}", f"1 to {PROTOCOL_VERSION}"
+                    f"version {PROTOCOL_VERSION + 1}", f"supports {PROTOCOL_VERSION}"
                 )
             ),
         )

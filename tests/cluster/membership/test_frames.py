@@ -156,8 +156,9 @@ class SyncProtocolTests(SynchronousTestCase):
         for frame, error in (
             (framed(b""), MalformedPacket),
             (framed(b"GET / HTTP/1.1"), UnknownProtocolVersion),
+            (framed(b"\1" + self.b.seal(LAST, Transport.TCP)[1:]), UnknownProtocolVersion),
             (framed(b"\x01\x01"), MalformedPacket),
-            (framed(b"\x01\x01\x01xGET / HTTP/1.1" + bytes(40)), UnknownSender),
+            (framed(b"\x02\x01\x01xGET / HTTP/1.1" + bytes(40)), UnknownSender),
             (self.frame(b"", by=seal("b", 3, bytes([1]) * 32)), UnauthenticPacket),
             (framed(self.b.seal(LAST, Transport.UDP)), MalformedPacket),
         ):
