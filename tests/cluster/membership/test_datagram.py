@@ -556,7 +556,7 @@ class PacketSizeTests(SynchronousTestCase):
             systems = tuple(data.draw(st.lists(st.text("s", min_size=64, max_size=64), max_size=1)))
             # The longest ID and system name leave the smallest packet only 32 bits for each of the
             # two versions. A record with more needs a datagram of its own, as in the next test.
-            is_tightest = max_packet == 512 and len(id.encode()) >= 63 and systems
+            is_tightest = max_packet == 512 and len(id.encode()) >= 61 and systems
             own = Record(
                 id,
                 top,
