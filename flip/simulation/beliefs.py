@@ -373,7 +373,7 @@ class Beliefs:
         for verdict in ("unserved", "moving"):
             if datum in state[verdict]:
                 return verdict
-        if datum not in state.get("unrouted", {}).get(holder, ()):
+        if datum not in state["unrouted"].get(holder, ()):
             return "served" if self.knows_claim(holder, point) else "elsewhere"
         if any(id != holder and self.knows_claim(id, point) for id in self._node.config.servers):
             return "elsewhere"

@@ -44,7 +44,7 @@ def _owners(status: NodeStatus) -> Iterator[tuple[tuple[str, str, str], bool]]:
             claimed = member["systems"].get(name)
             if claimed is None:
                 continue
-            defects = data["failing"], data["incomplete"], data.get("unrouted", {})
+            defects = data["failing"], data["incomplete"], data["unrouted"]
             broken = {datum for by_owner in defects for datum in by_owner.get(id, ())}
             answers = claimed["role"] != "unknown"
             for datum in claimed["held"]:

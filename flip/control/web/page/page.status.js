@@ -32,11 +32,11 @@ function conditions(id, name) {
     found.set(datum, phase === "held" ? "" : phase);
   }
   for (const [condition, names] of [
-    ["route unknown", data.unrouted?.[id]],
+    ["route unknown", data.unrouted[id]],
     ["moving", data.moving],
     ["unserved", data.unserved],
     ["missing", data.incomplete?.[id]],
-    ["may not work", data.doubtful?.[id]],
+    ["may not work", data.doubtful[id]],
     ["service fails", data.failing?.[id]],
     ["unreachable", reached(member) ? [] : [...found.keys()]],
   ]) {
