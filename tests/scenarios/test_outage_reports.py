@@ -264,7 +264,7 @@ class FigureTests(OutageCase):
             assert_that(self.figures(id), contains_exactly(between(15, 16)))
 
     def test_peers_give_no_figure_if_the_owner_does_not_date_its_fault(self):
-        self.patch(eligibility, "encode_fault_ages", lambda ages: ())  # as in 0.4.0
+        self.patch(eligibility, "encode_fault_ages", lambda ages: ())
         self.fail_check_slowly()
         assert_that(self.figures("n1"), contains_exactly(none()))
 

@@ -145,7 +145,7 @@ class NoWaitTests(PairCase):
         self.expect_owners("n0")
 
     def test_graceful_restart_needs_no_pass(self):
-        """A node of 0.4.0 has stored none."""
+        """The stored one may have been lost."""
         self.begin()
         self.do("reboot n1", seconds=LATER)
         began = self.world.now

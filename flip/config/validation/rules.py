@@ -33,7 +33,7 @@ def key_given(parts: PartialDocument) -> Iterator[ValidationIssue]:
 
 
 def ports_explicit(parts: PartialDocument) -> Iterator[ValidationIssue]:
-    """Require `port`, because 0.4.0 rejects a revision without it.
+    """Require `port`, because 0.5.0 rejects a revision without it.
 
     Reading a file adds the default, so this applies only to settings from other sources.
     """

@@ -58,8 +58,8 @@ RemainAfterExit=yes
 ExecStart=sh -c 'test -e "$$0" || install -Dm 644 /proc/self/mountinfo "$$0"' /run/flip-unmount/%i
 """
 # RuntimeDirectory= cannot make this directory: systemd 255 to 260 fails on the backslash that most
-# characters of a mount point put into %i. 0.4.0 has that setting in its template, and does not know
-# this drop-in, so the gate still works after a downgrade.
+# characters of a mount point put into %i. The drop-in also overrides that setting in a template
+# that 0.4.0 has written.
 _GATE_DIRECTORY = """\
 [Service]
 RuntimeDirectory=

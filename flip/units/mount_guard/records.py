@@ -15,7 +15,7 @@ from flip.units.mount_guard.processes import OWN_MOUNTS, MountEntry, mounts, uni
 
 
 def write_if_missing(mount_point: str) -> None:
-    """Write the record of a mount that has started without one, as by `mount` or under 0.4.0."""
+    """Write the record of a mount that has started without one, as by `mount`."""
     file = _file(mount_point)
     if not file.exists():
         file.parent.mkdir(exist_ok=True)

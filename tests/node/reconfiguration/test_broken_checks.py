@@ -141,7 +141,7 @@ class BrokenCheckTests(ReconfigurationCase):
             answer = self.apply(with_system(self.file, all_unfit="release"), dry=True)
             assert_that([*answer["moves"], *answer["refusals"]], empty())
 
-    def test_host_of_the_last_release_is_judged_by_its_state(self):
+    def test_host_without_a_list_of_failing_checks_is_judged_by_its_state(self):
         outlooks = forecast._Forecaster._own_outlooks
 
         def without_list_on_n2(forecaster):

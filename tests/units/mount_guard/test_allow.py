@@ -156,11 +156,10 @@ class FileTests(GuardCase):
         gate = (self.root / SYSTEMD / "flip-mount@.service").read_text().splitlines()
         assert_that(gate, has_items("PartOf=%i.mount", "StopPropagatedFrom=%i.mount"))
 
-    def test_gate_has_no_runtime_directory_even_with_the_template_of_the_last_release(self):
+    def test_gate_has_no_runtime_directory_even_with_an_older_template(self):
         """The systemd of Debian 13 cannot start a unit that has a backslash in that setting."""
         self.guard()
         (drop_in,) = (self.root / SYSTEMD / "flip-mount@.service.d").iterdir()
-        assert_that(drop_in.name, is_not(DROP_IN))  # which the last release would delete
         commands = ("ExecStart=mkdir -p", "ExecStopPost=rm -df")
         expected = [f"{command} /run/flip-mount/%i" for command in commands]
         assert_that(drop_in.read_text().splitlines(), has_items("RuntimeDirectory=", *expected))

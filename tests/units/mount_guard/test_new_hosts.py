@@ -83,23 +83,29 @@ class InvitationTests(InviteCase):
     def test_last_release_reads_the_choice(self):
         content = JOINING | {"key_file": True, invitation.GUARD_MOUNTS: True}
         code = "print(json.dumps(invitation.read(sys.stdin.buffer)))"
-        printed = run_last_release(code, stdin=invitation.write(content))
+        printed = run_release(LAST_RELEASE, code, stdin=invitation.write(content))
         assert_that(json.loads(printed), equal_to(content))
 
     def test_choice_in_an_invitation_of_the_last_release_is_read(self):
+        content = JOINING | {"key_file": True, invitation.GUARD_MOUNTS: True}
+        code = "print(invitation.write(json.load(sys.stdin)))"
+        line = run_release(LAST_RELEASE, code, stdin=json.dumps(content))
+        assert_that(invitation.read([line.encode()]), equal_to(content))
+
+    def test_choice_in_a_continued_invitation_of_0_4_0_is_read(self):
         code = (
             "print(invitation.write(json.load(sys.stdin), dict(key_file=True), guard_mounts=True))"
         )
-        line = run_last_release(code, stdin=json.dumps(JOINING))
+        line = run_release("278fbab9", code, stdin=json.dumps(JOINING))
         expected = JOINING | {"key_file": True, invitation.GUARD_MOUNTS: True}
         assert_that(invitation.read([line.encode()]), equal_to(expected))
 
 
-def run_last_release(code, stdin):
-    """Return the output of Python code that uses the `invitation` module of the last release."""
+def run_release(commit, code, stdin):
+    """Return the output of Python code that uses the `invitation` module of a release."""
     return subprocess.check_output(
         [sys.executable, "-P", "-c", f"{IMPORTS}; {code}"],
         input=stdin,
-        env={"PYTHONPATH": str(installed_release(LAST_RELEASE))},
+        env={"PYTHONPATH": str(installed_release(commit))},
         text=True,
     )
