@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Protocol
 
 from benchmarks.dead_service.lab import ALERT_PORT, VIP, Lab
-from tests.end_to_end.releases import LAST_RELEASE
+from tests.end_to_end.releases import LAST_RELEASE, VERSIONS
 from tests.hosts import packages
 from tests.hosts.cluster import ENABLE, INSTALL
 from tests.hosts.machines import GATEWAY
@@ -112,7 +112,7 @@ class Keepalived:
 
 
 FLIP = "flip"
-RELEASED = "flip 0.4.0"
+RELEASED = f"flip {VERSIONS[LAST_RELEASE]}"
 FLOOR = "keepalived, track_file"
 CONTENDERS: dict[str, Callable[[Lab], Contender]] = {
     FLIP: Flip,

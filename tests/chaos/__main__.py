@@ -38,7 +38,7 @@ def main() -> int:
     options = _parse_arguments()
     try:
         _check_machine()
-        # An old node would lack the planted defect, and could hide it. It suits no focus either.
+        # An old node would lack the planted defect, and could hide it. A focus is on this version.
         old = None if options.plant or options.focus else installed_release(LAST_RELEASE)
     except SkipTest as reason:
         print(f"make chaos cannot run: {reason}", file=sys.stderr)

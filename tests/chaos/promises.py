@@ -163,8 +163,7 @@ def released_by_a_standby(timeline: Timeline, resource: Resource) -> Iterator[Br
 
 def released_without_quorum(timeline: Timeline, resource: Resource) -> Iterator[Breach]:
     def is_alone(state: State, host: str) -> bool:
-        is_bound = not (state.has(host, Verb.DOWN) or state.has(host, Verb.OLD))  # 0.4.0 holds
-        return is_bound and not may_have_quorum(state, host, resource)
+        return not state.has(host, Verb.DOWN) and not may_have_quorum(state, host, resource)
 
     nodes = max((len(servers(state)) for state in timeline), default=0)
     for period, host in _kept(timeline, resource, is_alone, bounds.isolation(nodes)):

@@ -73,7 +73,7 @@ def play(seed: int, versions: Versions, parent: Path, focus: str = "") -> Result
     try:
         with open_lab(cluster, result.directory, code, random) as lab:
             try:
-                _boot(lab, result.old)
+                _boot(lab)
                 result.settled = lab.observers.state().end
                 story(lab)
                 _conclude(lab)
@@ -94,13 +94,11 @@ def _choose_old_hosts(cluster: Cluster, random: Random) -> list[str]:
     return sorted(random.sample(cluster.servers, random.randrange(1, len(cluster.servers))))
 
 
-def _boot(lab: Lab, old: list[str]) -> None:
+def _boot(lab: Lab) -> None:
     cluster = lab.cluster
     lab.observers.begin(cluster.servers, Verb.BOOTING)
     for host in cluster.servers:
         lab.observers.begin(host, Verb.DOWN)
-    for host in old:
-        lab.observers.begin(host, Verb.OLD)
     lab.observers.begin(cluster.servers, Verb.SERVERS)
     if cluster.voters:
         lab.observers.begin(cluster.voters, Verb.VOTERS)

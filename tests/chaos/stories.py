@@ -332,7 +332,7 @@ def isolated_while_stopping(lab: Lab) -> None:
 
 Story = Callable[[Lab], None]
 
-# The rounds of `--services`. The previous release lacks what they test.
+# The rounds of `--services`.
 SERVICE_PROGRAMME: tuple[tuple[Cluster, Story], ...] = (
     (FILES, maintenance),
     (FILES, shutdown),

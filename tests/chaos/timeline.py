@@ -28,7 +28,6 @@ class Verb(StrEnum):
     EXITED = auto()  # its daemon has ended unasked
     # Caused by the lab:
     BOOTING = auto()  # the cluster has not settled for the first time
-    OLD = auto()  # it runs the previous release
     STARTED = auto()  # a daemon, with this process ID
     OFF = auto()
     DOWN = auto()  # its daemon is dead, frozen or starting

@@ -1,28 +1,26 @@
 """docs/guides/cloud.md, typed as it is printed, with the package."""
 
 import json
-import shutil
 
 from hamcrest import assert_that, contains_string, empty, equal_to, is_not, starts_with
 
 from tests import manual
 from tests.cloud.lab import aws, hetzner, neutron
 from tests.cloud.lab.gateway import EVERYONE, Fault
-from tests.end_to_end.releases import LAST_RELEASE
-from tests.hosts import packages
 from tests.hosts.ansible import PlaybookCase
 from tests.hosts.cloud_case import CloudCase, lines_of
-from tests.hosts.cluster import ENABLE, EXAMPLES, INSTALL, report
-from tests.hosts.machines import NEXT_RELEASE
+from tests.hosts.cluster import ENABLE, INSTALL, report
+from tests.hosts.machines import NEXT_RELEASE, ROOT, output
 from tests.hosts.relay import MailRelay
 from tests.hosts.traffic import Pings
 from tests.waiting import wait_until
 
 WORKS = "the cloud's API works in flip.service (user flip)"
 CREDENTIALS = "/etc/flip/cloud.env"
-# The set-up in the manual of 0.4.0, with a stand-in for Hetzner's command.
+FORMER_SCRIPT = "278fbab9:etc/notify/floating_ip"  # as Git names it
+# The set-up for a copy of that script, with a stand-in for Hetzner's command.
 FORMER_SET_UP = f"""
-install {EXAMPLES}/notify/floating_ip /etc/flip/floating_ip
+install /mnt/floating_ip /etc/flip/floating_ip
 install -m 600 /mnt/cloud.env {CREDENTIALS}
 mkdir -p /etc/systemd/system/flip.service.d
 cd /etc/systemd/system/flip.service.d
@@ -197,9 +195,10 @@ class ScriptTests(CloudCase):
     def test_copy_of_the_former_script_keeps_working_until_the_setting_replaces_it(self):
         self.boot(3)
         a, b, _ = self.hosts
-        shutil.copy(packages.earlier(LAST_RELEASE), self.network.shared / "last.deb")
+        script = output("git", "show", FORMER_SCRIPT, cwd=ROOT)
+        (self.network.shared / "floating_ip").write_text(script)
         (self.network.shared / "cloud.env").write_text(lines_of(self.environment))
-        self.everywhere(f"apt-get install -y nginx /mnt/last.deb; {FORMER_SET_UP}")
+        self.everywhere(f"apt-get install -y nginx; {INSTALL}; {FORMER_SET_UP}")
         self.name_pages()
         system = {"provider": "address", "type": "failover", "data": [self.vip]}
         system["config"] = {"interface": "eth0"}
@@ -212,9 +211,6 @@ class ScriptTests(CloudCase):
         for host in self.hosts:
             host.write("/etc/flip/flip.json", text(on_acquire="/etc/flip/floating_ip"))
         self.everywhere(ENABLE)
-        self.wait_until_healthy()
-        for host in self.hosts:
-            host.run(INSTALL)
         self.wait_until_healthy()
         b.run("rm -f /run/flip/assigned")
         a.run("flip drain --wait")

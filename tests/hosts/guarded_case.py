@@ -83,7 +83,7 @@ class WithPackage:
 
     def downgrade(self, host):
         shutil.copy(packages.earlier(LAST_RELEASE), self.network.shared / "earlier.deb")
-        host.run("dpkg --install /mnt/earlier.deb")
+        host.run("apt-get install -y --allow-downgrades /mnt/earlier.deb")  # it needs python3
 
     def upgrade(self, host):
         host.run("dpkg --install /mnt/flip-ha.deb")

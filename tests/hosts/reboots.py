@@ -309,7 +309,7 @@ class UnitTests(ClusterCase):
     def test_upgrade_from_the_last_release_needs_no_further_step(self):
         self.boot(2)
         shutil.copy(packages.earlier(LAST_RELEASE), self.network.shared / "earlier.deb")
-        self.everywhere("dpkg --install /mnt/earlier.deb")
+        self.everywhere("apt-get install -y /mnt/earlier.deb")
         self.start_pair()
         self.owner.run(INSTALL)  # the peer stays on the earlier release
         self.wait_until_healthy()

@@ -48,7 +48,7 @@ SYSTEMS = {
 }
 VIP_OF = {kind: f"192.0.2.{number}" for number, kind in enumerate(SYSTEMS, 20)}
 VIP_OF_UNIT = {unit: VIP_OF[kind] for kind in SYSTEMS for unit in SYSTEMS[kind].get("units", ())}
-INSTALL_LAST = f"dpkg --install /root/flip-ha_{LAST}_*.deb"
+INSTALL_LAST = f"apt-get install -y --allow-downgrades /root/flip-ha_{LAST}_*.deb"
 NOISE = 2.0  # seconds by which two runs of a step differ on a busy machine
 
 
@@ -80,6 +80,8 @@ class UnsafeCase(FromPackage, ProcedureCase, PlaybookCase):
             f"{SSH}systemctl enable enabled.service; chgrp flip {FILE}; chmod 640 {FILE}"
         )
         self.everywhere(f"echo {KEY} | flip key --save --stdin; flip allow; {ENABLE}")
+        self.wait_for_alarm(self.first, "start-refused")
+        self.first.run("flip force-start")
         self.wait_until_healthy()
 
     def describe_cluster(self):
@@ -116,9 +118,8 @@ class UnsafeCase(FromPackage, ProcedureCase, PlaybookCase):
         )
 
     def wait_until_healthy(self):
-        """Wait until the only alarms are one for each kind, or none before the last upgrade."""
-        kinds = KINDS if self.installation == INSTALL else ()
-        expected = sorted(("unsafe-setup", kind) for kind in kinds)
+        """Wait until the only alarms are one for each kind."""
+        expected = sorted(("unsafe-setup", kind) for kind in KINDS)
         for host in self.hosts:
             wait_until(
                 lambda host=host: (
@@ -214,8 +215,7 @@ class UnsafeCase(FromPackage, ProcedureCase, PlaybookCase):
                     for line in prepare:
                         self.type(host, line)
             self.everywhere(start)
-            if self.installation == INSTALL:
-                self.force_start()
+            self.force_start()
 
     def force_start(self):
         """Run the command that the refusal prints, on one host."""
@@ -259,9 +259,7 @@ class Scenarios:
             for host in others:
                 self.type(host, install)
                 self.wait_until_healthy()
-                assert_that(
-                    host.attempt(health).returncode, equal_to(int(bool(self.lasting_alarm)))
-                )
+                assert_that(host.attempt(health).returncode, equal_to(1))  # `unsafe-setup`
             self.type(last, install)
             self.installation = INSTALL
         assert_that(self.alarms(last), starts_with("FLIP WARNING"))
