@@ -1,4 +1,4 @@
-"""A file without `kernel_lease` and `label` goes from the last release to this version and back."""
+"""VIPs with the default lease go from the last release to this version and back."""
 
 import re
 import signal
@@ -38,7 +38,7 @@ class ReleasedLan(AddressLan):
         return link.replace(link.with_suffix(""))
 
 
-class DefaultUpgradeTests(AddressTestCase):
+class UpgradeTests(AddressTestCase):
     def setUp(self):
         self.lan = ReleasedLan().__enter__()
         self.addCleanup(self.lan.close)
@@ -63,8 +63,8 @@ class DefaultUpgradeTests(AddressTestCase):
         ips = re.findall(rf"inet6? (\S+)/\d+ .*{word}", listing)
         return self.lan.data.intersection(ips)
 
-    def await_leased(self, expected):
-        self.lan.wait(lambda: self.having("dynamic") == expected, 10, f"leases for {expected}")
+    def await_leased(self):
+        self.lan.wait(lambda: self.having("dynamic") == {*FOUR, *SIX}, 10, "every VIP has a lease")
 
     def start_pings(self):
         paths = [self.lan.root / f"pings-{ip}" for ip in FOUR]
@@ -92,14 +92,13 @@ class DefaultUpgradeTests(AddressTestCase):
 
     def test_upgrade_and_downgrade_lose_no_ping(self):
         lan = self.lan
-        assert_that(self.having("dynamic"), empty())
-        assert_that(self.having("eth0:flip"), equal_to({*FOUR}))
+        self.await_leased()
         pings = self.start_pings()
         before = lan.sync_monitors()
         self.restart_all(ROOT, flip.__version__)
-        self.await_leased({*FOUR, *SIX})
+        self.await_leased()
         self.downgrade()
-        self.await_leased(set())
+        self.await_leased()
         self.assert_no_lost_ping(pings)
         lan.sync_monitors()
         assert_that([event for event in lan.events()[before:] if not event.present], empty())
@@ -114,11 +113,9 @@ class DefaultUpgradeTests(AddressTestCase):
         lan.await_on(hung, set())
         lan.nodes[hung].send(signal.SIGCONT)
         lan.await_settled()
-        if marks():
-            assert_that(self.having("eth0:flip") & lan.addresses(hung), empty())
         pings = self.start_pings()
         self.downgrade()
-        self.await_leased(set())
+        self.await_leased()
         self.assert_no_lost_ping(pings)
         assert_that([lan.alarms(id) for id in IDS], equal_to([[], [], []]))
         lan.nodes[hung].send(signal.SIGTERM)
