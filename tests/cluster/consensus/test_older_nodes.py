@@ -3,13 +3,23 @@
 from hamcrest import assert_that, contains_string, equal_to, has_key, not_, string_contains_in_order
 from msgspec.structs import replace
 from twisted.internet.defer import Deferred
+from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.membership import service
 from flip.cluster.membership.roster import Roster
-from flip.cluster.wire.messages import SUPPORTED, Update
+from flip.cluster.wire.messages import FEATURES, READS_ADDITIONS, SUPPORTED, Update
 from tests.node.reconfiguration.case import ReconfigurationCase, with_data, with_servers
 
 REFUSED = string_contains_in_order("n2", "before 0.5.0", "to 0.5.0 first")
+FEATURES_OF_0_5_0 = 8191
+
+
+class FeatureTests(SynchronousTestCase):
+    def test_every_bit_of_the_last_release_is_still_sent(self):
+        assert_that(FEATURES & FEATURES_OF_0_5_0, equal_to(FEATURES_OF_0_5_0))
+
+    def test_only_this_version_has_the_bit_of_the_gate(self):
+        assert_that(READS_ADDITIONS & FEATURES & ~FEATURES_OF_0_5_0, equal_to(READS_ADDITIONS))
 
 
 class OlderNodeTests(ReconfigurationCase):
@@ -55,7 +65,7 @@ class OlderNodeTests(ReconfigurationCase):
             ({"features": 0}, "n2", ["n2"]),
             ({"features": 0, "protocol": 1}, "n1", ["n2"]),
             ({"features": 1023}, "n1", ["n2"]),  # 0.4.0
-            ({"features": 8191}, "n2", []),  # 0.5.0
+            ({"features": FEATURES_OF_0_5_0}, "n2", []),
         ):
             roster = Roster("n0", self.world.machines, 2, {})
             update = Update("n2", replace(complete, **fields))
