@@ -9,7 +9,6 @@ from hamcrest import assert_that, empty, equal_to, has_entries
 
 import flip
 from flip.cli.demo.scenario import IDS
-from flip.kernel.capabilities import marks
 from tests.end_to_end.releases import LAST_RELEASE, ROOT, VERSIONS, installed_release
 from tests.hosts import pinger
 from tests.hosts.traffic import REPLY
