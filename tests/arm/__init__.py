@@ -1,1 +1,1 @@
-"""An emulated arm64 node beside a native one, for `make test-arm`."""
+"""The arm64 package under emulation, and the oldest glibc, for `make test-arm`."""

@@ -53,7 +53,7 @@ class MixedPair(AddressLan):
     def start(self, *ids):
         for id in ids or PAIR:
             if id == ARM:
-                twistd = (*tree.PYTHON, tree.LIBRARY / "bin" / "twistd")
+                twistd = tree.twistd("aarch64")
                 command = self.hosts[id].command(*node_command(self.write(), id, runner=twistd))
                 self.nodes[id] = self.spawn(command, self.workspace.log(id))
             else:

@@ -1,76 +1,70 @@
-"""``python -m tests.arm.tree``: unpack an arm64 Python, flip's libraries and QEMU in build/arm64.
+"""The payloads of both architectures, with the oldest glibc and with QEMU, in build/platforms.
 
-The packages come from this host's apt sources. None is installed, because QEMU's would register
-binfmt entries for the whole host.
+Nothing is installed, because QEMU's package would register binfmt entries for the whole host.
 """
-
-from __future__ import annotations
 
 import shutil
 import subprocess
-import sys
+from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tools.deb import ROOT
+from tests.package import built_package
+from tools.package.layout import HOME, PAYLOAD, PYTHON
+from tools.package.sources import ROOT
 
-from tools import bundle
-
-MACHINE = "aarch64"
-TREE = ROOT / "build" / "arm64"
-SYSTEM = TREE / "system"
-LIBRARY = TREE / "library"
-EMULATOR = TREE / "qemu-aarch64"
-INTERPRETER = SYSTEM / "usr" / "bin" / "python3"
-# The command that runs the arm64 Python on this checkout. The CPU is that of a Raspberry Pi 4.
-PYTHON = (
-    *("env", "--unset=PYTHONDONTWRITEBYTECODE"),  # compiling is slow under emulation
-    *(f"PYTHONHOME={SYSTEM}/usr", f"PYTHONPATH={ROOT}:{LIBRARY}"),
-    *(str(EMULATOR), "-cpu", "cortex-a72", "-L", str(SYSTEM), str(INTERPRETER), "-s"),
-)
+DIRECTORY = ROOT / "build" / "platforms"
+SUBDIRS = {"x86_64": "linux-64", "aarch64": "linux-aarch64"}
 
 
-def unpack(architecture: str, packages: list[str], target: Path) -> None:
-    """Unpack packages and their dependencies, without changing the state of this host's apt."""
-    (target / "usr" / "lib").mkdir(parents=True)
-    with TemporaryDirectory() as state:
-        Path(state).chmod(0o755)  # apt downloads as its own user
-        Path(state, "archives", "partial").mkdir(parents=True)
-        Path(state, "status").touch()
-        options = {
-            "APT::Architecture": architecture,
-            "APT::Architectures": architecture,
-            "Dir::Cache": state,
-            "Dir::State": state,
-            "Dir::State::status": f"{state}/status",
-        }
-        apt = ["apt-get", "-qq", *(f"--option={name}={value}" for name, value in options.items())]
-        Path(state, "apt.conf").write_text("#clear APT::Update;\n")  # hooks that act on the host
-        apt.append(f"--config-file={state}/apt.conf")
-        subprocess.check_call([*apt, "update", "--error-on=any"])
-        subprocess.check_call(
-            [*apt, "install", "--download-only", "--no-install-recommends", *packages]
-        )
-        for package in Path(state, "archives").glob("*.deb"):
-            subprocess.check_call(["dpkg", "--extract", package, target])
-    if not (target / "lib").exists():  # since Debian 13, packages have files only in /usr
-        (target / "lib").symlink_to("usr/lib")
+def sysroot(machine):
+    """Return a directory with glibc 2.28 and libgcc, from conda-forge."""
+    prefix = DIRECTORY / f"glibc-{machine}"
+    root = prefix / f"{machine}-conda-linux-gnu/sysroot"
+    if not (root / "lib64/libgcc_s.so.1").exists():
+        shutil.rmtree(prefix, ignore_errors=True)
+        subdir = SUBDIRS[machine]
+        options = "--quiet", "--yes", "--no-deps", "--override-channels", "--channel=conda-forge"
+        place = f"--platform={subdir}", f"--prefix={prefix}"
+        packages = f"sysroot_{subdir}=2.28", "libgcc"
+        subprocess.check_call(["micromamba", "create", *options, *place, *packages])
+        shutil.copy(prefix / "lib/libgcc_s.so.1", root / "lib64")
+    return root
 
 
-def main() -> None:
-    """Replace the tree."""
-    shutil.rmtree(TREE, ignore_errors=True)
-    unpack("arm64", ["python3", "libgcc-s1"], SYSTEM)
-    with TemporaryDirectory() as directory:
-        unpack("amd64", ["qemu-user-static"], Path(directory))
-        shutil.copy(Path(directory, "usr/bin/qemu-aarch64-static"), EMULATOR)
-    version = INTERPRETER.resolve().name.removeprefix("python")
-    bundle.install(bundle.locked().values(), version, LIBRARY, MACHINE)
-    subprocess.check_call([*PYTHON, "-c", "import flip.node.node"])  # also caches the bytecode
+def emulator():
+    """Return the program that runs an arm64 one."""
+    program = DIRECTORY / "qemu-aarch64"
+    if not program.exists():
+        with TemporaryDirectory() as directory:
+            subprocess.check_call(["apt-get", "-qq", "download", "qemu-user-static"], cwd=directory)
+            (package,) = Path(directory).glob("*.deb")
+            subprocess.check_call(["dpkg", "--extract", package, directory])
+            shutil.copy(Path(directory, "usr/bin/qemu-aarch64-static"), program)
+    return program
 
 
-if __name__ == "__main__":
-    try:
-        main()
-    except (FileNotFoundError, subprocess.CalledProcessError) as error:
-        sys.exit(f"Cannot prepare {TREE}, which needs Debian on amd64 and its archive: {error}")
+@cache
+def unpacked(machine):
+    """Return a directory with the files of the Debian package."""
+    directory = DIRECTORY / f"package-{machine}"
+    shutil.rmtree(directory, ignore_errors=True)
+    directory.mkdir(parents=True)
+    subprocess.check_call(["dpkg", "--extract", built_package(machine), directory])
+    return directory
+
+
+def python(machine):
+    """Return the command that runs the Python of a package on the oldest glibc."""
+    interpreter = unpacked(machine) / PAYLOAD / "bin" / PYTHON
+    root = sysroot(machine)
+    if machine == "aarch64":
+        loader = emulator(), "-cpu", "cortex-a72", "-L", root  # that of a Raspberry Pi 4
+    else:
+        loader = root / "lib64/ld-linux-x86-64.so.2", "--library-path", root / "lib64"
+    return (*map(str, loader), str(interpreter), "-I")
+
+
+def twistd(machine):
+    """Return the command that runs the twistd of a package."""
+    return (*python(machine), str(unpacked(machine) / HOME / "bin/twistd"))

@@ -27,7 +27,6 @@ from tests.waiting import wait_until
 GUIDE = "guides/cloud.md"
 GUIDES_VIP = "203.0.113.7"
 GUIDES_NETWORK = "10.0.0."
-DOWNLOADS = ["nginx", "python3-apt"]
 CLIENT = "198.18.0.2"
 # A public and a private address, and nothing but a route to the gateway.
 INTERFACE = """\
@@ -85,6 +84,7 @@ class CloudCase(QuickStartCase):
     """
 
     release = RELEASE
+    downloads = ("nginx", "python3-apt")
     api_class = HetznerApi
     section = "Hetzner Cloud"
     prefix = GUIDES_NETWORK
@@ -98,7 +98,7 @@ class CloudCase(QuickStartCase):
         output(*in_router, "sysctl", *ROUTER)
         self.client = Client(network)
         self.hosts = network.boot(
-            count, [build_tree_with_downloads(DOWNLOADS, self.release)] * count
+            count, [build_tree_with_downloads(self.downloads, self.release)] * count
         )
         self.addCleanup(self.save_journals)
         for host in self.hosts:

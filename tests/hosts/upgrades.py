@@ -5,6 +5,7 @@ import shutil
 
 from hamcrest import assert_that, contains_string, equal_to, is_not
 
+from flip.base.support import OLDEST_SUPPORTED
 from flip.base.version import NEXT
 from tests import manual
 from tests.end_to_end.releases import LAST_RELEASE
@@ -13,6 +14,7 @@ from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
 from tests.hosts.machines import NEXT_RELEASE, build_base, build_upgradable_tree
 from tests.hosts.traffic import Pings
 from tests.waiting import wait_until
+from tools.package.layout import PYTHON
 
 LATER = "dpkg --install /mnt/later.deb"
 REMOVE = "dpkg --remove flip-ha"
@@ -79,9 +81,7 @@ class DebianReleaseTests(PackageCase):
         self.boot(3, trees=[build_base(NEXT_RELEASE)])
         self.everywhere(INSTALL)
         self.add_late_imports(self.serve())
-        pythons = [python_of(host) for host in self.hosts]
-        report(f"{self.everywhere('cat /etc/debian_version')}: {pythons}")
-        assert_that(pythons, equal_to(["python3.13", "python3.11", "python3.11"]))
+        assert_that({python_of(host) for host in self.hosts}, equal_to({PYTHON}))
 
     def test_release_upgrade_keeps_the_node_serving_and_able_to_fail_over(self):
         self.boot(3, trees=[build_upgradable_tree()])
@@ -89,8 +89,6 @@ class DebianReleaseTests(PackageCase):
         self.serve()
         upgraded, other, _ = self.hosts
         before = self.placement(), upgraded.unit("MainPID")
-        # ip_up keeps announcing in the background, and so keeps the old runtime in use.
-        wait_until(lambda: upgraded.run("pgrep --count --uid flip") == "1", "only the daemon runs")
         # Otherwise systemd-networkd, which the upgrade restarts, deletes the VIPs.
         upgraded.run("sed -i '$a KeepConfiguration=yes' /etc/systemd/network/eth0.network")
         pings = Pings(self.network, VIPS)
@@ -98,13 +96,10 @@ class DebianReleaseTests(PackageCase):
         text, _ = process.communicate()
         pings.stop()
         assert_that(process.returncode, equal_to(0), text)
-        report(f"Debian {upgraded.run('cat /etc/debian_version')}, {python_of(upgraded)}; {pings}")
-        assert_that(text, contains_string("web1 was restarted"))
+        report(f"Debian {upgraded.run('cat /etc/debian_version')}; {pings}")
         upgraded.run("dpkg-query --show --showformat='${Status}' flip-ha | grep 'ok installed'")
-        assert_that(python_of(upgraded), equal_to("python3.13"))
         assert_that((self.placement(), upgraded.unit("MainPID")), equal_to(before))
         assert_that((pings.lost, upgraded.run(RUNTIMES)), equal_to((0, "1")))
-        upgraded.run("apt-get -y purge '*python3.11*'; test ! -e /usr/bin/python3.11")
         for host in (other, upgraded):
             host.cut_power()
             self.wait_for_failover(host)
@@ -112,11 +107,11 @@ class DebianReleaseTests(PackageCase):
             host.wait_until_booted()
             self.wait_until_healthy()
 
-    def test_node_works_while_the_host_has_no_python(self):
+    def test_node_works_without_the_hosts_python_and_the_replaceable_files(self):
         self.boot(3)
         self.everywhere(INSTALL)
         systems = self.serve()
-        self.everywhere("rm -r /usr/bin/python3* /usr/lib/python3* /usr/lib/flip-ha/library")
+        self.everywhere("rm -r /usr/bin/python3* /usr/lib/python3* /usr/lib/flip-ha/payload")
         self.add_late_imports(systems)
         self.hosts[0].run("systemctl restart flip")
         self.hosts[1].cut_power()
@@ -180,7 +175,7 @@ class LastPackageTests(EarlierPackageCase):
 
 
 class OlderPackageTests(EarlierPackageCase):
-    """Packages before 0.4.0, which are upgraded only while their node is stopped."""
+    """Packages before the last release, which are upgraded only while their node is stopped."""
 
     def assert_upgrade_needs_a_stop(self, commit):
         def installation():
@@ -189,7 +184,7 @@ class OlderPackageTests(EarlierPackageCase):
         def attempt_upgrade():
             for host in self.hosts:
                 result = host.attempt(INSTALL)
-                assert_that(result.stdout, contains_string("Upgrade all nodes to 0.4.0 first"))
+                assert_that(result.stdout, contains_string(f"nodes to {OLDEST_SUPPORTED} first"))
                 assert_that(result.returncode, is_not(0))
 
         self.serve_with(commit)
@@ -217,21 +212,37 @@ class OlderPackageTests(EarlierPackageCase):
         self.assert_upgrade_needs_a_stop("f0a11edb")
 
     def test_release_before_the_last(self):
-        self.assert_upgrade_needs_a_stop("e2217122")
+        self.assert_upgrade_needs_a_stop("278fbab9")
 
     def test_downgrade_is_refused_and_can_be_taken_back(self):
         def attempt_downgrade():
             result = host.attempt("dpkg --install /mnt/older.deb")
-            assert_that(result.stdout, contains_string("Downgrade all nodes to 0.4.0 first"))
+            assert_that(result.stdout, contains_string(f"nodes to {OLDEST_SUPPORTED} first"))
             assert_that(result.stdout, contains_string("keeps running, also after a reboot"))
             host.run("dpkg --install /mnt/flip-ha.deb")
 
         self.boot(3)
         host = self.hosts[0]
-        shutil.copy(packages.earlier("e2217122"), self.network.shared / "older.deb")
+        shutil.copy(packages.earlier("278fbab9"), self.network.shared / "older.deb")
         self.everywhere(INSTALL)
         self.serve()
         self.assert_undisturbed(attempt_downgrade)
+
+
+class NeedrestartTests(PackageCase):
+    def test_update_of_a_library_does_not_restart_the_node(self):
+        self.boot(1, ["needrestart"])
+        (host,) = self.hosts
+        host.run(INSTALL)
+        self.configure({})
+        host.run(ENABLE)
+        before = host.unit("InvocationID")
+        host.run("cd /usr/lib/*-linux-gnu; cp libc.so.6 new; mv new libc.so.6")  # as dpkg does
+        text = host.run("needrestart -r a -l")
+        assert_that(text.partition("deferred")[2], contains_string("flip.service"), text)
+        assert_that(host.unit("InvocationID"), equal_to(before))
+        host.run("rm /etc/needrestart/conf.d/flip-ha.conf; needrestart -r a -l")
+        assert_that(host.unit("InvocationID"), is_not(before))
 
 
 class ScriptTests(PackageCase):
@@ -271,8 +282,13 @@ class ScriptTests(PackageCase):
         self.configure({})
         self.host.run(ENABLE)
         packages.repack(self.network.shared / "later.deb", packages.FAILS_CHECK)
+        version = self.host.run("flip version")
         assert_that(self.host.attempt(LATER).stdout, contains_string("was NOT upgraded"))
-        self.power_cycle(self.host)
+        self.host.cut_power()
+        self.host.power_on()
+        self.host.wait_until_booted()
+        assert_that(self.host.run("flip version"), equal_to(version))
+        assert_that(self.host.run("flip status"), contains_string("dpkg --configure flip-ha"))
 
     def test_removal_never_leaves_a_node_without_its_files(self):
         self.configure({})
