@@ -270,6 +270,12 @@ class ContentTests(SynchronousTestCase):
         programs = {name for name in bundled if not name.endswith(".py")}
         assert_that({path.name for path in hooks.iterdir() if path.is_file()}, equal_to(programs))
 
+    def test_script_can_run_a_bundled_hook_without_the_hosts_python(self):
+        for name in ("ip_up", "ip_down"):
+            hook = self.root / HOME / "lib/python3.11/site-packages/flip/hooks" / name
+            assert_that(hook.read_text(), starts_with(f"#!/{HOME}/bin/python3 -IS\n"))
+            assert os.access(hook, os.X_OK)
+
     def test_copyright_file_covers_every_bundled_library(self):
         text = (self.root / "usr/share/doc/flip-ha/copyright").read_text()
         libraries = [path.name for path in self.site.glob("*.dist-info")]

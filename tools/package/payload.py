@@ -36,7 +36,7 @@ CHATS = {"discord", "google_chat", "ntfy", "pagerduty", "slack", "telegram", "wo
 AWS_SERVICES = {"ec2", "signin", "sso", "sso-oidc", "sts"}  # EC2, and the sources of credentials
 
 
-def copy_python(prefix: Path, payload: Path, machine: str) -> None:
+def copy_python(prefix: Path, payload: Path) -> None:
     """Copy the interpreter, the standard library, and the shared libraries that they load.
 
     :param prefix: the installation that `interpreter` has made.
@@ -51,10 +51,6 @@ def copy_python(prefix: Path, payload: Path, machine: str) -> None:
             if not (prefix / "lib" / name).exists():
                 sys.exit(f"Python needs {name}. Add its package to tools/package/interpreter.py.")
             binaries.append(Path(shutil.copy(prefix / "lib" / name, payload / "lib")))
-    strip = "strip" if machine == platform.machine() else f"{machine}-linux-gnu-strip"
-    if shutil.which(strip) is None:
-        sys.exit(f"{strip} is missing. Install binutils for {machine}.")
-    subprocess.check_call([strip, "--strip-unneeded", *binaries])
 
 
 def _missing_libraries(binaries: list[Path]) -> set[str]:
@@ -96,6 +92,17 @@ def _remove(paths: Iterable[Path]) -> None:
             shutil.rmtree(path)
         else:
             path.unlink()
+
+
+def strip_binaries(payload: Path, machine: str) -> None:
+    """Remove the symbols for debuggers, which are most of the size."""
+    strip = "strip" if machine == platform.machine() else f"{machine}-linux-gnu-strip"
+    if shutil.which(strip) is None:
+        sys.exit(f"{strip} is missing. Install binutils for {machine}.")
+    libraries = [*payload.rglob("*.so"), *payload.glob("lib/*.so.*")]
+    subprocess.check_call([strip, "--strip-unneeded", payload / "bin" / PYTHON, *libraries])
+    for library in libraries:
+        library.chmod(0o644)
 
 
 def compile_modules(payload: Path) -> None:

@@ -19,6 +19,7 @@ from tools.package.layout import HOME, MANUAL, PAYLOAD, PYTHON, SITE, write
 from tools.package.sources import PACKAGING, ROOT
 
 COMMANDS = ("flip", "twist", "twistd")
+HOOKS = ("ip_up", "ip_down", "_units")
 DOCUMENTATION = f"man:flip(1) man:flip.json(5) file:/{MANUAL}/docs/README.md"
 COPIES = {
     "etc/firewalld/flip.xml": "usr/lib/firewalld/services/flip.xml",
@@ -36,9 +37,13 @@ def _link(tree: Path, path: Path, target: Path) -> None:
 def _add_commands(tree: Path, scripts: Path) -> None:
     """Install the commands from the scripts that pip has written, and the maintainer's."""
     for name in COMMANDS:
+        # Below a deep directory, pip begins a script with three lines for the shell.
         body = (scripts / name).read_text().partition("\nimport ")[2]
         write(tree / HOME / "bin" / name, f"#!/{HOME}/bin/python3 -s\nimport {body}")
         (tree / HOME / "bin" / name).chmod(0o755)
+    for name in HOOKS:  # a user's script may run them
+        hook = tree / PAYLOAD / SITE / "flip/hooks" / name
+        hook.write_text(f"#!/{HOME}/bin/python3 -IS\n" + hook.read_text().partition("\n")[2])
     shutil.rmtree(scripts)
     _link(tree, Path("usr/bin/flip"), HOME / "bin/flip")
     _link(tree, HOME / "bin/python3", HOME / "runtimes/python3")
@@ -80,7 +85,7 @@ def _add_recorded_paths(tree: Path) -> None:
     for name in ("python", "python3.11"):  # a restart executes the name that started the node
         _link(tree, HOME / "bin" / name, HOME / "bin/python3")
     for minor in (11, 12, 13):
-        for name in ("ip_up", "ip_down", "_units"):
+        for name in HOOKS:
             hook = Path("flip/hooks", name)
             recorded = HOME / f"lib/python3.{minor}/site-packages" / hook
             _link(tree, recorded, HOME / "runtimes/library" / hook)
@@ -91,7 +96,7 @@ def _add_recorded_paths(tree: Path) -> None:
 def build(machine: str, prefix: Path, tree: Path) -> None:
     """Create the tree."""
     site = tree / PAYLOAD / SITE
-    payload.copy_python(prefix, tree / PAYLOAD, machine)
+    payload.copy_python(prefix, tree / PAYLOAD)
     payload.install_libraries(site, machine)
     _add_manual_and_units(tree, site / "share")
     notices = [(PACKAGING / "copyright").read_text(), *licenses.paragraphs(prefix, site)]
@@ -99,6 +104,7 @@ def build(machine: str, prefix: Path, tree: Path) -> None:
     write(tree / MANUAL / "LICENSE.Apache-2.0", licenses.apache_license(prefix))
     _add_commands(tree, site / "bin")
     payload.prune_libraries(site)
+    payload.strip_binaries(tree / PAYLOAD, machine)
     payload.compile_modules(tree / PAYLOAD)
     _add_generated_files(tree / "usr/share")
     _add_recorded_paths(tree)
