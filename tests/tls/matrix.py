@@ -107,6 +107,9 @@ def matrix():
         "intermediate that is no CA": intermediate(NONE, ca=False, usage=None),
         "CA that may not sign": row(NONE, authority(usage="digital_signature")),
         "CA for other names": row(NONE, authority(extensions=[elsewhere])),
+        "CA for other names than the CN": row(
+            NONE, authority(extensions=[elsewhere]), name=HOST, names=()
+        ),
         "only for clients": row(NONE, extensions=[for_clients]),
         "RSA 1024": row(NONE, key=rsa_key(1024)),
         "CA with RSA 1024": row(NONE, authority(key=rsa_key(1024))),

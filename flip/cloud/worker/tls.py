@@ -38,6 +38,8 @@ def _wrap_socket(*, ssl_context: ssl.SSLContext, ca_certs: str | None, **options
         if ssl_context not in _prepared:
             tolerate(ssl_context)
             ssl_context.check_hostname = False  # so that urllib3 calls `_match_name` instead
+            # Otherwise OpenSSL would not apply an authority's name constraints to the common name.
+            ssl_context.hostname_checks_common_name = True
             _prepared.add(ssl_context)
     if ca_certs == certifi.where():  # the default of the SDKs
         # A variable that is meant for a mail relay must not cut the node off from its cloud.
