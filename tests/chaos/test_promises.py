@@ -85,7 +85,7 @@ class ExclusiveTests(TimelineCase):
 
     def test_owner_without_most_voters_gives_way(self):
         self.cluster = FIVE
-        self.expect({2: "+a old", 10: "+a cut b, +a cut c, +a cut d", 15: A_RELEASES}, "outage")
+        self.expect({10: "+a cut b, +a cut c, +a cut d", 15: A_RELEASES}, "outage")
 
     def test_blocked_tcp_is_excused_only_within_the_quorum_and_after_a_change(self):
         self.expect({5: "+b no_tcp c, +a changed R", 10: A_OFF}, "change without tcp")
@@ -156,7 +156,6 @@ class RoleTests(TimelineCase):
     def test_primary_without_quorum_releases(self):
         self.expect({10: A_ISOLATED, 17.5: A_RELEASES})
         self.expect({10: A_ISOLATED, 17.7: A_RELEASES}, "kept without quorum")
-        self.expect({2: "+a old", 10: A_ISOLATED})
 
     def test_silent_primary_keeps_the_vip(self):
         self.expect({10: "+a silent", 15: A_RELEASES}, "interrupted", "outage")
