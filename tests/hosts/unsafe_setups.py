@@ -18,7 +18,7 @@ from tests.end_to_end.releases import LAST_RELEASE
 from tests.hosts.ansible import KEY, PlaybookCase
 from tests.hosts.cluster import ENABLE, INSTALL, report
 from tests.hosts.guarded_case import UNITS, add_loop_disk
-from tests.hosts.last_release import LAST, FromPackage
+from tests.hosts.last_release import LAST, RoundTrip
 from tests.hosts.machines import GATEWAY, ROOT, output
 from tests.hosts.procedures import FILE, SSH, WIPE, ProcedureCase
 from tests.hosts.traffic import Pings
@@ -52,7 +52,7 @@ INSTALL_LAST = f"apt-get install -y --allow-downgrades /root/flip-ha_{LAST}_*.de
 NOISE = 2.0  # seconds by which two runs of a step differ on a busy machine
 
 
-class UnsafeCase(FromPackage, ProcedureCase, PlaybookCase):
+class UnsafeCase(RoundTrip, ProcedureCase, PlaybookCase):
     """The cluster and the steps. `outages` has the seconds of each step, by kind."""
 
     count = 2
@@ -253,7 +253,7 @@ class Scenarios:
 
     def test_upgrade_by_hand(self):
         baseline = self.measure_last_release()
-        install, health = self.upgrade_procedure()
+        install, health = manual.UPGRADE.commands()
         *others, last = self.hosts
         with self.measured("upgrade"):
             for host in others:
