@@ -205,7 +205,7 @@ class ScriptTests(SynchronousTestCase):
 
     def test_scripts_are_executable_and_have_a_shebang(self) -> None:
         for name in ("ip_up", "ip_down"):
-            assert_that((OWN / name).read_text(), starts_with("#!/usr/bin/env -S python3 -IS\n"))
+            assert_that((OWN / name).read_text(), starts_with("#!/usr/bin/env -S python3.15 -IS\n"))
             assert_that(os.access(OWN / name, os.X_OK))
 
     def test_scripts_import_no_slow_modules(self) -> None:
