@@ -78,6 +78,7 @@ setup(
     install_requires=[
         "Twisted>=26.10",
         "apprise>=2.5.1,<3",
+        "certifi>=2026.10.19",
         "cryptography>=51",
         "jeepney>=0.10",
         "jsonschema>=4.26",
@@ -87,6 +88,7 @@ setup(
         "requests>=2.34",
         "rich>=15",
         "service-identity>=26.1",
+        "urllib3>=2.8",
     ],
     extras_require={
         "aws": ["boto3>=1.45"],

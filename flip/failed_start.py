@@ -19,7 +19,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import maybeDeferred
 from twisted.logger import globalLogBeginner, textFileLogObserver
@@ -28,8 +28,19 @@ from flip.errors import CannotListen
 from flip.process import reexec
 from flip.process.reactor import daemon_reactor
 
-if TYPE_CHECKING:
-    from flip.node.node import Node
+# Lazy, so that an error in a broken installation reaches the handler at the end.
+lazy from flip.cloud.environment import WithheldCredentials
+lazy from flip.cluster.consensus.active_config import ActiveConfig
+lazy from flip.cluster.consensus.host import LocalHost
+lazy from flip.cluster.journal.disk import StateDirectory
+lazy from flip.config.loading import OWNERS_ONLY, from_document
+lazy from flip.config.parsing.document import Document
+lazy from flip.node import host_parts
+lazy from flip.node.environment import NodeEnvironment
+lazy from flip.node.node import Node
+lazy from flip.process.programs.runner import HookRunner
+lazy from flip.process.programs.running_hooks import RunningHooks
+lazy from flip.reconciler.checks.probes import Probes
 
 NOT_RELEASED = (
     "The resources may still be active on this host. Stop them by hand, or repair the installation"
@@ -63,20 +74,6 @@ def rehearse_release(reactor: Any, id: str) -> None:
 
 def _node(reactor: Any, state_dir: Path, id: str) -> Node:
     """Build a node without systems and peers on an existing state directory."""
-    # Imported late, so that an error in a broken installation reaches the handler at the end.
-    from flip.cloud.environment import WithheldCredentials
-    from flip.cluster.consensus.active_config import ActiveConfig
-    from flip.cluster.consensus.host import LocalHost
-    from flip.cluster.journal.disk import StateDirectory
-    from flip.config.loading import OWNERS_ONLY, from_document
-    from flip.config.parsing.document import Document
-    from flip.node import host_parts
-    from flip.node.environment import NodeEnvironment
-    from flip.node.node import Node
-    from flip.process.programs.runner import HookRunner
-    from flip.process.programs.running_hooks import RunningHooks
-    from flip.reconciler.checks.probes import Probes
-
     # The least that passes validation. The real state directory and port 0 (any free port) are set
     # afterwards, because validation could reject them.
     settings = {

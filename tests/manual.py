@@ -52,7 +52,9 @@ class Procedure(NamedTuple):
     def commands(self):
         """Return the command lines as they are printed, and assert that they are the `steps`."""
         lines = "".join(blocks(self.page, self.heading)).splitlines()
-        same = len(lines) == len(self.steps) and all(map(str.__contains__, lines, self.steps))
+        same = len(lines) == len(self.steps) and all(
+            map(str.__contains__, lines, self.steps, strict=True)
+        )
         assert same, f"{self.page}, {self.heading}: the scenario expects {self.steps}, not {lines}"
         return lines
 

@@ -300,7 +300,7 @@ def _usage(pid: int) -> list[Usage]:
     try:
         text = Path(f"/proc/{pid}/stat").read_text()
         threads = [one.read_text() for one in Path(f"/proc/{pid}/task").glob("*/schedstat")]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return []
     fields = text.rpartition(")")[2].split()
     own = sum(int(line.split()[0]) for line in threads) / 1e9  # ticks of 10 ms are too coarse

@@ -52,7 +52,7 @@ def measure_costs(contender: Contender) -> dict[str, float]:
     after = [_read(host, contender.units) for host in hosts]
     if lab.starts() != starts:
         raise InvalidTrial("the service started in an idle cluster")
-    owner, *standbys = map(_cost, before, after)
+    owner, *standbys = map(_cost, before, after, strict=True)
     return {
         "owner-cpu": owner.cpu,
         "standby-cpu": mean(standby.cpu for standby in standbys),

@@ -8,7 +8,6 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from pathlib import Path
 from types import SimpleNamespace
-from typing import TypeVar
 
 from benchmarks.failover.datagrams import PORT
 from benchmarks.pacemaker import echo
@@ -18,8 +17,6 @@ HOSTS = 3
 VIP = "192.0.2.20"
 UNIT = "app.service"
 UNIT_FILE = f"[Service]\nExecStart=/usr/bin/python3 -IS /mnt/echo.py {VIP} {PORT} /mnt\n"
-
-Result = TypeVar("Result")
 
 
 class Lab:
@@ -39,7 +36,7 @@ class Lab:
             host.write(f"/etc/systemd/system/{UNIT}", UNIT_FILE)
             host.run("systemctl daemon-reload")
 
-    def everywhere(self, action: Callable[[Host], Result]) -> list[Result]:
+    def everywhere[Result](self, action: Callable[[Host], Result]) -> list[Result]:
         """Apply a function to all hosts at once."""
         with ThreadPoolExecutor() as pool:
             return list(pool.map(action, self.hosts))

@@ -6,7 +6,7 @@ import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
@@ -26,14 +26,12 @@ from flip.process.programs.runner import HookProcesses, Provider
 from flip.process.programs.services import run_with_service
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
-
-if TYPE_CHECKING:
-    from flip.addresses.assignment.provider import Results
-    from flip.addresses.draining.reports import DrainingLog
-    from flip.addresses.draining.service import ConnectionDraining
-    from flip.addresses.host_addresses import HostAddresses
-    from flip.addresses.service import AddressService
-    from flip.addresses.vips.view import ViewHolder
+lazy from flip.addresses.assignment.provider import Results
+lazy from flip.addresses.draining.reports import DrainingLog
+lazy from flip.addresses.draining.service import ConnectionDraining
+lazy from flip.addresses.host_addresses import HostAddresses
+lazy from flip.addresses.service import AddressService
+lazy from flip.addresses.vips.view import ViewHolder
 
 
 def import_provider() -> None:
@@ -99,8 +97,6 @@ class OnDemandAddresses:
         }
         if self._kernel is None or not (systems or self._configs):
             return None
-        from flip.addresses.host_addresses import HostAddresses
-
         self._host = HostAddresses(
             self._clock,
             self._kernel(),
@@ -125,8 +121,6 @@ class OnDemandAddresses:
         """Start the provider, if `prepare` has found it needed; see `AddressService.resume`."""
         if self._host is None:
             return
-        from flip.addresses.service import AddressService
-
         self.service = AddressService(
             self._clock,
             self._host,
@@ -170,8 +164,6 @@ class OnDemandAddresses:
     def _draining(
         self, kernel: Kernel, reconciler: Reconciler, membership: Membership, view: ViewHolder
     ) -> ConnectionDraining:
-        from flip.addresses.draining.service import ConnectionDraining
-
         return ConnectionDraining(
             self._clock,
             kernel,

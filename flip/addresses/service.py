@@ -13,7 +13,7 @@ from __future__ import annotations
 import random
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -59,9 +59,7 @@ from flip.process.memories import Parts
 from flip.reconciler.outdated.whole_systems import SERVING
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
-
-if TYPE_CHECKING:
-    from flip.addresses.draining.service import ConnectionDraining
+lazy from flip.addresses.draining.service import ConnectionDraining
 
 RETRY = 5.0  # seconds between attempts to reach the kernel
 

@@ -8,13 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import wraps
-from typing import TypeVar
-
-T = TypeVar("T")
-R = TypeVar("R")
 
 
-def identity_cache(size: int) -> Callable[[Callable[[T], R]], Callable[[T], R]]:
+def identity_cache[T, R](size: int) -> Callable[[Callable[[T], R]], Callable[[T], R]]:
     """Return a decorator that keeps a function's results for up to `size` immutable objects."""
 
     def decorate(function: Callable[[T], R]) -> Callable[[T], R]:

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import TypeVarTuple
 
 from flip.base.log import Logger
-
-Arguments = TypeVarTuple("Arguments")
 
 _log = Logger()
 
 
-def call_each(observers: Iterable[Callable[[*Arguments], object]], *arguments: *Arguments) -> None:
+def call_each[*Arguments](
+    observers: Iterable[Callable[[*Arguments], object]], *arguments: *Arguments
+) -> None:
     """Call every observer. If one raises, log the bug; the others and the caller continue."""
     for observer in observers:
         try:
@@ -21,7 +20,7 @@ def call_each(observers: Iterable[Callable[[*Arguments], object]], *arguments: *
             _log.failure("unexpected error in the subscriber {observer!r}", observer=observer)
 
 
-def isolated(observer: Callable[[*Arguments], object]) -> Callable[[*Arguments], None]:
+def isolated[*Arguments](observer: Callable[[*Arguments], object]) -> Callable[[*Arguments], None]:
     """Return a function that calls one observer as `call_each` does."""
 
     def call(*arguments: *Arguments) -> None:

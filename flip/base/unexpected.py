@@ -37,7 +37,7 @@ class UnexpectedErrors:
         """Let the block raise only a `FlipError`, or be cancelled."""
         try:
             yield
-        except (FlipError, CancelledError):
+        except FlipError, CancelledError:
             raise
         except Exception as error:
             *_, (frame, line) = walk_tb(error.__traceback__)  # the innermost frame

@@ -8,20 +8,19 @@ import re
 import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any
 
 from flip import config
 from flip.cli.local_nodes import files_here, find, refuse_old_node, refuse_other_node, socket_of
 from flip.config.paths import SYSTEM_FILE, default_file
 from flip.errors import BAD_CONFIGURATION, ConfigError
+lazy from flip.cli.committed import FILE_ALONE, PlacedCluster, as_committed
+lazy from flip.cluster.consensus.revision import LARGEST
+lazy from flip.config import Config
+lazy from flip.config.loading import assemble
+lazy from flip.config.parsing.document import Document, UnparsableDocument, read
+lazy from flip.config.unvalidated import locate, servers_of
 
-if TYPE_CHECKING:
-    from flip.cli.committed import PlacedCluster
-    from flip.config import Config
-    from flip.config.parsing.document import Document
-
-
-T = TypeVar("T")
 STANDARD_INPUT = 0  # the descriptor
 UNITS = {"": 1, "s": 1, "m": 60, "min": 60, "h": 3600, "d": 86400, "w": 604800}  # in seconds
 
@@ -104,8 +103,6 @@ def socket_in_file(args: argparse.Namespace) -> Path | None:
 
     If nothing names the node, but exactly one of the file's servers runs here, set `args.id` to it.
     """
-    from flip.config.unvalidated import locate
-
     document = unvalidated_document(args.config)
     if document is None:
         return None
@@ -130,8 +127,6 @@ def socket_in_file(args: argparse.Namespace) -> Path | None:
 
 def unvalidated_document(path: str) -> Document | None:
     """Parse a configuration file; return None unless it is a regular file with a JSON object."""
-    from flip.config.parsing.document import UnparsableDocument, read
-
     if not os.path.isfile(path):  # a pipe can be read only once
         return None
     try:
@@ -146,8 +141,6 @@ def _is_shared_socket(path: str, document: Document, id: str, control: Path) -> 
 
     The path then does not tell which node listens there.
     """
-    from flip.config.unvalidated import locate
-
     made_up = locate(path, document, f"{id}-other")
     if made_up is None:
         return False
@@ -163,8 +156,6 @@ def _only_running_server(
     :param matching_id: the server with this host's name or address. A different server is returned
         only if the file is valid.
     """
-    from flip.config.unvalidated import servers_of
-
     running = [*files_here().keys() & servers_of(settings).keys()]
     if len(running) == 1 and (matching_id in running or _is_valid(path)):
         return running[0]
@@ -202,8 +193,6 @@ def load_placed(args: argparse.Namespace, *, file_only: bool = False) -> PlacedC
     :param file_only: behave as if ``--file-only`` were given.
     :raises ConfigError: the file is invalid, or is a join file and no revision completes it.
     """
-    from flip.cli.committed import FILE_ALONE, PlacedCluster, as_committed
-
     file_only = file_only or args.file_only
     loaded, file = config.load_cluster(
         args.config, id=getattr(args, "id", None), environ={}, allow_join_file=not file_only
@@ -219,8 +208,6 @@ def load_json(path: str) -> Mapping[str, Any]:
     :param path: "-" stands for standard input.
     :raises SystemExit: the file is invalid. The errors have been printed.
     """
-    from flip.cluster.consensus.revision import LARGEST
-
     descriptor = STANDARD_INPUT if path == "-" else None
     name = "standard input" if path == "-" else path
     _, settings = or_exit(lambda: config.load_cluster(name, most=LARGEST, descriptor=descriptor))
@@ -232,13 +219,11 @@ def socket_in_settings(path: str, settings: Mapping[str, Any], id: str | None) -
 
     :raises SystemExit: they select no node. The error has been printed.
     """
-    from flip.config.loading import assemble
-
     loaded = or_exit(lambda: assemble(path, settings, id=id))
     return socket_of(loaded.id, path, loaded.control) or loaded.control
 
 
-def or_exit(load: Callable[[], T]) -> T:
+def or_exit[T](load: Callable[[], T]) -> T:
     """Return the result of `load`; on `ConfigError`, print the error and exit."""
     try:
         return load()

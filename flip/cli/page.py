@@ -9,6 +9,7 @@ import textwrap
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from typing import Any, NamedTuple, TextIO, cast
+lazy from datetime import datetime
 
 from flip.base.escaping import escape_line, escape_text
 
@@ -184,11 +185,9 @@ def listed(data: Sequence[str], width: int) -> str:
 
 def when(seconds: float, form: str = "%d %b %H:%M:%S") -> str:
     """Format a Unix timestamp in local time."""
-    from datetime import datetime  # slow to import
-
     try:
         return datetime.fromtimestamp(seconds).strftime(form)
-    except (ValueError, OverflowError, OSError):  # outside the range of datetime
+    except ValueError, OverflowError, OSError:  # outside the range of datetime
         return "at an unknown time"
 
 

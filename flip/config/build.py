@@ -13,7 +13,6 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from flip.base.names import Names
@@ -234,7 +233,7 @@ def with_revision(
     config: Config,
     revision: int,
     homes: Mapping[str, Mapping[str, str]],
-    fenced: Mapping[str, frozenset[str]] = MappingProxyType({}),
+    fenced: Mapping[str, frozenset[str]] = frozendict(),
 ) -> Config:
     """Return `config` as a committed revision, which takes precedence over any file.
 

@@ -39,7 +39,7 @@ def host(text: str) -> HostAddress | None:
     try:
         packed = socket.inet_pton(family, address)
         prefix = _prefix(text, length, 8 * len(packed)) if slash else None
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
     return HostAddress(packed[len(_MAPPED) :] if packed.startswith(_MAPPED) else packed, prefix)
 

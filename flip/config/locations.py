@@ -6,11 +6,11 @@ import json
 import re
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 from unicodedata import normalize
+lazy import difflib
 
-if TYPE_CHECKING:
-    from flip.config.values import Problem
+lazy from flip.config.values import Problem
 
 JsonPath = tuple[str | int, ...]
 
@@ -37,8 +37,6 @@ class ValidationIssue(NamedTuple):
 
     @property
     def problem(self) -> Problem:
-        from flip.config.values import Problem  # imported only when there is an error
-
         return Problem(place(self.path), self.message + self.hint())
 
 
@@ -89,8 +87,6 @@ def closest(name: str, known: Iterable[str], *, similarity: float = 0.6) -> str 
 
     :param similarity: the minimum similarity, from 0 to 1.
     """
-    import difflib  # imported only when there is an error
-
     by_letters = {_letters(candidate): candidate for candidate in known}
     close = difflib.get_close_matches(_letters(name), by_letters, n=1, cutoff=similarity)
     return by_letters[close[0]] if close else None

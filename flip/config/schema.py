@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from jsonschema import ValidationError
 
 from flip.config.changes.disclosure import quoted
 from flip.config.locations import JsonPath, ValidationIssue, closest, place, suggestion
@@ -16,9 +18,6 @@ from flip.config.sections.checks import CHECK
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
 from flip.config.validator import validator_for
-
-if TYPE_CHECKING:
-    from jsonschema import ValidationError
 
 _SECTIONS = (
     ("the top level", TOP),

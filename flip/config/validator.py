@@ -8,12 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy from jsonschema import Draft202012Validator, FormatChecker, ValidationError, validators
 
 from flip.config.hosts import is_address
-
-if TYPE_CHECKING:
-    from jsonschema import ValidationError
 
 
 def validator_for(schema: Mapping[str, Any]) -> Any:
@@ -28,8 +27,6 @@ def conforms(value: Any, schema: Mapping[str, Any]) -> bool:
 
 @cache
 def _factory() -> Callable[[Mapping[str, Any]], Any]:
-    from jsonschema import Draft202012Validator, FormatChecker, validators
-
     checker = FormatChecker(formats=())
     checker.checks("ip")(lambda value: not isinstance(value, str) or is_address(value))
     keywords = {"items": _items, "uniqueItems": _unique}
@@ -51,8 +48,6 @@ def _items(validator: Any, item_schema: Any, value: Any, _schema: Any) -> Iterat
 
 def _unique(_validator: Any, _unique: bool, value: Any, _schema: Any) -> Iterator[ValidationError]:
     """Implement "uniqueItems" for strings; jsonschema takes quadratic time on mixed types."""
-    from jsonschema import ValidationError
-
     if isinstance(value, list):
         texts = [item for item in value if isinstance(item, str)]
         if len(set(texts)) < len(texts):

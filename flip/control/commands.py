@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping
-from types import MappingProxyType
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -32,7 +31,7 @@ DURABLE_WITHIN = 4.0  # seconds to wait for the disk; the client gives up after 
 def commands(
     running: RunningNode,
     reload: Callable[[], Deferred[list[str]]],
-    further: Mapping[str, Command] = MappingProxyType({}),
+    further: Mapping[str, Command] = frozendict(),
 ) -> dict[str, Command]:
     """Return the commands by name; each takes a request and returns a JSON-serializable result.
 

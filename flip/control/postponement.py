@@ -9,7 +9,7 @@ A command that waits by itself returns an `ExplainedWait`, and gets the same rep
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
@@ -22,16 +22,14 @@ from flip.monitoring.history.wording import without_countdown
 PAUSE = 1.0  # seconds between attempts
 REMINDER = 10.0  # seconds after which an unchanged wait is reported again
 
-_Result = TypeVar("_Result")
 
-
-class ExplainedWait(Deferred[_Result]):
+class ExplainedWait[Result](Deferred[Result]):
     """The pending result of a command that can say what it waits for.
 
     :ivar awaited: returns the words that follow "waiting for".
     """
 
-    def __init__(self, result: Deferred[_Result], awaited: Callable[[], str]) -> None:
+    def __init__(self, result: Deferred[Result], awaited: Callable[[], str]) -> None:
         super().__init__(lambda _: result.cancel())
         self.awaited = awaited
         result.chainDeferred(self)

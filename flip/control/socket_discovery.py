@@ -12,6 +12,8 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
+lazy from hashlib import sha256
+lazy from tempfile import gettempdir
 
 from flip.config.paths import run_directory
 from flip.process.preflight import is_listening
@@ -39,8 +41,6 @@ def directories(environ: Mapping[str, str], user: int) -> list[Path]:
         return [Path(environ[VARIABLE])] if environ[VARIABLE] else []
     user_directory = run_directory(environ, user)
     if user_directory is None:
-        from tempfile import gettempdir  # slow to import
-
         user_directory = Path(gettempdir(), f"flip-{user}")
     system_directory = run_directory({}, 0)  # that of root, without its environment
     if system_directory is None or system_directory == user_directory:
@@ -86,8 +86,6 @@ def remove_link(directory: Path, control: Path) -> None:
 
 
 def _link(directory: Path, control: Path) -> Path:
-    from hashlib import sha256  # slow to import, and commands do not need it
-
     return directory / f"{sha256(os.fsencode(control)).hexdigest()[:16]}{LINK}"
 
 

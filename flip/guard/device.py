@@ -72,7 +72,7 @@ def inspect(path: str) -> Inspection:
         nowayout = _attribute(directory, "nowayout")
         state = _attribute(directory, "state")
         timeout = int(_attribute(directory, "timeout"))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         raise UnusableDevice(
             f"{path} is not a watchdog device that {directory} describes, so it may be nowayout"
             f" (the kernel needs CONFIG_WATCHDOG_SYSFS); {OTHER_DRIVER}"
@@ -228,7 +228,7 @@ def _optional_number(directory: str, name: str) -> int:
     """Return an attribute that older kernels lack, or 0."""
     try:
         return int(_attribute(directory, name))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

@@ -107,7 +107,7 @@ class Channel:
     def _read_some(self) -> bool:
         try:
             data = self._connection.recv(CHUNK)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return False
         except ConnectionError:
             data = b""
@@ -131,7 +131,7 @@ class Channel:
             while self._unsent:
                 sent = self._connection.send(self._unsent)
                 del self._unsent[:sent]
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             pass
         except ConnectionError:
             self._unsent.clear()  # keep reading the remaining input until end-of-file

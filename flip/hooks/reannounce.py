@@ -119,5 +119,5 @@ def _reannounce(message: str, announce: Announce) -> bool:
     ip, _, prefix = text.partition("/")
     try:
         return announce(Address(interface, ip, int(prefix)))
-    except (OSError, HookError):  # the interface is missing or down
+    except OSError, HookError:  # the interface is missing or down
         return False

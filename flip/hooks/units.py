@@ -51,11 +51,9 @@ KILL_INTERVAL = 1.0  # seconds that a killed service has for its ExecStopPost= c
 TYPE_CHECKING = False  # importing `typing` would slow down every check
 if TYPE_CHECKING:
     from collections.abc import Generator
-    from typing import TypeVar
 
-    T = TypeVar("T")
     # Yields the arguments of each systemctl command, and receives its exit status and its output.
-    Steps = Generator[tuple[str, ...], tuple[int, str], T]
+    type Steps[T] = Generator[tuple[str, ...], tuple[int, str], T]
 
 
 class Unit:
@@ -204,7 +202,7 @@ def _spared() -> set[str]:
         return set()
 
 
-def run(steps: Steps[T], *, kills: bool = False) -> T:
+def run[T](steps: Steps[T], *, kills: bool = False) -> T:
     """Run the commands of `steps` on this host, and return its result.
 
     A "stop" without options is not run literally. `systemctl stop` does not wait for the unit's

@@ -11,7 +11,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import cache, partial
-from typing import TypeVar
 
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.addressing.device_routes import emptied, read_route, restoring, routes_through
@@ -53,7 +52,6 @@ from flip.kernel.sockets import LARGEST, HostSockets, Sockets
 ANSWERED_WITHIN = 5.0  # seconds; the kernel normally replies before send() returns
 ATTEMPTS = 5  # for a dump that concurrent changes keep interrupting
 
-T = TypeVar("T")
 
 _shared_listing: ContextVar[Callable[[], Table]] = ContextVar("shared_listing")
 
@@ -78,7 +76,7 @@ class BlockingRequests:
     def __exit__(self, *exception: object) -> None:
         self._sock.close()
 
-    def listing(self, request: Request, read: Callable[[Message], T | None]) -> list[T]:
+    def listing[T](self, request: Request, read: Callable[[Message], T | None]) -> list[T]:
         """Run a dump and return the result of `read` for each entry, omitting None.
 
         If changes interrupt all `ATTEMPTS`, the last result is returned, and may be inconsistent.

@@ -39,7 +39,7 @@ def missing() -> tuple[str, ...]:
     try:
         with open(STATUS, encoding="ascii", errors="replace") as file:
             bits = effective(file.read())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         bits = 0
     return tuple(name for name, bit in NEEDED.items() if not bits & (1 << bit))
 

@@ -47,7 +47,7 @@ def listener_group(host: str, port: int) -> int | None:
             return None
         group = attributes(reply.payload[DESCRIPTION_SIZE:]).get(CGROUP_ID)
         return None if group is None else unpack(INODE, group)[0]
-    except (ValueError, OSError, MalformedMessage):
+    except ValueError, OSError, MalformedMessage:
         return None
 
 

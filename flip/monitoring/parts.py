@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -29,12 +29,10 @@ from flip.reconciler.exits.shutdown import Shutdown
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.supervision.state_hooks import StateHooks
 from flip.reconciler.supervision.voter_watch import VoterWatch
-
-if TYPE_CHECKING:
-    from flip.addresses.diagnosis.witness_routes import WitnessRoutes
-    from flip.addresses.neighbours.hooked import HookedAddresses
-    from flip.addresses.service import AddressService
-    from flip.cloud.service import CloudRouting
+lazy from flip.addresses.diagnosis.witness_routes import WitnessRoutes
+lazy from flip.addresses.neighbours.hooked import HookedAddresses
+lazy from flip.addresses.service import AddressService
+lazy from flip.cloud.service import CloudRouting
 
 
 @dataclass

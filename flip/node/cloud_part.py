@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 import msgspec
 
@@ -12,9 +12,11 @@ from flip.cluster.wire.messages import RESTART_GRACE
 from flip.config.sections.cloud import uses_cloud
 from flip.monitoring.parts import NodeParts
 from flip.process.memories import Memory
-
-if TYPE_CHECKING:
-    from flip.cloud.access import CloudLinkFactory
+lazy from flip.cloud.access import CloudLinkFactory
+lazy from flip.cloud.peers import CloudPeers
+lazy from flip.cloud.service import CloudRouting
+lazy from flip.cloud.session import SessionState
+lazy from flip.cloud.system import NodeAccess
 
 _log = Logger()
 
@@ -71,11 +73,6 @@ class OnDemandCloud:
         self._memory = memory
 
     def _load(self) -> None:
-        from flip.cloud.peers import CloudPeers
-        from flip.cloud.service import CloudRouting
-        from flip.cloud.session import SessionState
-        from flip.cloud.system import NodeAccess
-
         parts = self._parts
         peers = CloudPeers(parts.membership, parts.reconciler.cluster_view)
         node = NodeAccess(parts.clock, parts.membership, parts.reconciler, peers, parts.alarms.set)

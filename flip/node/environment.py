@@ -6,7 +6,7 @@ import random
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import Deferred, maybeDeferred
 
@@ -24,10 +24,8 @@ from flip.process.programs.runner import HookProcesses
 from flip.reconciler.checks.prober import DeadPortSourceFactory, Prober
 from flip.reconciler.per_system.active_units import UnitQuery
 from flip.units.findings import CrashSourceFactory
-
-if TYPE_CHECKING:
-    from flip.cloud.access import CloudLinkFactory
-    from flip.guard.remote import RemoteGuard
+lazy from flip.cloud.access import CloudLinkFactory
+lazy from flip.guard.remote import RemoteGuard
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -6,7 +6,6 @@ The *on-demand* parts, such as the lease watchdog, are imported only if a config
 from __future__ import annotations
 
 from importlib import import_module
-from typing import TYPE_CHECKING
 
 from flip.addresses.on_demand import import_provider
 from flip.addresses.vips.managed import with_addresses
@@ -15,9 +14,7 @@ from flip.config import Config, ConfigHolder
 from flip.config.sections.cloud import uses_cloud
 from flip.node.environment import NodeEnvironment
 from flip.reconciler.checks.prober import Prober
-
-if TYPE_CHECKING:
-    from flip.guard.remote import RemoteGuard
+lazy from flip.guard.remote import RemoteGuard, longest_hook
 
 
 class Equipment:
@@ -98,8 +95,6 @@ class Equipment:
         needed = any(system.exclusive for system in systems)
         if self.guard is None and not needed and not self._env.left_armed(config):
             return
-        from flip.guard.remote import longest_hook  # slow to import
-
         longest = longest_hook(config) or 0.0
         if self.guard is None:
             self.guard = self._env.guard(config, longest)

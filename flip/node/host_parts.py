@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from importlib import import_module
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import Deferred
 
@@ -20,15 +20,23 @@ from flip.kernel.interface import Kernel
 from flip.process.programs.runner import HookRunner
 from flip.reconciler.checks.prober import DeadPortObserver, DeadPortSource
 from flip.units.findings import CrashObserver, CrashSource
-
-if TYPE_CHECKING:
-    from flip.cloud.access import CloudLink
-    from flip.cloud.environment import WithheldCredentials
-    from flip.cloud.worker.messages import Access
-    from flip.guard.remote import RemoteGuard
-    from flip.monitoring.alerts.destinations.addresses import AddressBook
-    from flip.monitoring.alerts.report import Destination
-    from flip.units.query import BusUnitQuery
+lazy from flip.cloud.access import CloudLink
+lazy from flip.cloud.environment import WithheldCredentials
+lazy from flip.cloud.link import WorkerLink
+lazy from flip.cloud.worker.messages import Access
+lazy from flip.cluster.membership.ping import Pinger
+lazy from flip.guard.device import LinuxWatchdog, device_path
+lazy from flip.guard.fencing import DeviceAccess
+lazy from flip.guard.lock import GuardLock
+lazy from flip.guard.remote import RemoteGuard
+lazy from flip.kernel.linux import LinuxKernel
+lazy from flip.monitoring.alerts.destinations.addresses import AddressBook
+lazy from flip.monitoring.alerts.destinations.configured import destinations_of
+lazy from flip.monitoring.alerts.report import Destination
+lazy from flip.reconciler.checks.dead_ports import DeadPorts
+lazy from flip.units.bus import system_socket
+lazy from flip.units.crashes import CrashListener
+lazy from flip.units.query import BusUnitQuery
 
 GUARD_LOCK = "guard"  # in the state directory
 
@@ -40,11 +48,8 @@ def make_guard(reactor: Any, runner: HookRunner, config: Config, longest: float)
 
     :param longest: the longest hook timeout of those systems, in seconds.
     """
-    from flip.guard.device import LinuxWatchdog, device_path
-    from flip.guard.fencing import DeviceAccess
+    # Not lazy, because its first use can be during a failover, which must import nothing.
     from flip.guard.link import ProcessLink
-    from flip.guard.lock import GuardLock
-    from flip.guard.remote import RemoteGuard
 
     lock = str(config.state_dir / GUARD_LOCK)
     arguments = [config.id, lock]  # of the watchdog's process
@@ -75,15 +80,11 @@ def left_armed(config: Config) -> bool:
     paths = volatile.VolatileFile(config.state_dir / RECORD).for_reading()
     if not any(map(os.path.exists, paths)):
         return False
-    from flip.guard.device import LinuxWatchdog
-
     return LinuxWatchdog(str(config.state_dir)).recorded() is not None
 
 
 def make_kernel(reactor: Any) -> Kernel:
     """Return the kernel interface, imported lazily because only the address provider needs it."""
-    from flip.kernel.linux import LinuxKernel
-
     return LinuxKernel(reactor)
 
 
@@ -91,22 +92,16 @@ def make_destinations(
     reactor: Any, runner: HookRunner, config: Config, addresses: AddressBook
 ) -> list[Destination]:
     """Return the destinations of the setting `alert`, imported lazily."""
-    from flip.monitoring.alerts.destinations.configured import destinations_of
-
     return destinations_of(config, reactor, runner, os.environ, addresses)
 
 
 def make_cloud_link(reactor: Any, credentials: WithheldCredentials, access: Access) -> CloudLink:
     """Return a link to a cloud's worker, imported lazily."""
-    from flip.cloud.link import WorkerLink
-
     return WorkerLink(reactor, credentials.complete, access)
 
 
 def make_echo(reactor: Any) -> Echo:
     """Return a pinger for the witnesses, imported lazily."""
-    from flip.cluster.membership.ping import Pinger
-
     return Pinger(reactor, random.SystemRandom())
 
 
@@ -123,17 +118,11 @@ def import_unit_parts(config: Config) -> None:
 
 def make_crash_source(reactor: Any, state: str, crashed: CrashObserver) -> CrashSource:
     """Return a listener on the system bus, imported lazily; see `CrashListener` for `state`."""
-    from flip.units.bus import system_socket
-    from flip.units.crashes import CrashListener
-
     return CrashListener(reactor, system_socket(os.environ), crashed, state)
 
 
 def make_unit_query(reactor: Any) -> BusUnitQuery:
     """Return a connection for queries over the system bus, imported lazily."""
-    from flip.units.bus import system_socket
-    from flip.units.query import BusUnitQuery
-
     return BusUnitQuery(reactor, system_socket(os.environ))
 
 
@@ -144,7 +133,5 @@ def make_dead_ports(
     died: DeadPortObserver,
 ) -> DeadPortSource:
     """Return the watch for ports whose service has crashed, imported lazily."""
-    from flip.reconciler.checks.dead_ports import DeadPorts
-
     failures = partial(make_crash_source, reactor, "failed")
     return DeadPorts(reactor, in_thread, query, failures, died)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from functools import cached_property, partial
-from typing import TYPE_CHECKING
 
 from twisted.internet.defer import succeed
 from twisted.python.failure import Failure
@@ -40,12 +39,10 @@ from flip.reconciler.restart_ticket import RestartTicket
 from flip.reconciler.supervision.fence_supervisor import FenceSupervisor
 from flip.reconciler.supervision.guard_supervisor import GuardSupervisor, guards_of
 from flip.reconciler.supervision.notify_scripts import NotifyScriptRunner
-
-if TYPE_CHECKING:
-    from flip.guard.remote import RemoteGuard
-    from flip.node.reconfiguration.disable_command import DisableCommand
-    from flip.node.reconfiguration.move_command import MoveCommand
-    from flip.node.reconfiguration.save_command import SaveCommand
+lazy from flip.guard.remote import RemoteGuard
+lazy from flip.node.reconfiguration.disable_command import DisableCommand
+lazy from flip.node.reconfiguration.move_command import MoveCommand
+lazy from flip.node.reconfiguration.save_command import SaveCommand
 
 
 class Node(OrderedService):
@@ -118,24 +115,16 @@ class Node(OrderedService):
     @property
     def move_command(self) -> MoveCommand:
         """The node's side of ``flip move``."""
-        from flip.node.reconfiguration.move_command import MoveCommand  # most runs never need it
-
         return MoveCommand(self.parts, self.config_commands, self._env.in_thread)
 
     @property
     def disable_command(self) -> DisableCommand:
         """The node's side of ``flip disable`` and ``flip enable``."""
-        from flip.node.reconfiguration.disable_command import (
-            DisableCommand,  # most runs never need it
-        )
-
         return DisableCommand(self.parts, self.config_commands)
 
     @cached_property
     def save_command(self) -> SaveCommand:
         """The node's side of ``flip config --save``."""
-        from flip.node.reconfiguration.save_command import SaveCommand  # most runs never need it
-
         return SaveCommand(self.parts, self._reload, self.config_commands, self.file_watch)
 
     def startService(self) -> None:

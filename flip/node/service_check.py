@@ -10,7 +10,11 @@ import os
 import sys
 from collections.abc import Iterator, Mapping
 from socket import AF_INET, AF_INET6
-from typing import TYPE_CHECKING, Any
+from typing import Any
+
+lazy import msgspec
+lazy from twisted.internet import defer
+lazy from twisted.internet.interfaces import IReactorTime
 
 from flip.config import Config, Problem
 from flip.config.locations import ValidationIssue
@@ -18,20 +22,23 @@ from flip.errors import CheckFailed, ConfigError, NoReaction, TlsFileInvalid, Tl
 from flip.process import preflight
 from flip.process.programs import sudo
 from flip.units.systemd import Systemd
-
-if TYPE_CHECKING:
-    from twisted.internet.interfaces import IReactorTime
-
-    from flip.process.programs.call import Hook
-    from flip.reconciler.checks.prober import Prober
-    from flip.units.findings import UnitFault
-    from flip.units.rehearsal import FailedCheck, Rehearsal
+lazy from flip.cluster.consensus.active_config import read
+lazy from flip.cluster.membership import ping
+lazy from flip.kernel import capabilities
+lazy from flip.node.reconfiguration.inspection import with_units
+lazy from flip.process.programs.call import Hook
+lazy from flip.process.programs.hooks import alert_warnings
+lazy from flip.process.programs.runner import HookRunner
+lazy from flip.reconciler.checks.prober import Prober, by_probe
+lazy from flip.reconciler.checks.probes import Probes
+lazy from flip.reconciler.checks.resolver import ThreadedResolver
+lazy from flip.units.findings import UnitFault
+lazy from flip.units.rehearsal import CHECK_LIMIT, FailedCheck, Rehearsal, own_user
+lazy from flip.units.survey import survey
 
 
 def missing_permissions(config: Config) -> Iterator[ValidationIssue]:
     """Yield what a node with this process's rights could not do."""
-    from flip.kernel import capabilities
-
     for name, reason in preflight.problems(config.state_dir, config.control).items():
         yield ValidationIssue((name,), f"cannot be used: {reason}")
     with_vips = [name for name in config.me.systems if config.systems[name].provider is not None]
@@ -39,8 +46,6 @@ def missing_permissions(config: Config) -> Iterator[ValidationIssue]:
         where = ("cluster", "system", with_vips[0], "provider")
         yield ValidationIssue(where, f"not permitted here: {missing}")
     if config.witness is not None:
-        from flip.cluster.membership import ping
-
         families = [AF_INET6 if ":" in address else AF_INET for address in config.witness.addresses]
         if missing := ping.complaint(families):
             yield ValidationIssue(("witness",), f"cannot be pinged here: {missing}")
@@ -77,9 +82,6 @@ def unit_faults(
     config: Config, systemd: Systemd, *, permissions: bool
 ) -> Iterator[tuple[ValidationIssue, UnitFault]]:
     """Yield what is wrong with the node's units, and optionally with the permissions for them."""
-    from flip.node.reconfiguration.inspection import with_units
-    from flip.units.survey import survey
-
     systems = with_units(config)
     findings = survey(systemd, systems, permissions=permissions)
     for system in systems:
@@ -93,11 +95,6 @@ async def failed_checks(config: Config, prober: Prober, clock: IReactorTime) -> 
 
     A role check is left out, since it fails on every standby.
     """
-    from twisted.internet import defer
-
-    from flip.reconciler.checks.prober import by_probe
-    from flip.units.rehearsal import CHECK_LIMIT, FailedCheck
-
     groups = by_probe(
         (name, check)
         for name in config.me.systems
@@ -126,12 +123,6 @@ async def failed_checks(config: Config, prober: Prober, clock: IReactorTime) -> 
 
 async def examine(reactor: Any, file: str, id: str | None) -> Rehearsal:
     """Load a file as the daemon does, and test what it needs."""
-    from flip.cluster.consensus.active_config import read
-    from flip.process.programs.hooks import alert_warnings
-    from flip.process.programs.runner import HookRunner
-    from flip.reconciler.checks.probes import Probes
-    from flip.units.rehearsal import Rehearsal, own_user
-
     try:
         loaded = read(file, id)
         config = loaded.config
@@ -164,10 +155,6 @@ def _with_sudo(
 
 
 async def _main(reactor: Any, file: str, id: str | None = None) -> None:
-    import msgspec
-
-    from flip.reconciler.checks.resolver import ThreadedResolver
-
     reactor.installNameResolver(ThreadedResolver(reactor))
     print(msgspec.json.encode(await examine(reactor, file, id)).decode(), flush=True)
 

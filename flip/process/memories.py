@@ -7,7 +7,7 @@ carries the encoded memories to the next run, which may be a different version o
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
 import msgspec
 
@@ -31,10 +31,7 @@ class Memory(msgspec.Struct, frozen=True, omit_defaults=True):
     lasting: ClassVar[bool] = False
 
 
-M = TypeVar("M", bound=Memory)
-
-
-class Remembering(Protocol[M]):
+class Remembering[M: Memory](Protocol):
     """A part whose state survives a restart."""
 
     def memory(self) -> M:

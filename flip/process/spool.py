@@ -6,16 +6,13 @@ import signal
 import threading
 import time
 from collections.abc import Callable, Sequence
-from typing import Generic, TypeVar
 
 from flip.process.reexec import start_daemon_thread
 
 LIMIT = 10_000  # queued items; a log line takes at most about 2 KB
 
-T = TypeVar("T")
 
-
-class Spool(Generic[T]):
+class Spool[T]:
     """Delivers items in order from a dedicated thread.
 
     When the queue is full, new items are dropped, and one item that reports the gap replaces them.

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor, wait
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred, execute
 
 BRIEF = 0.005  # seconds for which the reactor waits for a write
 THREADS = 2  # one for the state database, and one for its stale mark
-
-T = TypeVar("T")
 
 
 class WriteThreads:
@@ -25,7 +23,7 @@ class WriteThreads:
         self._reactor = reactor
         self._pool = ThreadPoolExecutor(THREADS)
 
-    def run(self, write: Callable[[], T]) -> Deferred[T]:
+    def run[T](self, write: Callable[[], T]) -> Deferred[T]:
         """Call a function; the result has already fired if that took less than `BRIEF`."""
         if not self._reactor.running:  # a failed start would never receive a later result
             return execute(write)

@@ -6,7 +6,6 @@ import random
 from collections import deque
 from collections.abc import Callable
 from functools import cache
-from typing import Generic, TypeVar
 
 from flip.base.points import Point
 from flip.cluster.membership.member import Change, State
@@ -23,10 +22,8 @@ from flip.simulation.primaries import Primaries
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.services import SimulatedUnit
 
-M = TypeVar("M")  # the machine type; generic because machines depend on this module
 
-
-class Observers(Generic[M]):
+class Observers[M]:
     """The observer callbacks for each event type; see `flip.simulation.observer`."""
 
     def __init__(self) -> None:
@@ -54,7 +51,7 @@ class Observers(Generic[M]):
         self.stepped: list[Callable[[float], None]] = []
 
 
-class Environment(Generic[M]):
+class Environment[M]:
     """The part of the simulated world that a machine can access.
 
     :param daemon: creates the node for one run of a machine's daemon.

@@ -112,5 +112,5 @@ def _denials(systemd: Systemd, system: System, names: list[str]) -> Iterator[tup
 def _own_user() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # the user has no name
+    except KeyError, OSError:  # the user has no name
         return "of flip"

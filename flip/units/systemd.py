@@ -149,7 +149,7 @@ def former_user_id(service: Unit) -> int | None:
     try:
         status = (PROCESSES / service["MainPID"] / "status").read_text(errors="replace")
         configured_id = int(user) if user.isdecimal() else pwd.getpwnam(user).pw_uid
-    except (OSError, KeyError):
+    except OSError, KeyError:
         return None  # the service is stopped, or systemd will report the unknown user
     running_id = int(status.partition("\nUid:")[2].split()[0])
     return None if running_id == configured_id else running_id

@@ -69,7 +69,7 @@ def _fails(fails: Callable[[Schedule], bool], candidate: Schedule) -> bool:
         # The property parses the faults, and raises if one is invalid.
         candidate.parsed  # noqa: B018
         return fails(candidate)
-    except (BadFault, ConfigError):
+    except BadFault, ConfigError:
         # Rounding made a time span empty, or a setting depends on the one that was removed.
         return False
 

@@ -156,7 +156,7 @@ class PrimaryLab(AddressLan):
 
         def repeated():
             current = streaks()
-            lowest[:] = map(min, lowest, current)
+            lowest[:] = map(min, lowest, current, strict=True)
             return all(now >= then + 3 for now, then in zip(current, lowest, strict=True))
 
         self.wait(repeated, 10, f"{id} repeats its checks", SELDOM)

@@ -11,7 +11,7 @@ import socket
 import struct
 from collections import deque
 from collections.abc import Callable
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 from twisted.internet.testing import MemoryReactorClock
@@ -32,7 +32,6 @@ LINKS, ADDRESSES4, ADDRESSES6 = 0x1, 0x10, 0x100
 FOREVER = REPEATED = 0xFFFFFFFF
 ACK = 0x4
 DEPRECATED = 0x20
-T = TypeVar("T")
 MACS = {"eth0": bytes.fromhex("020000000001"), "eth1": bytes.fromhex("020000000002")}
 
 
@@ -385,7 +384,7 @@ class Harness:
             if reader.sock.queue:
                 reader.doRead()
 
-    def run_timed(self, begin: Callable[[], Deferred[T]]) -> tuple[Deferred[T], int, float]:
+    def run_timed[T](self, begin: Callable[[], Deferred[T]]) -> tuple[Deferred[T], int, float]:
         """Run an operation; return its Deferred, its iterations and the longest one in seconds."""
         begun: list[Deferred[T]] = []
         self.reactor.callLater(0, lambda: begun.append(begin()))

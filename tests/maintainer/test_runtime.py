@@ -2,6 +2,7 @@
 
 import errno
 import os
+import time
 from pathlib import Path
 
 from hamcrest import assert_that, calling, equal_to, raises
@@ -41,6 +42,7 @@ class RuntimeTests(SynchronousTestCase):
         install(self.home / "payload" / SITE / "flip/hooks/ip_up")
         install(self.home / "payload" / PYTHON)
         self.start(1, "/sbin/init")
+        self.patch(time, "sleep", lambda seconds: None)
 
     def start(self, pid, command, maps=""):
         install(self.processes / str(pid) / "cmdline", command)
@@ -69,6 +71,17 @@ class RuntimeTests(SynchronousTestCase):
         self.runtimes.prune()
         assert_that((self.current(), self.existing()), equal_to((first, {first})))
         assert_that((self.home / "runtimes/library" / MODULE).read_text(), equal_to("1"))
+
+    def test_library_follows_the_interpreter_after_a_pause(self):
+        """The Python of the last release cannot parse the hooks of this one."""
+
+        def look(seconds):
+            seen.append((self.current(), (self.home / "runtimes/library" / MODULE).read_text()))
+
+        seen = []
+        self.upgrade("1")
+        self.patch(time, "sleep", look)
+        assert_that([(self.upgrade("2"), "1")], equal_to(seen))
 
     def test_every_user_can_enter_a_runtime(self):
         assert_that(self.upgrade().stat().st_mode & 0o777, equal_to(0o755))

@@ -56,7 +56,7 @@ async def _outcomes(kind: str, address: str) -> AsyncIterator[str]:
                 if kind == "busy":
                     writer.write(b"\n")
                 yield await _read_name(reader)
-    except (OSError, EOFError):
+    except OSError, EOFError:
         yield FAILED
 
 

@@ -8,15 +8,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator
 from functools import cache
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from flip.addresses.draining.interfaces import ReleaseCheck, configured_vips
 from flip.addresses.vips.view import AddressView
 from flip.base.abbreviation import few
 from flip.config import Config, System
-
-if TYPE_CHECKING:
-    from flip.kernel.draining_survey import DrainingSurvey
+lazy from flip.kernel.draining_survey import DrainingSurvey
 
 
 class DrainingObstacle(NamedTuple):

@@ -20,6 +20,8 @@ from flip.config import Config
 from flip.config.locations import ValidationIssue
 from flip.errors import AddressError
 from flip.kernel.interface import Address, RouteLookup, SelectedRoute, is_link_local
+lazy from flip.kernel.blocking import listed, selected_route
+lazy from flip.kernel.sockets import HostSockets
 
 
 class WitnessRoutes:
@@ -68,9 +70,6 @@ class WitnessRoutes:
 
 def host_route(ip: str, interface: str | None = None) -> SelectedRoute | None:
     """Return this host's route to an address; a `RouteLookup` that imports netlink late."""
-    from flip.kernel.blocking import selected_route
-    from flip.kernel.sockets import HostSockets
-
     return selected_route(HostSockets(), ip, interface)
 
 
@@ -94,8 +93,6 @@ def witness_warnings(config: Config) -> Iterator[ValidationIssue]:
 
 def needs_vip_source(witness: str, vips: Collection[str]) -> bool:
     """Return whether this host pings a witness from a VIP, and has no other address for that."""
-    from flip.kernel.blocking import listed
-
     route = None if "%" in witness else host_route(witness)
     if route is None or route.source not in vips:
         return False

@@ -14,7 +14,7 @@ import sys
 import zlib
 from collections.abc import Callable, Mapping
 from random import Random
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.error import CannotListenError
@@ -31,9 +31,7 @@ from flip.kernel.interface import Address, Kernel
 from flip.process.programs.hooks import OWN
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
-
-if TYPE_CHECKING:
-    from flip.addresses.neighbours.gate import AnnouncementGate
+lazy from flip.addresses.neighbours.gate import AnnouncementGate
 
 STARTUP = 1.0  # seconds that a starting node waits for quorum before it connects to the kernel
 BACKLOG = 4096  # connections; beyond that, ip_up announces by itself
@@ -195,8 +193,6 @@ class HookedAddresses:
                 self._report(str(error))
 
     def _opened(self, kernel: Kernel) -> None:
-        from flip.addresses.neighbours.gate import AnnouncementGate
-
         if kernel is self._kernel:  # otherwise `_close` has ended this attempt
             # This gate ends when quorum returns, so it never lets an announcement pass unchecked.
             gate = AnnouncementGate(

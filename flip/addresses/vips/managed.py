@@ -399,7 +399,7 @@ def _parse_settings(config: str) -> _AddressSettings:
         interface = settings.get("interface")
         prefix = settings.get("prefix")
         label = settings.get("label")
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         raise HookFailed(f"address: the config is not a JSON object: {config!r:.200}") from None
     if not isinstance(interface, str) or not interface:
         raise HookFailed("address: the config does not specify an interface")

@@ -39,6 +39,9 @@ from flip.config.locations import place, printable
 from flip.config.sections import alert
 from flip.control import client
 from flip.errors import ControlUnavailable, RequestRefused
+lazy from flip.cli.changes.save import save_config
+lazy from flip.config.editor_schema import schema_text
+lazy from flip.node.reconfiguration.summary import move_lines, release_lines
 
 # Exit statuses.
 REFUSED = 1
@@ -300,14 +303,10 @@ def _print_configuration(file: dict[str, Any]) -> None:
 def show(args: argparse.Namespace) -> int:
     """Run ``flip config``."""
     if args.save:
-        from flip.cli.changes.save import save_config
-
         return save_config(args)
     if args.force or args.dry_run:
         return invalid("config", "--force and --dry-run can be used only with --save")
     if args.schema:
-        from flip.config.editor_schema import schema_text
-
         print(schema_text())
         return 0
     if args.history:
@@ -355,8 +354,6 @@ def _print_history(revisions: list[dict[str, Any]]) -> int:
 
 def _describe(answer: dict[str, Any]) -> None:
     """Print the changed settings, the warnings, and the resources that would move."""
-    from flip.node.reconfiguration.summary import move_lines, release_lines
-
     for change in answer["changes"]:
         print(escape_line(change))
     for note in answer.get("notes", ()):

@@ -22,6 +22,8 @@ from flip.config.settings import PORT
 from flip.config.validation.partial import listed
 from flip.control import client
 from flip.errors import BAD_CONFIGURATION, FlipError
+lazy from flip.config.changes.disabled import flags_of, with_flags
+lazy from flip.config.changes.server_references import restricted
 
 TRIES = 10  # attempts when concurrent changes conflict
 
@@ -170,8 +172,6 @@ def _revert(args: argparse.Namespace, file: File, committed: dict[str, Any]) -> 
 
     :param committed: the node's response to "config".
     """
-    from flip.config.changes.disabled import flags_of
-
     former = committed["former"]  # the previous revision's configuration, if the node has it
     if args.revision is not None:
         former = earlier(args, args.revision)
@@ -200,8 +200,6 @@ def _revert(args: argparse.Namespace, file: File, committed: dict[str, Any]) -> 
 
 def _reverted(file: File, former: File) -> Mapping[str, Any]:
     """Return an earlier configuration with the key and the `disabled` flags of `file`."""
-    from flip.config.changes.disabled import flags_of, with_flags
-
     flags = flags_of(file)
     # A system that returns keeps only `true`, so that it inherits the flag if it was renamed.
     kept = {name: flags.get(name, flag or None) for name, flag in flags_of(former).items()}
@@ -288,8 +286,6 @@ def _described(server: File) -> str:
 
 
 def _remove_server(args: argparse.Namespace, file: File) -> str | None:
-    from flip.config.changes.server_references import restricted
-
     count = len(file["servers"])
     if file["servers"].pop(args.server, None) is None:
         _note_missing(args, "server", args.server, file["servers"])

@@ -10,7 +10,8 @@ import argparse
 import json
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Sequence
 
 from flip.base.escaping import escape_text
 from flip.cli.arguments import add_node, control_socket, invalid, or_exit
@@ -31,9 +32,6 @@ from flip.config import paths
 from flip.config.sections import key_file
 from flip.control import client
 from flip.errors import NotWritten, RequestRefused
-
-if TYPE_CHECKING:
-    from collections.abc import Sequence
 
 ATTEMPTS = 3  # to read the committed key while the configuration changes
 

@@ -20,6 +20,8 @@ from flip.cli.help_text import add_command
 from flip.cli.progress import EXIT_STATUSES, follow
 from flip.control import client
 from flip.errors import ControlUnavailable
+lazy from flip.base.abbreviation import few
+lazy from flip.node.reconfiguration.summary import move_lines
 
 
 def add(subparsers: Any) -> None:
@@ -78,9 +80,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _describe(args: argparse.Namespace, answer: dict[str, Any]) -> None:
     """Print the changes, the warnings, and whether the move was committed."""
-    from flip.base.abbreviation import few
-    from flip.node.reconfiguration.summary import move_lines
-
     # The answer also has the moves that would follow if a silent node were lost.
     moved = {(answer["system"], datum) for datum in answer["data"]}
     moves = [move for move in answer["moves"] if (move["system"], move["datum"]) in moved]

@@ -8,6 +8,8 @@ from typing import Any
 
 from flip.cli.completion.position import CursorArgument
 from flip.cli.completion.sources import settings_for
+lazy from flip.cli.manual.entries import names
+lazy from flip.cli.manual.pages import page_names, topics
 
 KINDS = {
     "ID": {"node"},
@@ -42,9 +44,6 @@ def offers(argument: CursorArgument) -> tuple[str, list[str]]:
 
 
 def _explained(typed: str) -> list[str]:
-    from flip.cli.manual.entries import names
-    from flip.cli.manual.pages import page_names, topics
-
     return [*topics()] if "/" in typed else [*names(), *page_names()]
 
 

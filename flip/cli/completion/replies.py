@@ -10,6 +10,11 @@ from __future__ import annotations
 
 import faulthandler
 
+# Lazy, so that the time counts towards the limit.
+lazy from flip.cli.completion.names import offers
+lazy from flip.cli.completion.position import argument_at
+lazy from flip.cli.completion.shell_words import for_readline, last_word, split, unquoted
+
 LIMIT = 2.0  # seconds
 
 
@@ -25,11 +30,6 @@ def main(shell: str = "", before: str = "", after: str = "", breaks: str = "", *
 
 def reply(shell: str, before: str, after: str, breaks: str) -> list[str]:
     """Return the lines of the output."""
-    # Imported here, so that the time counts towards the limit.
-    from flip.cli.completion.names import offers
-    from flip.cli.completion.position import argument_at
-    from flip.cli.completion.shell_words import for_readline, last_word, split, unquoted
-
     typed = last_word(before)
     if typed is None:
         return []

@@ -10,6 +10,8 @@ import os
 import signal
 import threading
 
+lazy from twisted.scripts import twistd
+
 
 def run() -> None:
     """Run twistd with this process's arguments, in a new session.
@@ -18,8 +20,6 @@ def run() -> None:
     """
     os.setsid()
     threading.Thread(target=_watch, args=(0,), name="parent-watch", daemon=True).start()
-    from twisted.scripts import twistd
-
     twistd.run()
 
 

@@ -6,15 +6,13 @@ import argparse
 import json
 import os
 import sys
-from typing import TYPE_CHECKING, Any, TextIO
+from typing import Any, TextIO
 
 from flip.cli.help_text import add_command
 from flip.cli.page import CLEAR_LINE, Cell, Page, unescaped
-
-if TYPE_CHECKING:
-    from flip.cli.demo.scenario import Observation, Row
-    from flip.cli.demo.session import DemoOutcome
-    from flip.cli.demo.steps import DemoEvent
+lazy from flip.cli.demo.scenario import ARBITERS, Observation, Row
+lazy from flip.cli.demo.session import DemoOutcome, perform
+lazy from flip.cli.demo.steps import DemoEvent
 
 
 def add(subparsers: Any) -> None:
@@ -36,8 +34,6 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.cli.demo.session import perform
-
     with open(os.devnull, "w") as devnull:
         is_silent = args.json or not sys.stdout  # it is None if the shell has closed it
         screen = Screen(devnull if is_silent else sys.stdout)
@@ -140,8 +136,6 @@ class Screen:
 
 def _cell(seen: Observation, id: str) -> Cell:
     """Return the table cell with what a node holds, or "x" if it is down."""
-    from flip.cli.demo.scenario import ARBITERS
-
     held = seen.held(id)
     if held is None:
         return Cell("x", "red")

@@ -10,8 +10,7 @@ import argparse
 import json
 import sys
 from collections.abc import Mapping, Sequence
-from types import MappingProxyType
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 
 from flip.base.abbreviation import few
 from flip.base.container import Remedy
@@ -24,11 +23,11 @@ from flip.config.locations import shown, suggestion
 from flip.config.quorum import nodes_needed
 from flip.control import client
 from flip.errors import BAD_CONFIGURATION, ControlUnavailable, RequestRefused
-
-if TYPE_CHECKING:
-    from flip.allocation import Plan
-    from flip.cli.committed import PlacedCluster
-    from flip.config import Config, System
+lazy from flip.allocation import Plan, moves
+lazy from flip.cli.committed import PlacedCluster, find_node, forbidden_socket
+lazy from flip.config import Config, System
+lazy from flip.config.build import layout
+lazy from flip.node.reconfiguration.summary import unit_change_line
 
 MOST_LINES = 20  # lines per list of moves or preferences
 _LONGEST_NAMES = 20  # characters of node IDs in a label; beyond that, they are only counted
@@ -63,7 +62,7 @@ class PlanBasis(NamedTuple):
     statement: str
     live: bool = False
     absent: frozenset[str] = frozenset()
-    notes: Mapping[frozenset[str], Sequence[str]] = MappingProxyType({})
+    notes: Mapping[frozenset[str], Sequence[str]] = frozendict()
     warnings: Sequence[str] = ()
 
 
@@ -126,9 +125,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _unit_notes(cluster: PlacedCluster) -> list[str]:
     """Say what the file's edits of `units` would start and stop."""
-    from flip.config.build import layout
-    from flip.node.reconfiguration.summary import unit_change_line
-
     former_systems = {} if cluster.committed is None else layout(cluster.committed).systems
     lines = (
         unit_change_line(former_systems[name], system)
@@ -173,8 +169,6 @@ def _scenarios(
     args: argparse.Namespace, cluster: PlacedCluster, failures: Sequence[frozenset[str]]
 ) -> tuple[list[PlanScenario], PlanBasis]:
     """Return a scenario for each set of failed nodes; from a running node, if there is one."""
-    from flip.cli.committed import find_node
-
     config = cluster.config
     if args.file_only:
         return _assumed(config, failures, "No node was asked.")
@@ -208,8 +202,6 @@ def _scenarios(
 
 def _why_no_node(path: str) -> str:
     """Return why no running node with the configuration at `path` was found."""
-    from flip.cli.committed import forbidden_socket
-
     if forbidden := forbidden_socket(path):
         return (
             f"This user may not open {forbidden}, so a node there cannot be asked. Run this"
@@ -308,8 +300,6 @@ def _ids(options: Sequence[str]) -> frozenset[str]:
 
 
 def _json(config: Config, before: PlanScenario, after: PlanScenario) -> dict[str, Any]:
-    from flip.allocation import moves
-
     return {
         "before": _described(config, before.plan),
         "after": _described(config, after.plan),
@@ -399,8 +389,6 @@ def _cell(config: Config, system: System, case: PlanScenario, id: str, basis: Pl
 def _print_moves(
     page: Page, config: Config, before: PlanScenario, after: PlanScenario, basis: PlanBasis
 ) -> None:
-    from flip.allocation import moves
-
     page.line(Cell(f"From {_label(before, basis)} to {after.label}:", "bold"))
     by_system: dict[str, dict[str, list[str]]] = {}
     for move in moves(before.plan, after.plan):

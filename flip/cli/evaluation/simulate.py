@@ -9,17 +9,21 @@ import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from flip.cli.arguments import add_placement, invalid, or_exit
 from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
 from flip.errors import BadFault, BadSchedule, UnusableOption
-
-if TYPE_CHECKING:
-    from flip.cli.evaluation.simulation_input import SimulationInput
-    from flip.simulation.playback import RecordedRun
-    from flip.simulation.report.answers import Answers
+lazy from flip.cli.evaluation.simulation_input import SimulationInput, read_input
+lazy from flip.cli.evaluation.simulation_page import counting, following, show, show_spreads
+lazy from flip.simulation.faults import KINDS
+lazy from flip.simulation.picture import draw, page
+lazy from flip.simulation.playback import RecordedRun
+lazy from flip.simulation.repetition import repeated, spreads
+lazy from flip.simulation.report.answers import Answers
+lazy from flip.simulation.report.timeline import timeline
+lazy from flip.simulation.workers import ignore_logs
 
 # Exit statuses; see `NOTES`.
 VIOLATED = 1
@@ -48,8 +52,6 @@ EXAMPLES = (
 
 
 def add(subparsers: Any) -> None:
-    from flip.simulation.faults import KINDS
-
     parser = add_command(
         subparsers,
         "simulate",
@@ -120,9 +122,6 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.cli.evaluation.simulation_input import read_input
-    from flip.simulation.workers import ignore_logs
-
     ignore_logs()
     try:
         simulation = or_exit(lambda: read_input(args))
@@ -134,13 +133,9 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _run_once(args: argparse.Namespace, simulation: SimulationInput) -> int:
-    from flip.cli.evaluation.simulation_page import following, show
-
     with following(simulation.schedule.duration, silent=args.json) as watch:
         recorded = simulation.play(simulation.schedule, watch=watch)
     if args.json:
-        from flip.simulation.report.timeline import timeline
-
         lines = [line.as_json() for line in timeline(recorded.recording)]
         extra = {"timeline": lines, "placement": simulation.source}
         print(json.dumps(recorded.answers.as_json() | extra, indent=2))
@@ -153,9 +148,6 @@ def _run_once(args: argparse.Namespace, simulation: SimulationInput) -> int:
 
 def _run_often(args: argparse.Namespace, simulation: SimulationInput) -> int:
     """Run the simulation with ``--repeat`` seeds; after Ctrl-C, report the completed runs."""
-    from flip.cli.evaluation.simulation_page import counting, show_spreads
-    from flip.simulation.repetition import repeated, spreads
-
     answers: list[Answers] = []
     interrupted = False
     try:
@@ -194,9 +186,6 @@ def _draw(path: Path, recorded: RecordedRun) -> None:
 
     :raises OSError: the file cannot be written.
     """
-    from flip.simulation.picture import draw, page
-    from flip.simulation.report.timeline import timeline
-
     picture = draw(recorded.recording, recorded.answers)
     if path.suffix == ".html":
         picture = page(picture, timeline(recorded.recording))

@@ -17,7 +17,9 @@ import sys
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from typing import TYPE_CHECKING
+
+lazy from rich.console import Console
+lazy from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
 
 from flip.base.plurals import quantity
 from flip.cli.page import Cell, Page, Row, unescaped
@@ -27,11 +29,7 @@ from flip.simulation.repetition import AnswerDistribution, RepeatedRuns
 from flip.simulation.report.answers import Answers, Ownership, Traffic
 from flip.simulation.report.series import Interval, total, union
 from flip.simulation.report.timeline import Tone, timeline
-
-if TYPE_CHECKING:
-    from rich.progress import Progress
-
-    from flip.simulation.world import World
+lazy from flip.simulation.world import World
 
 STYLES = {Tone.FAULT: "bold yellow", Tone.BAD: "red", Tone.GOOD: "green", Tone.PLAIN: ""}
 MOST_POINTS = 12  # data points per table; the worst are shown
@@ -362,9 +360,6 @@ def counting(total: int, *, silent: bool) -> Iterator[Callable[[], None]]:
 @contextmanager
 def _bar(unit: str, silent: bool) -> Iterator[Progress]:
     """Yield a transient progress bar on stderr, which the caller must start."""
-    from rich.console import Console
-    from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
-
     console = Console(file=unescaped(sys.stderr), stderr=True)
     columns = BarColumn(), MofNCompleteColumn(), unit, TimeRemainingColumn()
     silent = silent or not console.is_terminal

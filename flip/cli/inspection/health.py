@@ -14,6 +14,14 @@ from flip.cli.inspection.installed_version import failed_upgrade
 from flip.cli.local_nodes import belongs_to_other_user, explained, service_outage
 from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
+lazy from flip.monitoring.assessment.problems import (
+    failing_data,
+    find_problems,
+    headline,
+    online_count,
+    severity,
+)
+lazy from flip.monitoring.assessment.status_types import read
 
 WARNING, CRITICAL = 1, 2  # exit statuses, by the monitoring plugin convention
 WORDS = ("OK", "WARNING", "CRITICAL", "UNKNOWN")  # by exit status
@@ -53,9 +61,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
     """Return the exit status, the summary and the performance data."""
-    from flip.monitoring.assessment.problems import find_problems, headline, severity
-    from flip.monitoring.assessment.status_types import read
-
     errors = io.StringIO()
     try:
         with redirect_stderr(errors):
@@ -91,8 +96,6 @@ def _without_node(reason: str) -> tuple[int, str, str]:
 
 def _performance_data(status: Any) -> str:
     """Return the plugin's measurements, each as ``name=value;warning;critical;min;max``."""
-    from flip.monitoring.assessment.problems import failing_data, online_count
-
     data = status["data"].values()
     points = sum(system["points"] for system in data)
     unserved = sum(len(system["unserved"]) + len(failing_data(system)) for system in data)

@@ -25,7 +25,7 @@ import time
 from collections import Counter
 from collections.abc import Container, Mapping
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import Any
 
 from flip.base.abbreviation import few
 from flip.base.plurals import quantity
@@ -38,9 +38,14 @@ from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.monitoring.assessment.check_status import demotion, title
 from flip.monitoring.history.wording import countdown
-
-if TYPE_CHECKING:
-    from flip.monitoring.assessment.status_types import NodeStatus
+lazy from flip.base.alarms import Severity
+lazy from flip.monitoring.assessment.problems import (
+    check_reminder,
+    find_problems,
+    headline,
+    unreached,
+)
+lazy from flip.monitoring.assessment.status_types import NodeStatus, read
 
 STYLES = {"alive": "green", "probably_down": "yellow", "down": "red", "left": "dim"}
 MOST_LINES = 10  # alarms per code; per system, failed or waiting data points and address problems
@@ -58,7 +63,6 @@ LABELS = {
     "unfit": "unhealthy",
     "second": "second primary",
 }
-Status: TypeAlias = "NodeStatus"
 Ownership = Mapping[str, Any]  # of one data point, in the answer to ``where``
 
 
@@ -131,8 +135,6 @@ def _with_unsafe_setups_apart(status: Any) -> Any:
 
 def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
     """Print the answer to `_ask` in the requested form, and return the exit status."""
-    from flip.monitoring.assessment.status_types import read
-
     if args.json:
         if args.what is None:
             answer = _with_unsafe_setups_apart(answer)
@@ -144,14 +146,12 @@ def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
     return lookup_status(answer, args.what) if args.what is not None else 0
 
 
-def show(status: Status, page: Page, *, verbose: bool = False) -> None:
+def show(status: NodeStatus, page: Page, *, verbose: bool = False) -> None:
     """Print a human-readable status: the verdict first, then nodes, systems and events.
 
     :param verbose: also print the incarnation, boot ID and configuration digest, and the details
         that are omitted with many systems.
     """
-    from flip.monitoring.assessment.problems import unreached
-
     systems = {*status["systems"], *status["voting"]["granted"]}
     brief = len(systems) > MOST_SYSTEMS and not verbose
     _show_verdict(status, page, verbose=verbose)
@@ -168,11 +168,8 @@ def show(status: Status, page: Page, *, verbose: bool = False) -> None:
         page.paragraph(Cell(when(event["time"]), "dim"), event["text"])
 
 
-def _show_verdict(status: Status, page: Page, *, verbose: bool) -> None:
+def _show_verdict(status: NodeStatus, page: Page, *, verbose: bool) -> None:
     """Print that the cluster is healthy, or each problem with its remedy, worst first."""
-    from flip.base.alarms import Severity
-    from flip.monitoring.assessment.problems import check_reminder, find_problems, headline
-
     problems = find_problems(status)
     if not problems:
         page.line(Cell(headline(status, problems), "yellow" if check_reminder(status) else "green"))
@@ -195,7 +192,7 @@ def _show_verdict(status: Status, page: Page, *, verbose: bool) -> None:
     page.line()
 
 
-def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
+def _show_node(status: NodeStatus, page: Page, *, verbose: bool) -> None:
     """Print this node's own state: quorum, witness, uptime, version and configuration."""
     needed = f"(needs {_quorum_rule(status)})"
     quorum = Cell(f"has quorum {needed}", "green")
@@ -226,7 +223,7 @@ def _show_node(status: Status, page: Page, *, verbose: bool) -> None:
     page.line()
 
 
-def _quorum_rule(status: Status) -> str:
+def _quorum_rule(status: NodeStatus) -> str:
     """Describe what this node must reach for quorum, itself included."""
     servers = len(status["members"])
     quorum = status["quorum"]
@@ -238,7 +235,7 @@ def _quorum_rule(status: Status) -> str:
     return f"{without_witness} of {servers}{alternative}"
 
 
-def _show_members(status: Status, silent: Container[str], page: Page) -> None:
+def _show_members(status: NodeStatus, silent: Container[str], page: Page) -> None:
     """Print a table of all nodes, and then the problems of the peers.
 
     :param silent: the IDs of the peers that this node does not reach.
@@ -340,7 +337,7 @@ def _member_problems(member: Mapping[str, Any]) -> list[str]:
     return problems
 
 
-def _show_systems(status: Status, page: Page) -> None:
+def _show_systems(status: NodeStatus, page: Page) -> None:
     """Print a table of this node's systems, and then what needs attention in each."""
     if status["systems"]:
         rows: list[Row] = [["SYSTEM", "TYPE", "WANTED", "HELD", "FAILED", "WAITING"]]
@@ -381,7 +378,7 @@ def _system_row(name: str, system: Mapping[str, Any]) -> Row:
     ]
 
 
-def _show_eligibility(status: Status, name: str, page: Page) -> None:
+def _show_eligibility(status: NodeStatus, name: str, page: Page) -> None:
     """Print the roles of a system's servers, and why this node is not eligible for it."""
     system = status["systems"][name]
     roles = _roles(status, name)
@@ -425,7 +422,7 @@ def _show_reasons(
         page.line(f"{name}: {len(reasons) - MOST_LINES} more {state}; --json shows all")
 
 
-def _roles(status: Status, system: str) -> str:
+def _roles(status: NodeStatus, system: str) -> str:
     """Describe the last reported role of each server; empty without a role check."""
     descriptions = []
     for id, member in status["members"].items():
@@ -457,7 +454,7 @@ def show_addresses(status: Mapping[str, Any], page: Page, *, brief: bool = False
         page.paragraph(Cell("muted:", "red"), text)
 
 
-def _show_connection_draining(status: Status, page: Page) -> None:
+def _show_connection_draining(status: NodeStatus, page: Page) -> None:
     """Print the connections that finish on this node, and those that it forwards."""
     for name, system in status.get("connection_draining", {}).items():
         lead = Cell(f"{name}:", "yellow")

@@ -25,6 +25,7 @@ from flip.config.sections.secret_files import (
 from flip.config.sections.webhook_formats import url_faults
 from flip.config.values import SecretFile
 from flip.errors import ConfigError, DeliveryFailed, UnusableOption
+lazy from flip.monitoring.alerts.destinations.courier.services import url_problem
 
 MEMBER = "secrets"  # of an invitation
 PASSWORD_FILE = "smtp.password"
@@ -101,6 +102,4 @@ def _url_faults(config: Config) -> Iterator[ValidationIssue]:
 
 
 def _apprise_problem(url: str) -> str:
-    from flip.monitoring.alerts.destinations.courier.services import url_problem
-
     return url_problem(url)

@@ -13,7 +13,8 @@ import shutil
 import time
 from collections.abc import Callable, Collection, Iterable, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Mapping
 
 from flip.base.service_files import ACCOUNT
 from flip.base.subprocesses import run_command
@@ -27,13 +28,13 @@ from flip.config.locations import shown
 from flip.config.sections.units import NAME
 from flip.errors import ConfigError, NoExitStatus, NotAllowed
 from flip.units.mount_guard import guard_files
-
-if TYPE_CHECKING:
-    from collections.abc import Mapping
-
-    from flip.config.parsing.document import Document
-    from flip.units.permissions import Permissions
-    from flip.units.systemd import Systemd
+lazy from flip.cli.committed import local_configs
+lazy from flip.config.identity import is_local
+lazy from flip.config.loading import from_document, read_document
+lazy from flip.config.parsing.document import Document
+lazy from flip.units import permissions, resolution
+lazy from flip.units.permissions import Permissions
+lazy from flip.units.systemd import Systemd, former_user_id
 
 ROOT = Path("/")
 DEFAULT_DEVICE = "/dev/watchdog"
@@ -180,8 +181,6 @@ def allow_script_users(say: Callable[[str], None]) -> None:
 
 def device_of(path: str) -> str:
     """Return the watchdog device that a file names; no cluster-wide change can alter it."""
-    from flip.config.loading import read_document
-
     settings = read_document(path).value if os.path.exists(path) else {}
     return str(settings.get("watchdog_device", DEFAULT_DEVICE))
 
@@ -194,9 +193,6 @@ def _local_configs(path: str, id: str | None, *, effective: bool = False) -> lis
     :param effective: whether a node that has a revision contributes only that.
     :raises ConfigError: the file is invalid, or has no server for this host.
     """
-    from flip.cli.committed import local_configs
-    from flip.config.loading import from_document, read_document
-
     document = read_document(path)
     local_ids = _local_ids(path, document, id)
     # For an ID of None, the loader identifies this host as usual, or reports that it cannot.
@@ -209,9 +205,6 @@ def _local_configs(path: str, id: str | None, *, effective: bool = False) -> lis
 
 def _local_ids(path: str, document: Document, id: str | None) -> list[str]:
     """Return the IDs of a file's servers whose addresses this host has."""
-    from flip.config.identity import is_local
-    from flip.config.loading import from_document
-
     # The file can be loaded only as a node, but each gives the same list of servers.
     servers = document.value.get("servers")
     first_id = next(iter(servers), None) if isinstance(servers, dict) else None
@@ -240,9 +233,6 @@ def allow(
     :raises NotAllowed: some are not in effect; the others are.
     :raises SystemdUnavailable: systemd does not answer.
     """
-    from flip.units import permissions, resolution
-    from flip.units.systemd import Systemd
-
     systemd = Systemd().as_service()
     _refuse_former_user(systemd)
     user = systemd.user or ACCOUNT
@@ -290,8 +280,6 @@ def allow(
 
 def _refuse_former_user(systemd: Systemd) -> None:
     """Raise `NotAllowed` if the permissions would pass from a running node to a different user."""
-    from flip.units.systemd import former_user_id
-
     (service,) = systemd.show(["flip.service"], "User,MainPID").values()
     if former_user_id(service) not in (None, 0):  # root needs no permissions
         raise NotAllowed(
@@ -313,8 +301,6 @@ def _retained(
     With `keep`, these are all. Otherwise, they are those that `verbs` omits but that still run,
     because flip could not stop them.
     """
-    from flip.units import resolution
-
     unlisted = before.units.keys() - verbs.keys()
     retained = {}
     names = before.units if keep else resolution.running(systemd, unlisted)
@@ -330,8 +316,6 @@ def _advise_restart(
     systemd: Systemd, before: Permissions, after: Permissions, say: Callable[[str], None]
 ) -> None:
     """Name the running services that must restart, if the permissions change their sandbox."""
-    from flip.units import permissions, resolution
-
     if (after.device, after.script_users) == (before.device, before.script_users):
         return
     for name in resolution.running(systemd, permissions.SERVICES):
@@ -367,8 +351,6 @@ def _install(before: Permissions, after: Permissions, user: str, unordered: froz
 
     :param unordered: the units that start after flip, and so cannot be ordered before it.
     """
-    from flip.units import permissions
-
     umask = os.umask(0o022)
     try:
         guard_files.keep_from_boot(ROOT, after.guarded)
@@ -391,8 +373,6 @@ def _install(before: Permissions, after: Permissions, user: str, unordered: froz
 
 def _ineffective(systemd: Systemd, granted: Permissions) -> Collection[str]:
     """Wait until polkit applies the rule, and return the problem if it does not."""
-    from flip.units import resolution
-
     deadline = time.monotonic() + PATIENCE
     startable = (name for name, verbs in granted.units.items() if "start" in verbs)
     for name in resolution.loaded(systemd, startable):

@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterator
 from contextlib import suppress
 from ipaddress import ip_address
 from socket import AF_INET, AF_INET6
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from flip.base.abbreviation import few
 from flip.base.container import Remedy
@@ -33,9 +33,37 @@ from flip.errors import BAD_CONFIGURATION, AddressError, ConfigError, SystemdUna
 from flip.node.service_check import missing_permissions, tls_warnings, unit_faults
 from flip.process import realtime
 from flip.units.systemd import Systemd
-
-if TYPE_CHECKING:
-    from flip.process.programs.call import Hook
+lazy from flip.addresses.diagnosis.draining_obstacles import draining_obstacles, draining_warnings
+lazy from flip.addresses.diagnosis.exposed_routes import exposed_routes
+lazy from flip.addresses.diagnosis.witness_routes import witness_warnings
+lazy from flip.addresses.neighbours.unmanaged import is_identical, unmanaged_here, unmanaged_warning
+lazy from flip.addresses.vips.view import data_of
+lazy from flip.cli.installation import cloud_review
+lazy from flip.cli.installation.address_warnings import address_warnings
+lazy from flip.cli.installation.alert_secrets import validate_urls
+lazy from flip.cli.installation.keygen import new_key
+lazy from flip.cli.installation.subnet_warnings import subnet_warnings
+lazy from flip.cli.installation.unsafe_review import reviewed
+lazy from flip.cluster.consensus.active_config import starting, stored
+lazy from flip.cluster.consensus.host import LocalHost
+lazy from flip.cluster.consensus.revision import decode
+lazy from flip.config.any_host import load_servers
+lazy from flip.config.build import layout
+lazy from flip.config.resources import sets_addresses
+lazy from flip.config.unsafe import without_repeats
+lazy from flip.config.validation.unsafe_rules import issue_of
+lazy from flip.hooks.failure import HookError
+lazy from flip.hooks.request import read_interface
+lazy from flip.kernel.blocking import listed
+lazy from flip.kernel.fib.table_names import table_number
+lazy from flip.migration.cutover.daemons import PROGRAMS, runs_here
+lazy from flip.node.reconfiguration.inspection import detected_systems, rejections, with_units
+lazy from flip.process.programs.call import Hook
+lazy from flip.process.programs.hooks import alert_warnings, find_hooks
+lazy from flip.units.hazards import hazards
+lazy from flip.units.kills import denied_kills
+lazy from flip.units.mount_guard.coverage import exclusive_mounts, installed
+lazy from flip.units.rehearsal import rehearse, testable_service
 
 ELSEWHERE = "To check the file without its key, or on a host that is no server, add --file-only."
 
@@ -62,11 +90,6 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.cli.installation import cloud_review
-    from flip.cli.installation.alert_secrets import validate_urls
-    from flip.cli.installation.unsafe_review import reviewed
-    from flip.process.programs.hooks import find_hooks
-
     if args.file_only:
         return _check_file(args)
     config = None  # stays None if the file cannot be loaded
@@ -104,12 +127,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _check_file(args: argparse.Namespace) -> int:
     """Run ``flip check --file-only``."""
-    from flip.cli.installation.alert_secrets import validate_urls
-    from flip.cli.installation.keygen import new_key
-    from flip.config.any_host import load_servers
-    from flip.config.unsafe import without_repeats
-    from flip.config.validation.unsafe_rules import issue_of
-
     try:
         configs = load_servers(args.config, new_key(), args.id)
         validate_urls(configs[0])
@@ -156,11 +173,6 @@ def _warnings(config: Config, *, valid: bool) -> list[Problem]:
 
 def _host_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each thing that this host lacks to run the node."""
-    from flip.addresses.diagnosis.witness_routes import witness_warnings
-    from flip.cli.installation.address_warnings import address_warnings
-    from flip.cli.installation.subnet_warnings import subnet_warnings
-    from flip.process.programs.hooks import alert_warnings
-
     address = config.bind or config.me.ip
     try:
         with socket.socket(AF_INET6 if ":" in address else AF_INET) as probe:
@@ -196,8 +208,6 @@ def _validate_tables(config: Config) -> None:
 
     :raises ConfigError: this host does not define one of them.
     """
-    from flip.kernel.fib.table_names import table_number
-
     if problems := tuple(issue.problem for issue in unknown_tables(config, table_number)):
         raise ConfigError(str(config.path), problems)
 
@@ -220,11 +230,6 @@ def _validate_start(path: str, config: Config) -> None:
     # The file is read again below, which is not possible with a pipe.
     if not (os.path.lexists(config.state_dir) and config.path.is_file()):
         return
-    from flip.cluster.consensus.active_config import starting, stored
-    from flip.cluster.consensus.host import LocalHost
-    from flip.cluster.consensus.revision import decode
-    from flip.config.build import layout
-
     try:
         # `fresh` makes the ID of a new state. That is never written here, so "" will do.
         state = stored(path, config.state_dir, fresh=str)
@@ -249,11 +254,6 @@ def _validate_start(path: str, config: Config) -> None:
 
 def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each unit that the service may not control, or that is unsafe to use."""
-    from flip.node.reconfiguration.inspection import with_units
-    from flip.units.hazards import hazards
-    from flip.units.kills import denied_kills
-    from flip.units.mount_guard.coverage import exclusive_mounts, installed
-
     systems = with_units(config)  # this node's systems that have units
     systemd = Systemd()  # permissions are tested as the service's user, if this is root
     if systems:
@@ -276,8 +276,6 @@ def unit_warnings(config: Config) -> Iterator[ValidationIssue]:
 
 def service_warnings(config: Config, reported: Collection[Problem]) -> Iterator[Problem]:
     """Yield what else the installed service would find, if it uses this file. Needs root."""
-    from flip.units.rehearsal import rehearse, testable_service
-
     unit = testable_service(config.path, config.id) if is_local(config.me.ip) else None
     if unit is None:
         return
@@ -300,9 +298,6 @@ def service_warnings(config: Config, reported: Collection[Problem]) -> Iterator[
 
 def _ip_up_problems(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each system whose config gives ``ip_up`` no valid interface."""
-    from flip.hooks.failure import HookError
-    from flip.hooks.request import read_interface
-
     for name in config.me.systems:
         system = config.systems[name]
         if system.alive != "ip_up":
@@ -323,8 +318,6 @@ def _ip_up_problems(config: Config) -> Iterator[ValidationIssue]:
 def _watchdog_problems(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each fenced system that this host's watchdog device cannot protect."""
     if config.fenced_leases:
-        from flip.cluster.consensus.host import LocalHost
-
         host = LocalHost(str(config.path))
         problems = host.watchdog_problems(config)
         for name, problem in problems.items():
@@ -341,11 +334,6 @@ def _watchdog_problems(config: Config) -> Iterator[ValidationIssue]:
 
 def _vip_problems(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each host setting, interface or address that keeps VIPs from working."""
-    from flip.base.abbreviation import few
-    from flip.cluster.consensus.host import LocalHost
-    from flip.config.resources import sets_addresses
-    from flip.node.reconfiguration.inspection import detected_systems, rejections
-
     host = LocalHost(str(config.path))
     detected = detected_systems(host, config)
     ineligible = "This node is ineligible until that changes"
@@ -371,11 +359,6 @@ def _vip_problems(config: Config) -> Iterator[ValidationIssue]:
 
 def _unmanaged_addresses(systems: Collection[System]) -> Iterator[ValidationIssue]:
     """Yield a warning for configured VIPs that are on this host but were not added by flip."""
-    from flip.addresses.neighbours.unmanaged import is_identical, unmanaged_here, unmanaged_warning
-    from flip.addresses.vips.view import data_of
-    from flip.kernel.blocking import listed
-    from flip.migration.cutover.daemons import PROGRAMS, runs_here
-
     if not systems:
         return
     try:
@@ -398,8 +381,6 @@ def _unmanaged_addresses(systems: Collection[System]) -> Iterator[ValidationIssu
 
 def _exposed_routes(config: Config) -> list[ValidationIssue]:
     """Return a warning for each interface that would lose its routes when a lease expires."""
-    from flip.addresses.diagnosis.exposed_routes import exposed_routes
-
     systems = [config.systems[name] for name in config.me.systems]
     try:
         exposed = (
@@ -412,10 +393,6 @@ def _exposed_routes(config: Config) -> list[ValidationIssue]:
 
 def draining_problems(config: Config) -> Iterator[ValidationIssue]:
     """Yield a warning for each reason why connections could not drain on this host."""
-    from flip.addresses.diagnosis.draining_obstacles import draining_obstacles, draining_warnings
-    from flip.cluster.consensus.host import LocalHost
-    from flip.node.reconfiguration.inspection import detected_systems
-
     # With a wildcard or `ip_nonlocal_bind`, binding succeeds on any host.
     ips = (ip for ip in (config.me.ip, config.bind) if ip and not ip_address(ip).is_unspecified)
     if not any(map(is_local, ips)):

@@ -18,7 +18,8 @@ import signal
 import sys
 import time
 from contextlib import closing, suppress
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from collections.abc import Callable, Iterable
 
 from flip.base.plurals import portion
 from flip.cli.arguments import add_config, load_config, load_placed, or_exit
@@ -31,16 +32,16 @@ from flip.errors import (
     RollbackFailed,
     SystemdUnavailable,
 )
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable
-
-    from flip.config import Config, Server
-    from flip.migration.cutover.daemons import ManagedDaemon
-    from flip.migration.cutover.host import LinuxHost
-    from flip.migration.cutover.peers import CutoverPeers
-    from flip.migration.cutover.preflight import CutoverScope
-    from flip.migration.cutover.procedure import Cutover
+lazy from flip.config import Config, Server
+lazy from flip.config.loading import refuse_join_file
+lazy from flip.migration.cutover.checklist import Checklist
+lazy from flip.migration.cutover.daemons import FlipDaemon, ManagedDaemon, unit_started_by
+lazy from flip.migration.cutover.firewall import remove_leftover_tables
+lazy from flip.migration.cutover.host import LinuxHost
+lazy from flip.migration.cutover.peers import CutoverPeers, CutoverState
+lazy from flip.migration.cutover.preflight import CutoverScope
+lazy from flip.migration.cutover.procedure import Cutover, vet
+lazy from flip.units.rehearsal import service_of
 
 OTHERS = ("keepalived", "vippy")
 TIMEOUT = 100  # seconds; more than the TimeoutStartSec of flip's unit
@@ -134,12 +135,6 @@ def _positive(text: str) -> int:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.config.loading import refuse_join_file
-    from flip.migration.cutover.checklist import Checklist
-    from flip.migration.cutover.host import LinuxHost
-    from flip.migration.cutover.preflight import CutoverScope
-    from flip.migration.cutover.procedure import Cutover
-
     if sys.platform != "linux" or os.geteuid() != 0:
         raise CutoverFailed("It needs root on Linux. Run it with sudo.")
     config = load_config(args)
@@ -213,8 +208,6 @@ def _run_check(
     :param alone: whether no other host is involved, as with ``--check``.
     :raises FlipError: the check has failed. The reason has been printed.
     """
-    from flip.migration.cutover.procedure import vet
-
     if not alone:
         return vet(check, peers, host, time.monotonic, refused=_refused)
     try:
@@ -226,9 +219,6 @@ def _run_check(
 
 def _flip_unit(args: argparse.Namespace, config: Config) -> tuple[str | None, bool]:
     """Return the name of flip's systemd unit if it is known, and whether systemd starts flip."""
-    from flip.migration.cutover.daemons import unit_started_by
-    from flip.units.rehearsal import service_of
-
     unit = args.unit or unit_started_by(args.start_flip or ())
     starts_by_unit = bool(unit) or args.start_flip is None  # the default command is systemctl
     has_both_commands = args.start_flip and args.stop_flip
@@ -242,8 +232,6 @@ def _daemons(
     args: argparse.Namespace, config: Config, cluster: Config, unit: str | None
 ) -> tuple[ManagedDaemon, ManagedDaemon]:
     """Return the daemon to stop, and the one to start."""
-    from flip.migration.cutover.daemons import FlipDaemon, ManagedDaemon
-
     # The units that may keep running without flip. Those of exclusive systems need its leases.
     spared = {
         name: system.units for name, system in cluster.systems.items() if not system.exclusive
@@ -272,8 +260,6 @@ def _peers(
     :param plan: a description of the cutover, which must be the same on all hosts.
     :param port: None selects the port above the highest one of the servers.
     """
-    from flip.migration.cutover.peers import CutoverPeers, CutoverState
-
     port = port or default_port(cluster.servers.values())
     own_address = (config.bind or config.me.ip, port)
     peer_ips = {id: cluster.servers[id].ip for id in scope.hosts if id != config.id}
@@ -298,8 +284,6 @@ def _refused(error: FlipError) -> None:
 
 def _remove_leftovers() -> int:
     """Delete the nftables tables of an earlier command; return the exit status."""
-    from flip.migration.cutover.firewall import remove_leftover_tables
-
     try:
         remove_leftover_tables()
     except CutoverFailed as error:

@@ -5,16 +5,15 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from flip.base.container import in_container
 from flip.config import System, paths
 from flip.errors import NotAllowed
 from flip.hooks.guarded_mounts import gate_of
 from flip.units.mount_guard import guard_files
-
-if TYPE_CHECKING:
-    from flip.units.systemd import Systemd
+lazy from flip.units.mount_guard.coverage import exclusive_mounts, obstacle
+lazy from flip.units.systemd import Systemd
 
 
 class GuardRequest(NamedTuple):
@@ -41,8 +40,6 @@ class GuardRequest(NamedTuple):
         :param before: the mounts that are guarded now.
         :param say: prints those reasons instead, if the operator has not asked for the guard.
         """
-        from flip.units.mount_guard.coverage import exclusive_mounts, obstacle
-
         startable = {name for name in verbs if "start" in verbs[name]}
         if self.wanted is False:
             return frozenset(), []

@@ -5,7 +5,8 @@ from __future__ import annotations
 import argparse
 import shutil
 import sys
-from typing import TYPE_CHECKING, Any
+from typing import Any
+lazy from pathlib import Path
 
 from flip.base.container import Remedy
 from flip.cli.arguments import invalid
@@ -15,11 +16,10 @@ from flip.cli.installation.keygen import new_key
 from flip.cli.installation.private_files import print_secret
 from flip.config import paths
 from flip.errors import UnusableOption
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    from flip.cli.installation.import_settings import ImportedCluster
+lazy from flip.cli.installation.import_settings import ImportedCluster, convert
+lazy from flip.cli.installation.init_settings import KEY_FILE, commented
+lazy from flip.migration.importer import report
+lazy from flip.migration.importer.source import ImportRefused
 
 REPORT = "import-report.txt"
 NARROWEST = 60  # columns of the report on a terminal
@@ -87,11 +87,6 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.cli.installation.import_settings import convert
-    from flip.cli.installation.init_settings import KEY_FILE, commented
-    from flip.migration.importer import report
-    from flip.migration.importer.source import ImportRefused
-
     file = args.directory / paths.SYSTEM_FILE.name
     key_file = file.with_name(KEY_FILE)
     report_file = file.with_name(REPORT)
@@ -133,9 +128,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _print_summary(cluster: ImportedCluster, file: Path, report_file: Path) -> None:
     """Print what was converted and written; standard output is kept for the command line."""
-    from flip.cli.installation.init_settings import KEY_FILE
-    from flip.migration.importer import report
-
     width = min(max(shutil.get_terminal_size().columns, NARROWEST), report.WIDTH)
     print(report.summary(cluster.conversion, width), file=sys.stderr)
     role = f"this host as node {cluster.here}" if cluster.here else "other hosts, not this one"

@@ -26,6 +26,7 @@ from flip.config.sections.secret_files import PREFIX
 from flip.config.sections.webhook_formats import service_of
 from flip.config.settings import PORT
 from flip.errors import UnusableOption
+lazy from flip.monitoring.alerts.destinations.courier.services import is_native
 
 OPTIONS = (
     "type", "check", "alert", "smtp", "smtp_tls", "smtp_user", "smtp_password_file", "mail_from",
@@ -281,8 +282,6 @@ def _alert(options: Sequence[str]) -> dict[str, Any]:
 def _destination(text: str) -> tuple[str, Any]:
     """Return the setting of `alert` that a destination belongs in, and its value."""
     if _URL.match(text):
-        from flip.monitoring.alerts.destinations.courier.services import is_native
-
         is_http = text.lower().startswith(("http://", "https://"))
         is_webhook = is_http and not service_of(text) and not is_native(text)
         return "webhook" if is_webhook else "send", text
@@ -302,7 +301,7 @@ def _destination(text: str) -> tuple[str, Any]:
 def _is_user(name: str) -> bool:
     try:
         pwd.getpwnam(name)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return False
     return True
 

@@ -10,18 +10,19 @@ from flip.base.container import in_container
 from flip.cli.installation import guard_choice, private_files
 from flip.config import Config, paths
 from flip.errors import UnusableOption
+lazy from flip.cli.installation import allow, check
+lazy from flip.cli.installation.allow import SCRIPT_USERS
+lazy from flip.hooks.units import BOOTED
+lazy from flip.process.programs.hooks import script_users
+lazy from flip.units.mount_guard import guard_files
 
 
 def _has_script_users(config: Config) -> bool:
-    from flip.process.programs.hooks import script_users
-
     return any(script_users(config.systems[name], config.id) for name in config.me.systems)
 
 
 def check_script_users(config: Config, has_flag: bool) -> None:
     """Require the flag that shows, in the command line, what an invitation would grant."""
-    from flip.cli.installation.allow import SCRIPT_USERS
-
     if _has_script_users(config) and not has_flag:
         raise UnusableOption(
             "this configuration runs scripts as other users; add --script-users to accept that."
@@ -31,8 +32,6 @@ def check_script_users(config: Config, has_flag: bool) -> None:
 
 def _is_service(config: Config) -> bool:
     """Return whether root is writing the file of an installed flip.service."""
-    from flip.hooks.units import BOOTED
-
     is_service_file = config.path.absolute() == paths.SYSTEM_FILE
     # `BOOTED` exists while systemd runs, and `service_group` is None unless this user is root.
     return is_service_file and os.path.isdir(BOOTED) and private_files.service_group() is not None
@@ -55,8 +54,6 @@ def allow_script_users(config: Config) -> None:
 
     :raises NotAllowed: the permission cannot be installed.
     """
-    from flip.cli.installation import allow
-
     say = partial(print, file=sys.stderr)
     if _is_service(config):
         say("\nPermissions of flip.service:")
@@ -70,9 +67,6 @@ def _allow_units(config: Config) -> None:
 
     :raises NotAllowed: some permissions are not in effect.
     """
-    from flip.cli.installation import allow, check
-    from flip.units.mount_guard import guard_files
-
     systems = [config.systems[name] for name in config.me.systems]
     units = [unit for system in systems for unit in system.units]
     if not units:

@@ -21,6 +21,11 @@ from flip.config.loading import load
 from flip.config.sections import key_file
 from flip.config.values import Problem
 from flip.errors import ConfigError, FlipError, UnusableOption
+lazy from flip.cli.installation.check import service_warnings
+lazy from flip.cluster.consensus.acceptor_store import AGREEMENT, read
+lazy from flip.cluster.consensus.revision import decode
+lazy from flip.node.service_check import tls_warnings
+lazy from flip.process.programs.hooks import search_hooks
 
 FAILED = 1
 NAMING_FILES = ("notify", "http", "hook_dir")  # the settings that need files on this host
@@ -132,10 +137,6 @@ def _unmet_needs(path: Path, settings: dict[str, Any]) -> ConfigError | None:
     """Return the problems with the programs and files that the node-local settings name."""
     if settings.keys().isdisjoint(NAMING_FILES):
         return None
-    from flip.cli.installation.check import service_warnings
-    from flip.node.service_check import tls_warnings
-    from flip.process.programs.hooks import search_hooks
-
     try:
         config = load(path, id=settings["id"], environ=os.environ)
         problems = [issue.problem for issue in tls_warnings(config, expiry=False)]
@@ -162,9 +163,6 @@ def _print_port_advice(settings: dict[str, Any]) -> None:
 
 def _set_aside_stale_state(path: Path, settings: dict[str, Any]) -> None:
     """Move the stored cluster configuration aside if it lacks the invitation's key."""
-    from flip.cluster.consensus.acceptor_store import AGREEMENT, read
-    from flip.cluster.consensus.revision import decode
-
     try:
         state_file = load(path, id=settings["id"], environ=os.environ).state_dir / AGREEMENT
         state = read(state_file.read_bytes(), fresh=str)  # `fresh` is unused, as the file exists

@@ -15,6 +15,9 @@ from typing import NamedTuple
 from flip.base.advice import command
 from flip.base.subprocesses import run_command
 from flip.errors import AddressError, NoExitStatus
+lazy from flip.kernel.blocking import BlockingRequests
+lazy from flip.kernel.netlink.rtnetlink import all_addresses, read_new_address
+lazy from flip.kernel.sockets import HostSockets
 
 QUERY_TIMEOUT = 10.0  # seconds
 
@@ -91,15 +94,11 @@ def _source_zone(bindings: Sequence[_Binding], peer_ip: str) -> str | None:
 
 def _interfaces_with(ip: str) -> set[str]:
     """Return the interfaces that have an address; none if that cannot be determined."""
-    from flip.kernel.blocking import BlockingRequests
-    from flip.kernel.netlink.rtnetlink import all_addresses, read_new_address
-    from flip.kernel.sockets import HostSockets
-
     try:
         wanted = ip_address(ip)
         with BlockingRequests(HostSockets()) as kernel:
             assigned = kernel.listing(all_addresses(), read_new_address)
         indexes = [address.number for address in assigned if ip_address(address.ip) == wanted]
         return set(map(socket.if_indextoname, indexes))
-    except (AddressError, OSError, ValueError):
+    except AddressError, OSError, ValueError:
         return set()

@@ -24,6 +24,8 @@ from flip.cli.help_text import add_command
 from flip.cli.installation.private_files import DIRECTORY_MODE, FILE_MODE
 from flip.cli.installation.systemd_programs import COMMAND_TIMEOUT, call
 from flip.errors import NoExitStatus, SetupFailed
+lazy from flip.units.systemd import Systemd
+lazy from flip.units.upgrade import upgrade
 
 ROOT = Path("/")
 # Relative to the root directory.
@@ -109,8 +111,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _install(root: Path, *, force: bool) -> None:
     """Install the account, the configuration directory, the units and the link below `root`."""
-    from flip.units.upgrade import upgrade
-
     if (root / PACKAGED_UNIT).exists():
         raise SetupFailed(
             f"{root / PACKAGED_UNIT} shows that a package provides the service. Use that"
@@ -156,8 +156,6 @@ def _activate() -> None:
 
 def _start_handover_units() -> None:
     """Start the handover unit of each running node, which may have started without one."""
-    from flip.units.systemd import Systemd
-
     systemd = Systemd(timeout=COMMAND_TIMEOUT)
     nodes = systemd.show(UNITS, "ActiveState", instances=True)
     running = (name for name, unit in nodes.items() if unit.active)

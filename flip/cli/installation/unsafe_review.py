@@ -88,7 +88,7 @@ def _review(config: Config, setups: Sequence[UnsafeSetup]) -> tuple[Problem, ...
     try:
         before = replace(configure(host, former, config.id), key_file=config.key_file)
         new = introduced(host, before, config, setups)
-    except (ConfigError, SystemdUnavailable):
+    except ConfigError, SystemdUnavailable:
         new = []  # the node reviews the file itself before it uses it
     if new := [*dict.fromkeys((*new, *exposed_keys(state, setups)))]:
         raise ConfigError(str(config.path), _problems(new))

@@ -10,6 +10,7 @@ from typing import Any
 
 import flip
 from flip.cli.help_text import add_command
+lazy from flip.cluster.wire.seal import PROTOCOL_VERSION
 
 LIBRARIES = ("Twisted", "cryptography", "msgspec", "jsonschema")
 
@@ -27,8 +28,6 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.cluster.wire.seal import PROTOCOL_VERSION
-
     versions: dict[str, Any] = {
         "flip": flip.__version__,
         "protocol": PROTOCOL_VERSION,

@@ -18,7 +18,7 @@ def warn_of_obstacle(path: Path, system: str | None) -> None:
     """Print a warning if a node that was just drained cannot hand over, or cannot tell."""
     try:
         progress = client.request(path, "drain-progress", system=system)
-    except (ControlUnavailable, RequestRefused):  # the drain itself has succeeded
+    except ControlUnavailable, RequestRefused:  # the drain itself has succeeded
         return
     if progress["state"] in ("blocked", "unknown"):
         print(escape_line(f"Warning: {progress['text']}."))
@@ -28,7 +28,7 @@ def advise_waiting(path: Path, system: str | None) -> None:
     """Print how to wait, if connections may depend on a node that was just drained."""
     try:
         seconds = client.request(path, "drain-time", system=system)
-    except (ControlUnavailable, RequestRefused):  # the drain itself has succeeded
+    except ControlUnavailable, RequestRefused:  # the drain itself has succeeded
         return
     if seconds:
         command = f"flip drain {shlex.quote(system)} --wait" if system else "flip drain --wait"

@@ -9,6 +9,11 @@ from typing import Any
 from flip.cli.arguments import invalid
 from flip.cli.help_text import add_command
 from flip.cli.page import Page
+lazy from flip.cli import COMMANDS
+lazy from flip.cli.manual.entries import entries, look_up, similar
+lazy from flip.cli.manual.pages import Passage, page_names
+lazy from flip.cli.manual.terminal import show
+lazy from flip.config.locations import shown
 
 MOST_SUGGESTIONS = 8
 
@@ -39,10 +44,6 @@ def add(subparsers: Any) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    from flip.cli.manual.entries import look_up
-    from flip.cli.manual.pages import Passage
-    from flip.cli.manual.terminal import show
-
     name = " ".join(args.words)
     passages = look_up(name) if args.words else [Passage("", _index())]
     if not passages:
@@ -53,9 +54,6 @@ def run(args: argparse.Namespace) -> int:
 
 def _index() -> str:
     """Return the list of all names, as Markdown."""
-    from flip.cli.manual.entries import entries
-    from flip.cli.manual.pages import page_names
-
     groups = defaultdict(list)
     for entry in entries():
         groups[entry.group].append(entry.paths[0].rpartition(".")[2])
@@ -64,10 +62,6 @@ def _index() -> str:
 
 
 def _unknown(name: str) -> str:
-    from flip.cli import COMMANDS
-    from flip.cli.manual.entries import similar
-    from flip.config.locations import shown
-
     text = f"{shown(name)} is not an alarm code, an event kind, a setting or a page of the manual."
     if name in COMMANDS:
         text += f" For the command, see 'flip {name} --help'."

@@ -148,7 +148,7 @@ def _raise_refusal(response: Any, **_: object) -> None:
         return
     try:
         text = "{message} ({code})".format_map(response.json()["error"])
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         text = f"{response.reason} ({response.status_code})"
     raise CloudError(text, is_lasting=response.status_code in LASTING)
 

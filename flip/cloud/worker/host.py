@@ -3,13 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from flip.cloud.worker.messages import Access
 from flip.errors import CloudError
 from flip.kernel.blocking import listed
-
-T = TypeVar("T")
 
 ROLE_FAULT = (
     "the cloud translates it to the host's own address, so a former primary would keep its clients;"
@@ -46,7 +44,7 @@ def host_identity(access: Access) -> HostIdentity:
     )
 
 
-def own_entry(
+def own_entry[T](
     host: HostIdentity, entries: Iterable[tuple[T, Collection[str], Collection[str]]], kind: str
 ) -> T:
     """Return this host's among the cloud's entries, each of which has its IPs and MAC addresses.

@@ -17,7 +17,6 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from types import MappingProxyType
 from typing import Any, NamedTuple
 
 import msgspec
@@ -60,9 +59,9 @@ class ActiveConfig(NamedTuple):
     keys: tuple[bytes, ...]
     file: Mapping[str, Any]
     shared: Mapping[str, Any]
-    notified: Mapping[str, Hook] = MappingProxyType({})
+    notified: Mapping[str, Hook] = frozendict()
     invalid: ConfigError | None = None
-    missing: Mapping[str, tuple[Problem, ...]] = MappingProxyType({})
+    missing: Mapping[str, tuple[Problem, ...]] = frozendict()
 
     @property
     def programs(self) -> tuple[object, object]:
@@ -302,7 +301,7 @@ def stored(path: str, state_dir: Path, fresh: Callable[[], str]) -> AcceptorStat
 def _content(file: Path) -> bytes | None:
     try:
         return file.read_bytes()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 

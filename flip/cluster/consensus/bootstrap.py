@@ -29,7 +29,6 @@ from __future__ import annotations
 
 import math
 from collections.abc import Awaitable, Callable, Container, Iterable, Mapping
-from types import MappingProxyType
 from typing import NamedTuple
 
 from twisted.internet.defer import Deferred
@@ -233,7 +232,7 @@ async def first_revision(
     paxos: Paxos,
     membership: Membership,
     file: Values,
-    founders: Mapping[str, str] = MappingProxyType({}),
+    founders: Mapping[str, str] = frozendict(),
     clock: IReactorTime | None = None,
 ) -> Revision | None:
     """Return a first revision that its acceptors would commit; None if a peer already has one.

@@ -79,7 +79,7 @@ class RevisionHistory:
     def _data_lists(self, number: int) -> dict[bytes, tuple[str, ...]]:
         try:
             file = verified(self._document(number)).file
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return {}
         return {data_digest(system.data): system.data for system in layout(file).systems.values()}
 

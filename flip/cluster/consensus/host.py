@@ -7,7 +7,7 @@ import os
 import socket
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from typing import NamedTuple, Protocol
 
 from flip.config import Config, Problem, System
 from flip.config.identity import DISCARD, is_host_name, is_local
@@ -24,9 +24,20 @@ from flip.kernel.subnets import Subnets, subnets_of
 from flip.process.programs.call import Hook
 from flip.process.programs.hooks import alert_warnings, find_hooks, find_notified, search_hooks
 from flip.units.findings import Survey
-
-if TYPE_CHECKING:
-    from flip.kernel.draining_survey import DrainingSurvey
+lazy from flip.guard.device import device_path, host_problems, inspect
+lazy from flip.guard.fence import short_leases
+lazy from flip.kernel import capabilities
+lazy from flip.kernel.blocking import listed, outgoing
+lazy from flip.kernel.draining_survey import DrainingSurvey, LinuxSurvey
+lazy from flip.kernel.fib.table_names import table_number
+lazy from flip.kernel.obstacles import obstacles
+lazy from flip.kernel.sockets import HostSockets
+lazy from flip.units.dependencies import stopped_with
+lazy from flip.units.hazards import hazards
+lazy from flip.units.mount_guard.coverage import unguarded
+lazy from flip.units.survey import survey
+lazy from flip.units.systemd import Systemd
+lazy from flip.units.unsafe_rules import unsafe_units
 
 SYSTEMD_TIMEOUT = 5.0  # seconds for a query; a review must end within 10
 # Validated configurations to keep. A change uses four in turn: the new file alone, with the
@@ -193,8 +204,6 @@ class LocalHost:
         return stated_id(file, self._given_id, os.environ) is None and not is_host_name(id)
 
     def has_table(self, name: str) -> bool:
-        from flip.kernel.fib.table_names import table_number
-
         return table_number(name) is not None
 
     def bind_error(self, ip: str, port: int) -> str | None:
@@ -216,8 +225,6 @@ class LocalHost:
         return None
 
     def interfaces(self) -> Mapping[str, str | None] | None:
-        from flip.kernel.blocking import listed
-
         try:
             links = listed().links
         except AddressError:
@@ -231,9 +238,6 @@ class LocalHost:
         return problems
 
     def subnets(self, vips: Container[str], routed: Iterable[str] = ()) -> Subnets | None:
-        from flip.kernel.blocking import listed, outgoing
-        from flip.kernel.sockets import HostSockets
-
         try:
             table = listed()
         except AddressError:
@@ -247,68 +251,43 @@ class LocalHost:
         )
 
     def watchdog_problems(self, config: Config) -> Mapping[str, str]:
-        from flip.guard.device import device_path, host_problems
-
         path = device_path(config.watchdog_device, os.environ)
         return host_problems(path, str(config.state_dir), config.fenced_leases)
 
     def short_leases(self, config: Config) -> Mapping[str, str]:
-        from flip.guard.device import device_path, inspect
-        from flip.guard.fence import short_leases
-
         path = device_path(config.watchdog_device, os.environ)
         return short_leases(path, config.fenced_leases, inspect)
 
     def address_error(self) -> str | None:
-        from flip.kernel import capabilities
-
         return capabilities.problem(capabilities.missing())
 
     def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
-        from flip.kernel.blocking import listed
-        from flip.kernel.obstacles import obstacles
-
         try:
             return obstacles(puts, listed(), ours)
         except AddressError:
             return {}
 
     def draining_survey(self, vips: Collection[str]) -> DrainingSurvey | None:
-        from flip.kernel.draining_survey import LinuxSurvey
-
         try:
             return LinuxSurvey(vips)
         except AddressError:
             return None
 
     def units(self, systems: Sequence[System], permissions: bool) -> Survey:
-        from flip.units.mount_guard.coverage import unguarded
-        from flip.units.survey import survey
-        from flip.units.systemd import Systemd
-
         systemd = Systemd(SYSTEMD_TIMEOUT)
         findings = survey(systemd, systems, permissions=permissions)
         return findings._replace(unguarded=unguarded(systemd, systems))
 
     def stopped_with(self, units: Sequence[str]) -> Mapping[str, frozenset[str]]:
-        from flip.units.dependencies import stopped_with
-        from flip.units.systemd import Systemd
-
         return stopped_with(Systemd(SYSTEMD_TIMEOUT), units)
 
     def unit_hazards(self, systems: Sequence[System]) -> list[tuple[str, str]]:
-        from flip.units.hazards import hazards
-        from flip.units.systemd import Systemd
-
         return hazards(Systemd(SYSTEMD_TIMEOUT), systems)
 
     def unsafe_keys(self, config: Config) -> list[UnsafeSetup]:
         return [*unsafe_keys(config, chmod_for_key(config))]
 
     def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
-        from flip.units.systemd import Systemd
-        from flip.units.unsafe_rules import unsafe_units
-
         return unsafe_units(Systemd(SYSTEMD_TIMEOUT), systems)
 
 

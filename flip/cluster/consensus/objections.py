@@ -68,4 +68,4 @@ def objections_in(answer: ConsensusResponse, prefix: str = "") -> list[str]:
     """Return the objections in a response."""
     texts = [prefix + text for text in answer.complaints]
     codes = chain(answer.complaint_codes, repeat(ObjectionCode.OTHER))  # none may hide an objection
-    return [*map(Objection, texts, codes)]
+    return [*map(Objection, texts, codes, strict=False)]

@@ -19,7 +19,6 @@ data point. That is recorded as a barrier too, which blocks only further changes
 from __future__ import annotations
 
 from collections.abc import Collection, Container, Iterable, Mapping
-from types import MappingProxyType
 from typing import Any
 
 from msgspec.structs import replace
@@ -401,7 +400,7 @@ def _default_owners(
     members: Container[str],
     name: str,
     old: Mapping[str, str],
-    counted: Mapping[str, str] = MappingProxyType({}),
+    counted: Mapping[str, str] = frozendict(),
 ) -> dict[str, str]:
     """Share a system's data points among `members`, staying close to the `old` default owners.
 

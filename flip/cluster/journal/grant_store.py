@@ -10,7 +10,7 @@ import re
 import zlib
 from collections.abc import Callable, Collection, Iterable, Mapping
 from datetime import UTC, datetime
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 import msgspec
 from twisted.internet.defer import Deferred, fail, maybeDeferred
@@ -25,7 +25,6 @@ STUCK = 10.0  # seconds after which a blocked write is reported to the operator
 MOST_WAITING = 1000  # callers behind a blocked write; further ones fail, as on a full disk
 BLOCKED = "the disk does not complete a write"
 
-T = TypeVar("T")
 InThread = Callable[[Callable[[], Any]], Deferred[Any]]  # runs a function, e.g. in a thread
 
 _CHECKSUM = re.compile(rb',"checksum":([0-9]+)}\Z')
@@ -286,7 +285,7 @@ def _checked(content: bytes) -> bytes:
     return content
 
 
-class GroupCommit(Generic[T]):
+class GroupCommit[T]:
     """Group commit: one write, off the reactor thread, serves all callers that are waiting.
 
     A sync can take seconds on a busy disk. If it blocked the reactor, the node would miss probes

@@ -50,7 +50,7 @@ def _identity(directory: Path) -> object:
     """Return the identity of the storage, as the consensus state records it, or None."""
     try:
         return msgspec.json.decode((directory / AGREEMENT).read_bytes(), type=dict).get("disk")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from dataclasses import dataclass, field
 from functools import lru_cache
+from itertools import batched
 from typing import NamedTuple
 
 import msgspec
@@ -341,8 +342,7 @@ class Store:
         """Write the records of these data points; None deletes a record."""
         # Binding a value costs more than inserting a row, so common columns are bound only once.
         for columns, data in _by_columns(filter(None, held.values())):
-            for at in range(0, len(data), AT_ONCE):
-                batch = data[at : at + AT_ONCE]
+            for batch in batched(data, AT_ONCE, strict=False):
                 self._database.execute(
                     "INSERT OR REPLACE INTO held (system, phase, down, config, members, datum)"
                     f" SELECT ?, ?, ?, ?, ?, * FROM (VALUES {', '.join(['(?)'] * len(batch))})",

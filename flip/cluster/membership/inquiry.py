@@ -111,7 +111,7 @@ async def _has_key(reactor: Any, seal: Seal, address: Address, key: bytes) -> bo
     except RevokedKeyPacket as reply:
         # A daemon that has revoked the key too also replies with it, but only to say so.
         return not _reports_revocation(reply.payload)
-    except (SyncFailed, WireError):
+    except SyncFailed, WireError:
         pass
     finally:
         protocol.abort()

@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import random
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
-from types import MappingProxyType
 from typing import Any
 
 import msgspec
@@ -326,7 +325,7 @@ class Membership(Service):
     def admit(
         self,
         guests: Collection[str],
-        addresses: Mapping[str, tuple[str, int]] = MappingProxyType({}),
+        addresses: Mapping[str, tuple[str, int]] = frozendict(),
         revoked: Sequence[bytes] = (),
     ) -> None:
         """Allow consensus requests to and from `guests`, which are nodes that are not members.

@@ -110,5 +110,5 @@ def decode_notice(encoded: bytes) -> Notice | None:
     """Return the notice in a record's `alerts`, or None if the field is empty or unreadable."""
     try:
         return _notices.decode(encoded)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return None

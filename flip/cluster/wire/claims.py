@@ -173,7 +173,7 @@ def differing(
         return list(dict.fromkeys(listed + named))  # `named` has a changed phase twice
     # This is `old.get(datum) is not new.get(datum)` for each data point, without a loop in Python.
     claimed = {**old, **new}
-    has_changed = map(is_not, map(old.get, claimed), map(new.get, claimed))
+    has_changed = map(is_not, map(old.get, claimed), map(new.get, claimed), strict=True)
     return list(compress(claimed, has_changed))
 
 

@@ -62,6 +62,6 @@ def decode_draining(encoded: bytes) -> Mapping[str, DrainingOffer]:
             for distance in distances:
                 number += int.from_bytes(distance)
                 offers[str(ip_address(number.to_bytes(len(distance))))] = offer
-    except (zlib.error, msgspec.DecodeError, ValueError, OverflowError):
+    except zlib.error, msgspec.DecodeError, ValueError, OverflowError:
         return {}
     return offers

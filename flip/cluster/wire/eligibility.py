@@ -27,7 +27,6 @@ import enum
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import zip_longest
-from types import MappingProxyType
 from typing import Annotated
 
 import msgspec
@@ -36,7 +35,7 @@ from flip.base.identity_cache import identity_cache
 from flip.cluster.wire.messages import Record
 from flip.cluster.wire.roles import ServiceRole, role_report
 
-NO_PENALTIES: Mapping[str, int] = MappingProxyType({})
+NO_PENALTIES: Mapping[str, int] = frozendict()
 # Exceeds the penalties of all checks. A host setting adds a multiple of it; see `setting_penalty`.
 SETTING_PENALTY = 30_000
 # For a service that does not react to a plain TCP check. It exceeds any sum of configured ones.
@@ -302,7 +301,7 @@ def penalties(record: Record | None) -> Mapping[str, int]:
 def _decoded_penalties(encoded: bytes) -> Mapping[str, int]:
     try:
         return _penalties.decode(encoded)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return NO_PENALTIES
 
 

@@ -69,5 +69,5 @@ def role_report(record: Record | None, system: str) -> RoleReport:
 def _decoded(encoded: bytes) -> Mapping[str, RoleReport]:
     try:
         return _reports.decode(encoded)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return {}

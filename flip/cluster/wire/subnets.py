@@ -31,5 +31,5 @@ def decode_subnets(encoded: bytes) -> set[IPv4Network | IPv6Network]:
     """Decode a record's `subnets` or `other_subnets`; an empty or unreadable field lists none."""
     try:
         return set(map(ip_network, _entries.decode(encoded)))
-    except (msgspec.DecodeError, ValueError):
+    except msgspec.DecodeError, ValueError:
         return set()

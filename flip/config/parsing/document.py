@@ -9,14 +9,14 @@ import os
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
+from typing import Any, NamedTuple, NoReturn
 
 from flip.base.container import Remedy
 from flip.config.locations import JsonPath, ValidationIssue, is_text, place
 from flip.config.parsing.encoding import decode, plain
-
-if TYPE_CHECKING:
-    from flip.config.values import Problem
+lazy from flip.config.changes.disclosure import public_path
+lazy from flip.config.parsing.excerpt import excerpt
+lazy from flip.config.values import Problem
 
 MAX_SIZE = 16 * 1024 * 1024  # bytes; 10,000 systems with checks take 7 MiB, indented by four
 MAX_CONTAINERS = 2_000_000  # lists and objects, each of which needs far more memory than its text
@@ -124,8 +124,6 @@ def _parse(text: str) -> tuple[Any, dict[int, list[str]]]:
 
 def _fail_at(error: json.JSONDecodeError, text: str) -> NoReturn:
     """Report a syntax error, which was found in the `plain` form of `text`."""
-    from flip.config.parsing.excerpt import excerpt  # imported only when there is an error
-
     # For an error at the end of the file, show the last non-empty line.
     position = min(error.pos, len(error.doc.rstrip()))
     line = text.count("\n", 0, position) + 1
@@ -137,8 +135,6 @@ def _fail_at(error: json.JSONDecodeError, text: str) -> NoReturn:
 
 
 def _fail(message: str, where: str = "") -> NoReturn:
-    from flip.config.values import Problem  # imported only when there is an error
-
     raise UnparsableDocument(Problem(where, message)) from None
 
 
@@ -168,8 +164,6 @@ def _inner_faults(root: Any, repeated: dict[int, list[str]]) -> Iterator[Validat
     while waiting:
         path, value = waiting.pop()
         if len(path) > MAX_DEPTH:
-            from flip.config.changes.disclosure import public_path  # only when there is an error
-
             _fail(TOO_DEEP, f"{place(public_path(path[:4]))}...")
         for name in repeated.get(id(value), ()):
             message = "duplicate key; remove all but one"

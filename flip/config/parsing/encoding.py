@@ -7,9 +7,8 @@ import re
 from collections.abc import Callable
 from io import StringIO
 
-# Possessive quantifiers (`*+`, `++`) prevent catastrophic backtracking on any input. A group is
-# repeated as `(?>(...)*)` instead of `(...)*+`, which matches incorrectly before Python 3.11.5.
-# Until such a group ends, each repetition needs memory, so it has at most 1000.
+# Possessive quantifiers (`*+`, `++`) prevent catastrophic backtracking on any input. Until a
+# repeated group ends, each repetition needs memory, so it has at most 1000.
 # `TEXT` matches a JSON string literal, even one without its closing quote.
 TEXT = r'"(?>(?>(?:[^"\\\n]++|\\.){1,1000})*)"?+'
 

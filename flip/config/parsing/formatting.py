@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Collection, Iterator, Mapping
-from types import MappingProxyType
 from typing import Any
 
 from flip.base.escaping import escape_line
@@ -18,7 +17,7 @@ def format_value(
     *,
     indent: str = "",
     label: str = "",
-    comments: Mapping[JsonPath, str] = MappingProxyType({}),
+    comments: Mapping[JsonPath, str] = frozendict(),
     expanded: Collection[JsonPath] = (),
 ) -> str:
     """Return the text of a value, without a final line break.

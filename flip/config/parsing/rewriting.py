@@ -138,7 +138,7 @@ class _Rewriter:
         # Gap n precedes item n. It has what follows the previous item, and what precedes this one.
         gap_starts = [opening + 1, *(item.end for item in items)]
         gap_ends = [*(item.start for item in items), closing]
-        cuts = list(map(self._cut, gap_starts, gap_ends))
+        cuts = list(map(self._cut, gap_starts, gap_ends, strict=True))
         spacing = self._spacing(container, items)
         indent = spacing[1:] if "\n" in spacing else self._indent_at(opening)
 

@@ -6,7 +6,7 @@ import json
 from collections import deque
 from collections.abc import Callable, Generator
 from http import HTTPStatus
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
@@ -17,8 +17,6 @@ from flip.base.timers import Timers
 
 SHARE = 10  # a response is cached, or the queue paused, for this multiple of the time it took
 BRIEF = 0.05  # minimum cache lifetime in seconds
-
-Made = TypeVar("Made")
 
 
 class Response(NamedTuple):
@@ -43,7 +41,7 @@ def refusal(code: HTTPStatus, why: str) -> Response:
     return in_json({"error": why}, code)
 
 
-class TimedCache(Generic[Made]):
+class TimedCache[Made]:
     """A cache for one value, which expires after `SHARE` times the time it took to compute.
 
     :param make: computes the value.

@@ -30,6 +30,7 @@ from flip.base.unexpected import UnexpectedErrors
 from flip.config.values import Http
 from flip.errors import CannotListen, TlsFileUnusable
 from flip.monitoring.parts import RunningNode
+lazy from flip.control.web.site import Site
 
 RETRY = 10.0  # seconds between attempts to listen, and between checks of the TLS files
 
@@ -115,8 +116,6 @@ class WebService(Service):
             return self._load_site(http)
 
     def _load_site(self, http: Http) -> tuple[Any, Any]:
-        from flip.control.web.site import Site
-
         site = Site(self._reactor, http, self._node)
         if http.tls is None:
             return site, site

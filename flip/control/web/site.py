@@ -6,7 +6,6 @@ from collections.abc import Callable, Mapping
 from http import HTTPStatus
 from ipaddress import ip_address
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IAddress, IReactorTime
@@ -36,9 +35,7 @@ from flip.monitoring.assessment.status_types import NodeStatus
 from flip.monitoring.parts import RunningNode
 from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import status
-
-if TYPE_CHECKING:
-    from flip.control.web.metrics import Metrics
+lazy from flip.control.web.metrics import Metrics
 
 METHODS = (b"GET", b"HEAD")
 PROBES = (b"/v1/ready", b"/v1/health")  # also answer OPTIONS, the default of HAProxy's checks
@@ -187,7 +184,7 @@ class Site:
             [_] = request.args
             [value] = request.args[b"what"]
             what = value.decode()
-        except (ValueError, KeyError):
+        except ValueError, KeyError:
             text = "Expected one parameter, what: a data point, system or node, in UTF-8."
             raise BadRequest(text) from None
         return self._queue.answer(request, lambda: in_json(where(self._node.parts, what)))

@@ -12,6 +12,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from itertools import batched
 from typing import NamedTuple
 
 from flip.errors import AddressError
@@ -206,9 +207,8 @@ class BulkRenewer:
         table = self._table
         packed = _Packed(table.revision, table.losses)
         planned = planner(table)
-        for start in range(0, len(renewal), AT_ONCE):
+        for additions in batched(renewal, AT_ONCE, strict=False):
             await self._pace.checkpoint()
-            additions = renewal[start : start + AT_ONCE]
             names = {
                 addition.address.interface
                 for addition in additions

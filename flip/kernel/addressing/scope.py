@@ -58,7 +58,7 @@ def read_sysctl(path: str) -> int | None:
             return int(os.read(descriptor, 32))
         finally:
             os.close(descriptor)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

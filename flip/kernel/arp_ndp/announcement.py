@@ -158,7 +158,7 @@ def _in_vrf(link: Link) -> list[bytes]:
                 if GATEWAY in route
                 and all(bytes(route.get(kind, b"")) == value for kind, value in wanted.items())
             ]
-    except (OSError, MalformedMessage):
+    except OSError, MalformedMessage:
         return []  # the gratuitous packets must still leave
     return list(dict.fromkeys(gateways))
 

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from typing import TypeVar
 
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.netlink.queries import Listing
 from flip.kernel.netlink.rtnetlink import Message, Request, frame, split
 from flip.kernel.sockets import LARGEST, Sock
-
-T = TypeVar("T")
 
 
 class DumpReader:
@@ -25,7 +22,7 @@ class DumpReader:
         self._idle: list[Sock] = []
         self._closed = False
 
-    def read(self, request: Request, parse: Callable[[Message], T]) -> Iterator[list[T]]:
+    def read[T](self, request: Request, parse: Callable[[Message], T]) -> Iterator[list[T]]:
         """Yield the parsed entries of each datagram; the kernel has each ready when it is asked.
 
         :raises AddressError: the dump fails.

@@ -37,7 +37,7 @@ class InterfaceRoutes:
         if destination is None or outgoing(self._sockets, destination) != number:
             try:
                 destination = self._search(number, version)
-            except (OSError, MalformedMessage):
+            except OSError, MalformedMessage:
                 return True  # a failed query must not move a VIP
         if destination is not None:
             self._destinations[number, version] = destination

@@ -12,7 +12,7 @@ import socket
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from ipaddress import ip_network
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 
@@ -87,8 +87,6 @@ MARK = bytes((PROTOCOL,))
 # The errors with which a deletion says that there is nothing to delete.
 ABSENT = {errno.ESRCH, errno.ENOENT, errno.ENODEV, errno.EAFNOSUPPORT}
 
-T = TypeVar("T")
-
 
 class LinuxRouting:
     """The Linux implementation of `flip.kernel.fib.routing.Routing`.
@@ -135,7 +133,9 @@ class LinuxRouting:
             suppresses_prefixes=any(rule.suppresses_prefixes for rule in rules),
         )
 
-    async def _list(self, kind: int, protocol: int, read: Callable[[Message], T | None]) -> list[T]:
+    async def _list[T](
+        self, kind: int, protocol: int, read: Callable[[Message], T | None]
+    ) -> list[T]:
         try:
             return await self._exchange.listing(route_dump(kind, protocol=protocol), read)
         except AddressError as error:
@@ -154,7 +154,7 @@ class LinuxRouting:
             )
         except AddressError as error:  # netlink is unavailable
             return [error] * len(changes)
-        return list(map(_result, changes, results))
+        return list(map(_result, changes, results, strict=True))
 
     def table_number(self, name: str) -> int | None:
         """Look up a table name in iproute2's files."""

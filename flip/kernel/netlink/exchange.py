@@ -5,7 +5,7 @@ from __future__ import annotations
 import errno
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from twisted.internet import defer
 from twisted.internet.defer import Deferred, DeferredLock
@@ -27,7 +27,6 @@ PAUSE = 0.01  # seconds before a retry
 ATTEMPTS = 5  # after lost replies or an interrupted dump
 TRANSIENT = {errno.EAGAIN, errno.ENOBUFS, errno.ENOMEM, errno.EINTR}
 
-T = TypeVar("T")
 _log = Logger()
 
 
@@ -116,7 +115,7 @@ class KernelRequests:
         )
         return not (query.refused or query.lost)
 
-    async def listing(self, request: Request, read: Callable[[Message], T | None]) -> list[T]:
+    async def listing[T](self, request: Request, read: Callable[[Message], T | None]) -> list[T]:
         """Run a dump and return the result of `read` for each entry, omitting None.
 
         :raises AddressError: the kernel rejects the dump or does not reply, or this object is

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from flip.kernel.netlink.rtnetlink import (
     DONE,
@@ -14,8 +14,6 @@ from flip.kernel.netlink.rtnetlink import (
     RequestResult,
     read_result,
 )
-
-T = TypeVar("T")
 
 
 class NetlinkQuery(Protocol):
@@ -73,7 +71,7 @@ class UnacknowledgedBatch:
             self.refused = True
 
 
-class Listing(Generic[T]):
+class Listing[T]:
     """A netlink dump: one request with a multipart reply.
 
     :ivar interrupted: whether the data changed during the dump, so that entries may be missing.

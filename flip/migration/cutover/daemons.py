@@ -189,7 +189,7 @@ class FlipDaemon(ManagedDaemon):
     def _status(self) -> Any:
         try:
             return request(self._control, "status", timeout=2.0)
-        except (ControlUnavailable, RequestRefused):
+        except ControlUnavailable, RequestRefused:
             return None
 
 

@@ -16,7 +16,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from ipaddress import ip_address
 from tempfile import TemporaryFile
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from flip.base.sessions import kill_session
 from flip.kernel.blocking import listed
@@ -26,8 +26,6 @@ from flip.migration.cutover.hold import Hold, announce_present, hold, remove
 from flip.migration.cutover.masquerade import keep_masqueraded
 from flip.migration.cutover.routes import keepalived_routes, lasting_routes
 from flip.migration.cutover.vrrp import Advertisers, VrrpListener
-
-T = TypeVar("T")
 
 SHOWN = 1000  # bytes of a failed command's output
 GLANCE = 0.01  # seconds between two looks at whether blocking work has ended
@@ -39,7 +37,7 @@ class CutoverHost(Protocol):
     def wait(self, seconds: float) -> None:
         """Wait at most this long for a packet, and serve the neighbours."""
 
-    def meanwhile(self, work: Callable[[], T], serve: Callable[[float], None]) -> T:
+    def meanwhile[T](self, work: Callable[[], T], serve: Callable[[float], None]) -> T:
         """Return the result of `work`; until then, keep calling `serve` with a time to wait."""
 
     def run(self, command: Sequence[str], timeout: float) -> str | None:
@@ -116,7 +114,7 @@ class LinuxHost:
             held.responder.answer()
             held.loopback.renew()
 
-    def meanwhile(self, work: Callable[[], T], serve: Callable[[float], None]) -> T:
+    def meanwhile[T](self, work: Callable[[], T], serve: Callable[[float], None]) -> T:
         with ThreadPoolExecutor(1) as pool:
             result = pool.submit(work)
             while not result.done():

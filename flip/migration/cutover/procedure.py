@@ -39,7 +39,6 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
 from functools import partial
-from typing import TypeVar
 
 from flip.base.abbreviation import few
 from flip.errors import AddressError, CutoverFailed, FlipError, RollbackFailed
@@ -49,8 +48,6 @@ from flip.migration.cutover.host import CutoverHost, LinuxHost
 from flip.migration.cutover.peers import REPEAT, CutoverPeers
 from flip.migration.cutover.preflight import CutoverScope
 from flip.migration.cutover.vrrp import Advertisers
-
-T = TypeVar("T")
 
 # The steps that the hosts complete together. Those of a rollback are higher by ROLLBACK.
 _NO_STEP = 0
@@ -70,7 +67,7 @@ SETTLING = 2.0  # seconds for the daemons' routes and scripts, and for a late ha
 LINGERING = 0.5  # seconds for which the last state is repeated, in case a datagram is lost
 
 
-def vet(
+def vet[T](
     check: Callable[[], T],
     peers: CutoverPeers,
     host: CutoverHost,
@@ -464,7 +461,7 @@ class Cutover:
         """Run a command to its end, even if interrupted; return a message if it fails."""
         return self._attended(partial(self._host.run, command, self._timeout))
 
-    def _attended(self, work: Callable[[], T]) -> T:
+    def _attended[T](self, work: Callable[[], T]) -> T:
         """Call a function that may block, and serve the peers and the neighbours meanwhile."""
         return self._host.meanwhile(work, self._poll)
 

@@ -217,7 +217,7 @@ class ScriptComparison:
             # A shell also runs a script without a #! line.
             command = ("/bin/sh", "-c", 'cd / && exec "$@"', "sh", *words)
             done = run_command(command, timeout=timeout, env=self._environ, own_session=True)
-        except (HookNotFound, NoExitStatus):
+        except HookNotFound, NoExitStatus:
             return False
         return not done.returncode
 

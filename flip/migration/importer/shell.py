@@ -33,8 +33,7 @@ SHELLS = ("sh", "bash", "dash", "ksh", "zsh")
 # The names of commands that only set variables; "" is that of a plain `NAME=VALUE`.
 DECLARATIONS = ("", "export", "local", "readonly", "declare", "typeset")
 
-# `*+`, `++` and `(?>...)` never backtrack, which keeps matching fast. A repeated group is written
-# `(?>(?:...)*)`, because before Python 3.11.5, `(?:...)*+` matches incorrectly.
+# `*+`, `++` and `(?>...)` never backtrack, which keeps matching fast.
 
 # The fragments of patterns in plain strings capture nothing, and each is safe to use as one unit.
 

@@ -145,7 +145,7 @@ class IncludeFinder:
                     # As in a shell, a wildcard does not match a leading dot.
                     if part.startswith(".") or not entry.name.startswith("."):
                         names.append(entry.name)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return []
         except OSError as error:
             message = f"cannot search {directory}: {error.strerror}"
@@ -168,7 +168,7 @@ def _mode(path: str) -> int:
     """Return the type and permissions of a file, or 0 if it cannot be reached."""
     try:
         return os.stat(path).st_mode
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 

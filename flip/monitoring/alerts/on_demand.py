@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from flip.base.durations import PLANNED_WORK
 from flip.config import Config
 from flip.monitoring.movement.handovers import previous_run_crashed
 from flip.monitoring.parts import NodeParts
 from flip.process.memories import Memory
-
-if TYPE_CHECKING:
-    from flip.monitoring.alerts.destinations.addresses import AddressBook
-    from flip.monitoring.alerts.report import Destination
-    from flip.monitoring.alerts.service import AlertService
+lazy from flip.monitoring.alerts.destinations.addresses import AddressBook
+lazy from flip.monitoring.alerts.report import Destination
+lazy from flip.monitoring.alerts.service import AlertService
 
 DestinationFactory = Callable[[Config, "AddressBook"], Sequence["Destination"]]
 
@@ -108,9 +106,6 @@ class OnDemandAlerts:
         self._inherited = memory
 
     def _load(self) -> AlertService:
-        from flip.monitoring.alerts.destinations.addresses import AddressBook
-        from flip.monitoring.alerts.service import AlertService
-
         node = self._node
         if self._service is None:
             self._service = AlertService(node, self._wall)

@@ -5,10 +5,7 @@ This is apart from `status_types`, so that ``flip --help`` need not build those 
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
-if TYPE_CHECKING:
-    from flip.monitoring.assessment.status_types import NamedCheck
+lazy from flip.monitoring.assessment.status_types import NamedCheck
 
 
 def demotion(check: NamedCheck) -> int | None:

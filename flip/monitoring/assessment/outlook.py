@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator, Mapping
 from functools import cached_property
-from types import MappingProxyType
 from typing import NamedTuple
 
 from flip.allocation.preferences import preferences_of
@@ -58,7 +57,7 @@ class ServerView(NamedTuple):
 
     absence: str | None = None
     record: Record | None = None
-    claims: Mapping[str, Mapping[str, Phase]] = MappingProxyType({})
+    claims: Mapping[str, Mapping[str, Phase]] = frozendict()
     responds: bool = True
     confirmed: bool = False
     impairments: Impairments = Impairments()

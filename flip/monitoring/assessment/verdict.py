@@ -17,7 +17,6 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping
-from types import MappingProxyType
 from typing import NamedTuple
 
 from flip.allocation.topology import TOPOLOGIES
@@ -65,8 +64,8 @@ class Transitions(NamedTuple):
     :ivar initial: the data points that await their first owner since this node started.
     """
 
-    moving: Mapping[str, str | None] = MappingProxyType({})
-    releasing: Mapping[str, str] = MappingProxyType({})
+    moving: Mapping[str, str | None] = frozendict()
+    releasing: Mapping[str, str] = frozendict()
     overtaken: frozenset[str] = frozenset()
     arriving: frozenset[str] = frozenset()
     reconfigured: bool = False

@@ -40,7 +40,6 @@ from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence, Sized
 from dataclasses import replace
 from functools import cache
-from typing import TypeVar
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -81,7 +80,6 @@ GATHER = 1.0  # seconds to wait for similar moves, in total
 PAUSE = 0.1  # seconds between two checks for similar moves
 LATE = 5.0  # seconds without service before an `unserved` event
 
-T = TypeVar("T")
 Holders = Callable[[str, str], Mapping[str, Phase]]
 
 _Transition = tuple[str, Phase | None, Phase | None, Sequence[str]]  # system, old, new, data
@@ -609,7 +607,7 @@ def _transitions(had: Claims, has: Claims, lost: Mapping[str, Sized]) -> Iterato
             yield system, before, after, data
 
 
-def _grouped(data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Sequence[str]]]:
+def _grouped[T](data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Sequence[str]]]:
     """Group data points by their marks, preserving order; fast if all marks are equal."""
     distinct = dict.fromkeys(marks)
     if len(distinct) == 1:

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import TYPE_CHECKING
 
 from flip.base.abbreviation import few
 from flip.base.alarms import Alarm, AlarmCode
 from flip.monitoring.assessment.status_types import KeptStatus
 from flip.monitoring.parts import NodeParts
 from flip.reconciler.cluster.cluster_view import by_system
-
-if TYPE_CHECKING:
-    from flip.addresses.neighbours.gate import AnnouncementGate
+lazy from flip.addresses.neighbours.gate import AnnouncementGate
 
 
 def address_states(node: NodeParts, system: str) -> dict[str, KeptStatus] | None:

@@ -7,7 +7,6 @@ their segments to it. A stop of either node breaks them.
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import TYPE_CHECKING
 
 from flip.base.abbreviation import few
 from flip.monitoring.assessment.problems import NAMED
@@ -15,9 +14,7 @@ from flip.monitoring.assessment.status_types import ConnectionDrainingStatus
 from flip.monitoring.history.wording import countdown
 from flip.monitoring.parts import NodeParts
 from flip.reconciler.exits.restart import AwaitedConnections
-
-if TYPE_CHECKING:
-    from flip.addresses.draining.progress import DrainingVips, ForwardedVips
+lazy from flip.addresses.draining.progress import DrainingVips, ForwardedVips
 
 HEAD_START = 1.0  # seconds by which a drain may precede the wait for it
 

@@ -22,7 +22,6 @@ different file has undone the edit, it moves the base back instead, so that the 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from types import MappingProxyType
 from typing import NamedTuple
 
 import msgspec
@@ -297,7 +296,7 @@ def edited(
     wanted: Values,
     committed: Values,
     force: bool = False,
-    withdrawn: Mapping[str, int] = MappingProxyType({}),
+    withdrawn: Mapping[str, int] = frozendict(),
 ) -> Values:
     """Return the committed settings with the edits between `base` and `wanted`.
 

@@ -6,7 +6,6 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator, Mapping, Set
 from ipaddress import ip_address, ip_network
 from itertools import product
-from types import MappingProxyType
 from typing import NamedTuple
 
 from flip.base.abbreviation import few
@@ -46,7 +45,7 @@ class Proposal(NamedTuple):
     held: Mapping[tuple[str, str], Mapping[str, Phase]]
     present: Collection[str]
     answers: Mapping[str, ConsensusResponse]
-    records: Mapping[str, Record] = MappingProxyType({})
+    records: Mapping[str, Record] = frozendict()
     departed: Config | None = None
     vouching: Collection[str] = ()
 

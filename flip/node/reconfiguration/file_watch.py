@@ -491,7 +491,7 @@ class FileWatch:
         """
         try:
             await self._edits.commit(file, force=True)
-        except (NoFirstRevision, NoMajority, ConfigError):
+        except NoFirstRevision, NoMajority, ConfigError:
             if self._consensus.number:
                 raise
             return False

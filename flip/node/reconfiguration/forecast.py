@@ -22,7 +22,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
-from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
@@ -110,7 +109,7 @@ class Findings(NamedTuple):
     unreleasable: frozenset[str]
     units: Survey
     hazards: Sequence[tuple[str, str]]
-    watchdog_problems: Mapping[str, str] = MappingProxyType({})
+    watchdog_problems: Mapping[str, str] = frozendict()
     unsafe: Sequence[UnsafeSetup] = ()
 
 

@@ -206,7 +206,7 @@ class _Pipe:
         """Read once; return the reactor's disconnection reason if the stream has ended."""
         try:
             data = os.read(self._fd, CHUNK)
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return None
         except OSError:
             return CONNECTION_LOST

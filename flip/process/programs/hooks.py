@@ -290,7 +290,7 @@ def _refusal(place: Path, user: str | None = None) -> str | None:
     """Return the reason why a file cannot be run as a hook, or None if it can."""
     try:
         mode = place.stat().st_mode
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         if place.is_symlink():
             return f"is a link to {os.readlink(place)}, which does not exist"
         return "does not exist"

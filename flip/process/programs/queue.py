@@ -20,7 +20,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from twisted.internet.defer import Deferred, DeferredList, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
@@ -36,13 +36,12 @@ DELAY = 0.05  # seconds to batch changes, and to let the failover's own hooks st
 TIMEOUT = 30.0  # seconds for one call
 BACKLOG_TIMEOUT = 3.0  # seconds in which a stop without a limit still starts non-final jobs
 
-T = TypeVar("T")
 
 _log = Logger()
 
 
 @dataclass(eq=False, slots=True)
-class Job(Generic[T]):
+class Job[T]:
     """Something that programs have to be told.
 
     :ivar lane: the job's own lane.
@@ -80,7 +79,7 @@ class Job(Generic[T]):
         return self.topic if self.variant is None else (self.topic, self.variant)
 
 
-class ProgramKind(Protocol[T]):
+class ProgramKind[T](Protocol):
     """What distinguishes one kind of program from the others."""
 
     def shared_lanes(self, job: Job[T]) -> Iterable[Hashable]:
@@ -146,7 +145,7 @@ class QueueRules:
 
 
 @dataclass(slots=True)
-class _Run(Generic[T]):
+class _Run[T]:
     """Jobs that have started together.
 
     :ivar results: the result of each of `calls`.
@@ -164,7 +163,7 @@ class _Run(Generic[T]):
             result.cancel()
 
 
-class ProgramQueue(Generic[T]):
+class ProgramQueue[T]:
     """Runs the jobs of one kind of program.
 
     A job *waits* in both `_waiting` and `_topics`, from `add` until `_remove` or `discard`. It then
@@ -494,7 +493,7 @@ class ProgramQueue(Generic[T]):
             self._alarm(self._rules.alarm, self._kind.explain(failed) if failed else None, subject)
 
 
-def _record_results(run: _Run[T], results: Sequence[tuple[bool, object]]) -> str | None:
+def _record_results[T](run: _Run[T], results: Sequence[tuple[bool, object]]) -> str | None:
     """Store a run's results in its jobs; return its error, unless it succeeded or was killed."""
     failures = [result for _, result in results if isinstance(result, Failure)]
     error = "; ".join(map(_reason, failures)) if failures and not run.killed else None

@@ -9,14 +9,11 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Hashable, Iterable, Iterator
 from itertools import count
-from typing import Generic, TypeVar
 
 from flip.base.points import Point
 
-Former = TypeVar("Former", bound=Hashable)
 
-
-class WaitingPoints(Generic[Former]):
+class WaitingPoints[Former: Hashable]:
     """Finds the data points that a release concerns, without visiting thousands of others."""
 
     def __init__(self) -> None:

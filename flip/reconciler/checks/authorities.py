@@ -10,7 +10,7 @@ from __future__ import annotations
 import atexit
 from collections.abc import Callable
 from threading import Thread
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.python.failure import Failure
@@ -22,13 +22,12 @@ from flip.reconciler.checks.tcp import within
 
 PATIENCE = 1.0  # seconds after which a read counts as hung
 
-T = TypeVar("T")
 
 _log = Logger()
 _threads: dict[object, Thread] = {}  # the running read of each `Authorities`
 
 
-class Authorities(Generic[T]):
+class Authorities[T]:
     """Runs at most one read at a time, and remembers the last result.
 
     :param reactor: provides IReactorTime and IReactorFromThreads.

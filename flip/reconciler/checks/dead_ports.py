@@ -8,7 +8,7 @@ port is *dead* if that is refused. If any step lacks its answer, the periodic pr
 from __future__ import annotations
 
 from collections.abc import Callable, Collection
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from twisted.internet import error
 from twisted.internet.defer import Deferred
@@ -22,9 +22,7 @@ from flip.kernel.listeners import group_path, listener_group
 from flip.reconciler.checks.prober import DeadPortObserver
 from flip.reconciler.checks.tcp import endpoint, quiet
 from flip.units.findings import CrashSource, CrashSourceFactory
-
-if TYPE_CHECKING:
-    from flip.units.query import BusUnitQuery
+lazy from flip.units.query import BusUnitQuery
 
 LOOK_INTERVAL = 2.0  # seconds between lookups of the listeners, which another unit may take over
 RENEW_INTERVAL = 30.0  # seconds between attempts to restore what has failed on the bus

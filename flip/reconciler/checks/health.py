@@ -10,7 +10,6 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from functools import partial
 from itertools import chain
-from types import MappingProxyType
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -259,7 +258,7 @@ class HealthChecks:
     def start(
         self,
         healthy: Collection[str] = (),
-        penalized: Mapping[str, Collection[str]] = MappingProxyType({}),
+        penalized: Mapping[str, Collection[str]] = frozendict(),
     ) -> None:
         """Start all checks; a system is not served until each has its first result.
 

@@ -7,7 +7,7 @@ without an HTTP check should not pay.
 from __future__ import annotations
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 from urllib.parse import urlsplit
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -26,6 +26,7 @@ from twisted.web.client import URI, Agent, RequestTransmissionFailed, ResponseFa
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory, IResponse
 from zope.interface import implementer
+lazy from OpenSSL import SSL
 
 import flip
 from flip.base.unexpected import UnexpectedErrors
@@ -35,11 +36,7 @@ from flip.errors import CheckFailed, StandbyAnswer
 from flip.reconciler.checks.authorities import Authorities
 from flip.reconciler.checks.headers import ShortHeadersEndpoint
 from flip.reconciler.checks.tcp import check_error, described, endpoint, quiet, within
-
-if TYPE_CHECKING:
-    from OpenSSL import SSL
-
-    from flip.reconciler.checks.tls import TlsClient
+lazy from flip.reconciler.checks.tls import TlsClient, load_context
 
 LONGEST_BODY = 65536  # bytes of the body that are read so that the connection closes cleanly
 LIFETIME = 2  # maximum connection lifetime, in multiples of the check's timeout
@@ -82,8 +79,6 @@ class HttpProbe:
             return TlsClient(name, context)
 
     def _load_context(self) -> SSL.Context:
-        from flip.reconciler.checks.tls import load_context
-
         return load_context(self._ca_file, self._reactor.seconds())
 
     def _request(self, tls: TlsClient | None) -> Deferred[None]:

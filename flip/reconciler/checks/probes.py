@@ -16,6 +16,9 @@ from flip.process.programs.call import Hook, HookCall
 from flip.process.programs.runner import Runner
 from flip.reconciler.checks.link import LinkProbe
 from flip.reconciler.checks.prober import LinkSource
+lazy from flip.kernel.addressing.watch import LinkWatch
+lazy from flip.reconciler.checks.http import HttpProbe
+lazy from flip.reconciler.checks.tcp import TcpProbe
 
 
 class CheckProbe(Protocol):
@@ -101,12 +104,8 @@ class Probes:
             if check.kind == "link":
                 return LinkProbe(self.links, check.target)
             if check.kind == "tcp":
-                from flip.reconciler.checks.tcp import TcpProbe
-
                 return TcpProbe(reactor, check)
             if check.kind == "http":
-                from flip.reconciler.checks.http import HttpProbe
-
                 return HttpProbe(reactor, check, config.path.parent)
             assert_never(check.kind)
 
@@ -123,6 +122,4 @@ class Probes:
 
     def links(self) -> LinkSource:
         """Return a new source of link states."""
-        from flip.kernel.addressing.watch import LinkWatch
-
         return LinkWatch(self._reactor)

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable
 from functools import partial
-from typing import Any, NoReturn, TypeVar
+from typing import Any, NoReturn
 
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
@@ -44,8 +44,6 @@ ATTEMPT_DELAY = 0.05  # seconds between connection attempts to the addresses of 
 HALF_CLOSE_DELAY = 0.1  # seconds, and at most `HALF_CLOSE_SHARE` of the check's timeout
 HALF_CLOSE_SHARE = 0.1
 LONGEST_ANSWER = 65536  # bytes within which the expected string must appear
-
-T = TypeVar("T")
 
 
 class TcpProbe:
@@ -193,7 +191,7 @@ class SendExpectProtocol(Protocol):
         self.transport.loseConnection()
 
 
-def within(clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferred[T]:
+def within[T](clock: IReactorTime, seconds: float, deferred: Deferred[T]) -> Deferred[T]:
     """Cancel `deferred` after `seconds`, but only after polling the sockets once more.
 
     After an event loop stall, timers run before I/O, so a response that arrived in time would
@@ -294,7 +292,7 @@ def described(failure: Failure) -> str:
     return os.strerror(number) if isinstance(number, int) else str(error).rstrip(".")
 
 
-def _stop_timers(result: T, timers: Timers) -> T:
+def _stop_timers[T](result: T, timers: Timers) -> T:
     timers.stop()
     return result
 

@@ -106,7 +106,7 @@ class TlsClient:
         verify = verify_certificate_ip_address if self._is_address else verify_certificate_hostname
         try:
             verify(certificate, self._name)
-        except (VerificationError, CertificateError):
+        except VerificationError, CertificateError:
             names = _names(certificate)
             if not names:
                 return f"the certificate has no subjectAltName; issue one for {self._name}"

@@ -10,7 +10,6 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping
-from types import MappingProxyType
 
 from flip.config import System
 from flip.config.resources import resource_of, slots
@@ -27,9 +26,7 @@ class Replacements:
     :param hooks: the hooks of this node's systems.
     """
 
-    def __init__(
-        self, systems: Systems = MappingProxyType({}), hooks: Hooks = MappingProxyType({})
-    ) -> None:
+    def __init__(self, systems: Systems = frozendict(), hooks: Hooks = frozendict()) -> None:
         self._systems = systems
         self._hooks = hooks
         self._listers: dict[str, set[str]] | None = None  # `_listers(systems)`, on first use

@@ -369,7 +369,9 @@ class SystemPlacement:
         new_owner = self.owners.get
         old_owner = before.get
         data = self._system.data
-        differs = map(ne, map(new_owner, data), map(old_owner, data))  # faster than a loop
+        differs = map(
+            ne, map(new_owner, data), map(old_owner, data), strict=True
+        )  # faster than a loop
         moving = list(compress(data, differs))
         if len(moving) > LISTED:
             moves = Counter(zip(map(old_owner, moving), map(new_owner, moving), strict=True))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Self
+from typing import ClassVar, Self
 
 from flip.config import Config
 from flip.config.locations import shown, suggestion
@@ -16,10 +16,9 @@ from flip.errors import BadFault, CannotMove
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import Fault, NodeFault, SingleEvent
 from flip.simulation.method import Method
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
-    from flip.simulation.world import World
+lazy from flip.node.reconfiguration.move_edit import select
+lazy from flip.simulation.machine import Machine
+lazy from flip.simulation.world import World
 
 
 @dataclass(frozen=True)
@@ -135,8 +134,6 @@ class MoveTo(SingleEvent):
         return (self.target,)
 
     def problems(self, config: Config) -> Iterator[str]:
-        from flip.node.reconfiguration.move_edit import select  # deferred, to keep parsing light
-
         try:
             select(config.systems, self.name)
         except CannotMove as error:

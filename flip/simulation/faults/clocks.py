@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Self
+from typing import ClassVar, Self
 
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import NodeFault
 from flip.simulation.faults.notation import number, signed
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
+lazy from flip.simulation.machine import Machine
+lazy from flip.simulation.reactor import WORK
 
 MOST_DRIFT = 50.0  # percent
 
@@ -50,8 +49,6 @@ class Slow(Delay):
         machine.slowness = self.milliseconds / 1000
 
     def clear(self, machine: Machine) -> None:
-        from flip.simulation.reactor import WORK  # deferred: parsing must not load Twisted
-
         machine.slowness = WORK
 
 

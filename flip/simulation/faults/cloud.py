@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Self
+from typing import ClassVar, Self
 
 from flip.config import Config
 from flip.config.locations import shown, suggestion
@@ -12,10 +12,10 @@ from flip.simulation.faults import notation
 from flip.simulation.faults.clocks import Delay
 from flip.simulation.faults.fault import Fault, NodeFault, SingleEvent
 from flip.simulation.faults.notation import number
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
-    from flip.simulation.world import World
+lazy from flip.simulation.cloud import STRANGER
+lazy from flip.simulation.machine import Machine
+lazy from flip.simulation.placement import addresses_in
+lazy from flip.simulation.world import World
 
 
 @dataclass(frozen=True)
@@ -160,9 +160,6 @@ class Reassign(SingleEvent):
             yield f"no cloud routes {shown(self.datum)}{suggestion(self.datum, data)}"
 
     def impose(self, world: World) -> None:
-        from flip.simulation.cloud import STRANGER  # both are deferred, to keep parsing light
-        from flip.simulation.placement import addresses_in
-
         for (_, datum), address in addresses_in(world.base):
             if datum == self.datum:
                 world.cloud.route(address.ip, self.nodes[0] if self.nodes else STRANGER)

@@ -5,15 +5,14 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Self
+from typing import ClassVar, Self
 
 from flip.config import Config
 from flip.config.locations import shown, suggestion
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import Fault
-
-if TYPE_CHECKING:
-    from flip.simulation.world import World
+lazy from flip.simulation.inbox import destination_names
+lazy from flip.simulation.world import World
 
 
 @dataclass(frozen=True)
@@ -40,8 +39,6 @@ class _DeliveryFault(Fault):
 
     def problems(self, config: Config) -> Iterator[str]:
         # Late, because flip --help imports the faults.
-        from flip.simulation.inbox import destination_names
-
         known = [*config.servers, *destination_names(config)]
         for name in self.names:
             if name not in known:

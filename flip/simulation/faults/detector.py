@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from flip.config import Config
 from flip.config.locations import shown
 from flip.simulation.faults.fault import NodeFault
-
-if TYPE_CHECKING:
-    from flip.reconciler.cluster.cluster_view import ClusterView
-    from flip.simulation.machine import Machine
+lazy from flip.reconciler.cluster.cluster_view import ClusterView
+lazy from flip.simulation.blind_view import BlindView
+lazy from flip.simulation.machine import Machine
 
 
 @dataclass(frozen=True)
@@ -36,14 +35,10 @@ class BlindDetector(NodeFault):
 
     def inject(self, machine: Machine) -> None:
         # Deferred: parsing must not load Twisted.
-        from flip.simulation.blind_view import BlindView
-
         machine.blind = True
         self._install_view(machine, BlindView)
 
     def clear(self, machine: Machine) -> None:
-        from flip.reconciler.cluster.cluster_view import ClusterView
-
         machine.blind = False
         self._install_view(machine, ClusterView)
 

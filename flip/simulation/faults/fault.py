@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, ClassVar, Self
+from typing import ClassVar, Self
 
 from flip.config import Config
 from flip.config.locations import shown, suggestion
@@ -19,10 +19,8 @@ from flip.errors import BadFault
 from flip.simulation.faults import notation
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.faults.notation import Span
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
-    from flip.simulation.world import World
+lazy from flip.simulation.machine import Machine
+lazy from flip.simulation.world import World
 
 
 @dataclass(frozen=True)

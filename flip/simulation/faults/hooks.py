@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Self
+from typing import ClassVar, Self
 
 from flip.config import Config
 from flip.config.locations import shown, suggestion
@@ -13,10 +13,8 @@ from flip.config.values import System
 from flip.errors import BadFault
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import Fault, Scoped
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
-    from flip.simulation.world import World
+lazy from flip.simulation.machine import Machine
+lazy from flip.simulation.world import World
 
 EVENTS = ("alive", "down")
 

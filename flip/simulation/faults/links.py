@@ -4,16 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Self
+from typing import ClassVar, Self
 
 from flip.config import Config
 from flip.config.locations import shown, suggestion
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import Fault, NodeFault, Scoped, SingleEvent
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
-    from flip.simulation.world import World
+lazy from flip.simulation.machine import Machine
+lazy from flip.simulation.placement import addresses_in, interfaces, provided
+lazy from flip.simulation.world import World
 
 FOREIGN_MAC = "02:ff:ff:ff:ff:ff"  # MAC address of the conflicting host
 _LOST_NOTIFICATIONS = 0.5  # share of the notifications that an overrun loses
@@ -28,8 +27,6 @@ class _OfInterface(Scoped):
     lacking: ClassVar[str] = "has no addresses that flip manages itself"
 
     def parts(self, config: Config, node: str) -> Sequence[str]:
-        from flip.simulation.placement import interfaces  # deferred: loads Twisted
-
         return interfaces(config, node)
 
 
@@ -84,8 +81,6 @@ class Vanish(SingleEvent, Scoped):
     )
 
     def parts(self, config: Config, node: str) -> Sequence[str]:
-        from flip.simulation.placement import provided
-
         systems = (config.systems[name] for name in config.servers[node].systems)
         return [
             datum
@@ -111,8 +106,6 @@ class Overrun(NodeFault):
     )
 
     def problems(self, config: Config) -> Iterator[str]:
-        from flip.simulation.placement import addresses_in
-
         for node in self.nodes:
             if not any(addresses_in(config, node)):
                 yield f"{shown(node)} {_OfInterface.lacking}"
@@ -148,8 +141,6 @@ class Conflict(Fault):
         return f"{self.datum}@{self.span}"
 
     def problems(self, config: Config) -> Iterator[str]:
-        from flip.simulation.placement import provided
-
         data = [
             datum for system in config.systems.values() if provided(system) for datum in system.data
         ]
@@ -169,8 +160,6 @@ class Conflict(Fault):
                 other.impose(world)
 
     def _addresses(self, world: World) -> Iterator[str]:
-        from flip.simulation.placement import addresses_in
-
         for config in world.configurations:
             for (_, datum), address in addresses_in(config):
                 if datum == self.datum:

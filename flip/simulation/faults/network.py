@@ -6,7 +6,7 @@ from abc import abstractmethod
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import permutations
-from typing import TYPE_CHECKING, ClassVar, Self
+from typing import ClassVar, Self
 
 from flip.config import Config
 from flip.config.locations import shown
@@ -15,11 +15,9 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import Fault, NodeFault
 from flip.simulation.faults.notation import Span, number
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
-    from flip.simulation.network import Network
-    from flip.simulation.world import World
+lazy from flip.simulation.machine import Machine
+lazy from flip.simulation.network import LATENCY, Network
+lazy from flip.simulation.world import World
 
 Group = tuple[str, ...]
 
@@ -236,8 +234,6 @@ class Latency(_Setting):
         network.latency = Uniform(self.least / 1000, self.most / 1000)
 
     def reset(self, world: World) -> None:
-        from flip.simulation.network import LATENCY  # deferred: parsing must not load Twisted
-
         world.network.latency = LATENCY
 
 

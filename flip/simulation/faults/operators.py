@@ -17,16 +17,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from flip.config import Config
 from flip.config.locations import shown
 from flip.errors import CannotConfirm
 from flip.simulation.faults.fault import NodeFault, Scoped, SingleEvent
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
-    from flip.simulation.world import World
+lazy from flip.reconciler.candidacy.pauses import LONGEST
+lazy from flip.simulation.machine import Machine
+lazy from flip.simulation.world import World
 
 RETRY_INTERVAL = 0.5  # seconds between retries of an unacknowledged command
 _WHOLE_NODE = None  # in place of the systems of a drain or undrain command
@@ -135,10 +134,6 @@ class Pause(Scoped):
 
 def _pause(machine: Machine, name: str) -> None:
     """Retry a pause or resume command until a running node has accepted the wanted one."""
-    from flip.reconciler.candidacy.pauses import (
-        LONGEST,  # late, because flip --help imports the faults
-    )
-
     paused = machine.check_faults.paused
     # `paused` maps each paused system's current name to its name when the pause began, because a
     # change may rename it. `machine.pausing` has the names that the operator wants to be paused.

@@ -5,16 +5,17 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
+
+lazy from twisted.internet.defer import Deferred
 
 from flip.config import Config
 from flip.config.locations import shown
 from flip.errors import CannotRestart
 from flip.simulation.faults.fault import Fault, NodeFault, SingleEvent
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
-    from flip.simulation.world import World
+lazy from flip.reconciler.exits.shutdown import RetryPolicy
+lazy from flip.simulation.machine import Machine
+lazy from flip.simulation.world import World
 
 STARTUP = 1.0  # seconds that the new process needs to load
 _EXIT_POLL = 0.1  # seconds between checks of whether a stopping daemon has exited
@@ -119,8 +120,6 @@ class PowerOff(Leave):
 
 def _handle_host_shutdown(machine: Machine) -> None:
     # Late, because flip --help imports the faults.
-    from flip.reconciler.exits.shutdown import RetryPolicy
-
     node = machine.running_node
     node.shutdown.policy = RetryPolicy.HOST_STOPPING
     if node.guard is not None:
@@ -196,8 +195,6 @@ class Upgrade(NodeFault):
         raise AssertionError("a restart is not a state")
 
     def _begin(self, machine: Machine) -> None:
-        from twisted.internet.defer import Deferred  # late, because flip --help imports the faults
-
         if not machine.leaving:
             Deferred.fromCoroutine(self._restart(machine))
 

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from flip.config import Config
 from flip.simulation.faults.fault import Scoped, SingleEvent
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
+lazy from flip.simulation.machine import Machine
 
 
 @dataclass(frozen=True)

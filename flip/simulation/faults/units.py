@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar, Self
+from typing import ClassVar, Self
 
 from flip.config import Config, System
 from flip.errors import BadFault
 from flip.simulation.faults import notation
 from flip.simulation.faults.fault import Scoped, SingleEvent
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
+lazy from flip.simulation.machine import Machine
+lazy from flip.simulation.placement import units_of
 
 
 @dataclass(frozen=True)
@@ -24,8 +23,6 @@ class _UnitFault(Scoped):
     lacking: ClassVar[str] = "has no system with `units`"
 
     def parts(self, config: Config, node: str) -> Sequence[str]:
-        from flip.simulation.placement import units_of
-
         systems = (config.systems[name] for name in config.servers[node].systems)
         return [
             unit

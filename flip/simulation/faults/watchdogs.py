@@ -3,12 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, ClassVar
+from typing import ClassVar
 
 from flip.simulation.faults.fault import NodeFault
-
-if TYPE_CHECKING:
-    from flip.simulation.machine import Machine
+lazy from flip.simulation.machine import Machine
 
 
 @dataclass(frozen=True)

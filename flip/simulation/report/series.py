@@ -3,9 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import Generic, NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import NamedTuple
 
 
 class Interval(NamedTuple):
@@ -19,7 +17,7 @@ class Interval(NamedTuple):
         return self.end - self.begin
 
 
-class Series(Generic[T]):
+class Series[T]:
     """An initial value and its timestamped changes."""
 
     def __init__(self, initial: T) -> None:

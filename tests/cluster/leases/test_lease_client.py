@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from typing import TypeVar
 
 from hamcrest import (
     assert_that,
@@ -46,7 +45,6 @@ from tests.reconciler.fakes import NOON, Wire
 
 DOWN = HookCall(Hook("down", ("/hooks/down",)), "down", "ip", "a", "{}", "me", 1.0, ("a",))
 FIRST, SECOND = ClaimNumber(100, 1), ClaimNumber(100, 2)
-Kind = TypeVar("Kind", bound=GrantMessage)
 
 
 class LeaseClientTestCase(SynchronousTestCase):
@@ -94,7 +92,7 @@ class LeaseClientTestCase(SynchronousTestCase):
         self.events.append(kind)
         self.notes.append(text)
 
-    def sent(self, kind: type[Kind]) -> list[tuple[str, Kind]]:
+    def sent[Kind: GrantMessage](self, kind: type[Kind]) -> list[tuple[str, Kind]]:
         """Run pending calls and return the sent messages of one type, discarding the others."""
         self.clock.advance(0)
         return [(to, message) for to, message in self.wire.take_sent() if isinstance(message, kind)]

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 from hamcrest import assert_that, close_to, contains_string, empty, equal_to, has_length
 from twisted.internet.defer import Deferred
@@ -24,7 +23,6 @@ from flip.cluster.wire.messages import (
     CanGrant,
     ClaimNumber,
     GrantAnswer,
-    GrantMessage,
     GrantPoll,
     GrantQuery,
     GrantRelease,
@@ -37,7 +35,6 @@ from tests.reconciler.fakes import Wire, open_journal
 VOTERS = ("flip1", "flip2", "me")
 LEASE = 5.0
 FIRST, SECOND = ClaimNumber(7, 1), ClaimNumber(7, 2)
-Kind = TypeVar("Kind", bound=GrantMessage)
 
 
 class LeaseServerTestCase(SynchronousTestCase):
@@ -70,7 +67,7 @@ class LeaseServerTestCase(SynchronousTestCase):
         digest = voters_hash(VOTERS)
         self.wire.deliver(sender, GrantRequest(0, 0, nonce, "ip", digest, 5000, points))
 
-    def sent(self, kind: type[Kind]) -> list[tuple[str, Kind]]:
+    def sent[Kind](self, kind: type[Kind]) -> list[tuple[str, Kind]]:
         """Return the messages of one type sent since the last call, discarding the others."""
         return [(to, message) for to, message in self.wire.take_sent() if isinstance(message, kind)]
 

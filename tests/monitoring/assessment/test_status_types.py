@@ -29,7 +29,7 @@ class AnswerTests(SynchronousTestCase):
         """Show a status, and return False if it was rejected as unknown."""
         try:
             known = read(answer)
-        except (OldNode, UnknownAnswer):
+        except OldNode, UnknownAnswer:
             return False
         show(known, Page(io.StringIO()))
         return True

@@ -9,6 +9,7 @@ from typing import Any
 from flip.cli.arguments import add_node
 from flip.cli.changes.apply import add_answers
 from flip.cli.help_text import add_command
+lazy from flip.cli.changes.editing.dialogue import edit
 
 
 def add(subparsers: Any) -> None:
@@ -34,6 +35,4 @@ def add(subparsers: Any) -> None:
 
 def run(args: argparse.Namespace) -> int:
     """Run ``flip edit``."""
-    from flip.cli.changes.editing.dialogue import edit
-
     return edit(args)

@@ -73,12 +73,12 @@ def why_disabled(program: str, user: str | None, *, secure: bool) -> str | None:
     account, _, group = (user or DEFAULT_ACCOUNT).partition(":")
     try:
         entry = pwd.getpwnam(account)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         falls_back_to_root = not user and not secure
         return None if falls_back_to_root else f"the account {account} does not exist"
     try:
         gid = grp.getgrnam(group).gr_gid if group else entry.pw_gid
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return f"the group {group} does not exist"
     runs_as_root = entry.pw_uid == 0 or gid == 0
     if secure and runs_as_root and os.path.isabs(program):

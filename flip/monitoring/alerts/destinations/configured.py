@@ -24,6 +24,12 @@ from flip.monitoring.alerts.destinations.addresses import AddressBook
 from flip.monitoring.alerts.report import Destination, Report
 from flip.process.programs.hooks import find_hook
 from flip.process.programs.runner import HookProcesses
+lazy from flip.monitoring.alerts.destinations.chat import ChatDestination
+lazy from flip.monitoring.alerts.destinations.courier.job import ServiceJob
+lazy from flip.monitoring.alerts.destinations.dispatch import Dispatcher
+lazy from flip.monitoring.alerts.destinations.mail import MailDestination, mail_job
+lazy from flip.monitoring.alerts.destinations.program import ProgramDestination
+lazy from flip.monitoring.alerts.destinations.webhook import WebhookDestination
 
 
 def destinations_of(
@@ -58,9 +64,6 @@ def destinations_of(
 def _mail(
     reactor: Any, environ: Mapping[str, str], addresses: AddressBook, alert: Alert, address: str
 ) -> Destination:
-    from flip.monitoring.alerts.destinations.dispatch import Dispatcher
-    from flip.monitoring.alerts.destinations.mail import MailDestination, mail_job
-
     job = mail_job(alert, address, socket.gethostname())
     return MailDestination(address, job, Dispatcher(reactor, environ), addresses)
 
@@ -80,10 +83,6 @@ def _chat(
     name: str,
     url: SecretUrl,
 ) -> Destination:
-    from flip.monitoring.alerts.destinations.chat import ChatDestination
-    from flip.monitoring.alerts.destinations.courier.job import ServiceJob
-    from flip.monitoring.alerts.destinations.dispatch import Dispatcher
-
     job = ServiceJob.of(config, url)
     return ChatDestination(name, job, Dispatcher(reactor, environ), addresses)
 
@@ -91,16 +90,12 @@ def _chat(
 def _webhook(
     reactor: Any, addresses: AddressBook, url: SecretUrl, proxy: SecretUrl | None
 ) -> Destination:
-    from flip.monitoring.alerts.destinations.webhook import WebhookDestination
-
     return WebhookDestination(reactor, addresses, url, proxy)
 
 
 def _program(
     reactor: Any, runner: HookProcesses, program: Program, config: Config, path: str
 ) -> Destination:
-    from flip.monitoring.alerts.destinations.program import ProgramDestination
-
     find = partial(find_hook, base=config.path.parent, hook_dir=config.hook_dir, path=path)
     return ProgramDestination(reactor, runner, program, find)
 

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from email.utils import mktime_tz, parsedate_tz
 from string import punctuation
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import Any, NamedTuple
 from urllib.parse import quote, unquote_to_bytes, urlsplit
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
@@ -20,6 +20,7 @@ from twisted.web.client import URI, Agent, ProxyAgent, RequestTransmissionFailed
 from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory, IBodyProducer, IResponse
 from zope.interface import implementer
+lazy from OpenSSL.SSL import Context
 
 import flip
 from flip.config.sections.alert import proxy_problem, url_problem
@@ -36,11 +37,7 @@ from flip.monitoring.alerts.report import Report
 from flip.reconciler.checks.authorities import Authorities
 from flip.reconciler.checks.headers import ShortHeadersEndpoint
 from flip.reconciler.checks.http import request_failure
-
-if TYPE_CHECKING:
-    from OpenSSL.SSL import Context
-
-    from flip.reconciler.checks.tls import TlsClient
+lazy from flip.reconciler.checks.tls import TlsClient
 
 READ_TIMEOUT = 10.0  # seconds for the first read of the files
 USER_AGENT = f"flip/{flip.__version__}"  # the first use of the version reads the disk
