@@ -63,9 +63,9 @@ class OlderDaemonTests(ReleaseTestCase):
             assert_that(done.stdout, contains_string("Upgrade all nodes to 0.5.0 first"))
             assert_that(done.stdout, not_(contains_string(TRACEBACK)))
 
-    def test_stop_command_lets_0_4_0_stop(self):
+    def test_stop_command_lets_a_node_without_that_request_stop(self):
         """flip-handover.service runs it before the node gets its signal."""
-        self.start_cluster("278fbab9")
+        self.start_cluster("e2217122")  # 0.3.0
         systemd = {
             "show": ["ActiveState=active", "MainPID=7"],
             "list-jobs": ["1 unit stop waiting"],

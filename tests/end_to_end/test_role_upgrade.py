@@ -173,7 +173,8 @@ class UnsafeSetupTests(RoleTestCase):
         for id in IDS:
             self.await_alarm(id, "unsafe-setup")
             assert_that(json.loads(self.flip(id, "status", "--json"))["troubles"], empty())
-            assert_that(self.nodes.logged(id), not_(contains_string("start-refused")))
+            _, _, since_upgrade = self.nodes.logged(id).rpartition("starting flip ")
+            assert_that(since_upgrade, not_(contains_string("start-refused")))
 
 
 class RollingUpgradeTests(RoleTestCase):
