@@ -12,6 +12,7 @@ from typing import Any
 from benchmarks.failover.network import INTERFACE, Network
 from benchmarks.failover.programs import Program
 from tests.launcher import BIN, node_command
+from tools.package.layout import HOME
 
 ROOT = Path(__file__).parents[2]
 PORT = 2200
@@ -22,6 +23,8 @@ DEFAULT_TIMERS = (1000, 1500)  # gossip_interval and ping_timeout, milliseconds
 FAST = (100, 200)
 FASTEST = (20, 40)
 BASELINE = "FLIP_BASELINE"  # the environment variable that names the tree of an earlier release
+# Names a directory with the unpacked packages "flip" and "baseline", which run instead of the trees.
+PACKAGES = "FLIP_PACKAGES"
 HOOKS = {"alive": "ip_up", "down": "ip_down", "config": {"interface": INTERFACE}}
 
 
@@ -31,6 +34,11 @@ def provider_system(**settings: Any) -> dict[str, Any]:
     :param settings: entries of its `config`.
     """
     return {"provider": "address", "config": {"interface": INTERFACE, **settings}}
+
+
+def packaged_twistd(root: Path) -> list[Path]:
+    """Return the command that runs the twistd of a package that is unpacked in a directory."""
+    return [root / HOME / "bin/python3", root / HOME / "bin/twistd"]
 
 
 def wrapped(command: Sequence[str], module: str, output: Path) -> list[str]:
@@ -59,7 +67,8 @@ class Flip(Program):
         baseline: bool = False,
     ) -> None:
         super().__init__(network, addresses, directory)
-        self._root = os.environ[BASELINE] if baseline else ROOT
+        self._baseline = baseline
+        self._root = os.environ.get(BASELINE) if baseline else ROOT
         self._times = times
         self._system = system
 
@@ -91,6 +100,10 @@ class Flip(Program):
         return list(self.addresses)
 
     def command(self, node: int) -> Sequence[str]:
+        if packages := os.environ.get(PACKAGES):
+            twistd = packaged_twistd(Path(packages, "baseline" if self._baseline else "flip"))
+            command = node_command(self.file, self.name(node), runner=twistd)
+            return ["env", "--unset=PYTHONPATH", "FLIP_RUNTIME_DIR=", *command]
         # Run this checkout's flip, regardless of the environment.
         return [
             "env", f"PYTHONPATH={self._root}", "PYTHONDONTWRITEBYTECODE=1", "FLIP_RUNTIME_DIR=",

@@ -11,6 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.unit_names import BETWEEN_RUNS, KILL, ORDERING_TARGET, RESTART, escape
 from flip.hooks import units
+from tests.lazy_imports import patch_source
 from tests.required import require
 from tests.units.fake import FakeSystemd
 
@@ -261,7 +262,7 @@ class HookTests(SynchronousTestCase):
     def test_unknown_state_fails_a_release_only_where_systemd_runs(self):
         self.systemd.break_down()
         for booted, status in ((os.curdir, 1), (self.mktemp(), 0)):
-            self.patch(units, "BOOTED", booted)
+            patch_source(self, units, "BOOTED", booted)
             assert_that(self.hook("down")[0], equal_to(status))
 
     def test_program_instantiates_a_template(self):

@@ -217,7 +217,6 @@ class ScriptTests(CloudCase):
         call = f"{hetzner.TOKEN} floating-ip assign {self.vip} {b}\n"
         wait_until(lambda: b.attempt("cat /run/flip/assigned").stdout == call, "b has assigned it")
 
-        self.everywhere("apt-get install -y python3-hcloud")
         self.everywhere(*manual.blocks(manual.UPGRADING, "Replace the mail and cloud scripts"))
         a.write("/root/new.json", text(cloud="hetzner"))
         report(a.run("flip apply --yes /root/new.json"))

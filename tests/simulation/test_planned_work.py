@@ -15,6 +15,7 @@ from flip.simulation.schedules.maintenance_reach import Reached
 from flip.simulation.world import Violation
 from tests.campaign.fenced_changes import edited, fenced_cluster
 from tests.campaign.generator import PLANNED_WORK, generate
+from tests.lazy_imports import patch_source
 from tests.scenarios.service_case import UNITS
 from tests.simulation.violations import violation_of
 
@@ -65,7 +66,7 @@ class PlantedFaultTests(SynchronousTestCase):
 
     def test_old_file_that_enables_the_system(self):
         self.patch(config_commands, "kept_disabled", lambda *_: [])
-        self.patch(disabled_review, "unasked_switches", lambda *_: ())
+        patch_source(self, disabled_review, "unasked_switches", lambda *_: ())
         faults = "disable s@7", "apply same@11"
         self.expect_violation(schedule(*faults), "DisableHonoured", "succeeded")
 

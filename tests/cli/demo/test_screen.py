@@ -18,6 +18,7 @@ from flip.cli.demo.steps import DemoEvent
 from flip.cli.evaluation import demo
 from flip.cli.evaluation.demo import Screen
 from tests.cli.demo.records import perfect
+from tests.lazy_imports import patch_source
 from tests.matchers import is_not
 
 
@@ -89,7 +90,7 @@ class RunTests(SynchronousTestCase):
             self.kept.append(keep)
             return outcome
 
-        self.patch(session, "perform", perform)
+        patch_source(self, session, "perform", perform)
         parser = argparse.ArgumentParser()
         demo.add(parser.add_subparsers())
         args = parser.parse_args(["demo", *options])

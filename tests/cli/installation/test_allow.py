@@ -15,6 +15,7 @@ from flip.config import load, paths
 from flip.hooks import units
 from flip.units import permissions, systemd
 from tests import manual
+from tests.lazy_imports import patch_source
 from tests.required import require
 from tests.units.case import UnitsCase
 
@@ -74,7 +75,7 @@ class AllowTests(UnitsCase):
     def test_committed_units_count_as_well_as_those_of_the_file(self):
         self.configure("a.service")
         revision = load(self.path)
-        self.patch(committed, "local_configs", lambda path, file: [revision])
+        patch_source(self, committed, "local_configs", lambda path, file: [revision])
         self.configure("b.service")
         self.allow()
         assert_that(self.allowed(), equal_to(["a.service", "b.service"]))
@@ -90,7 +91,7 @@ class AllowTests(UnitsCase):
         self.allow(status=1)
         assert_that(self.err.getvalue(), contains_string("Start the node"))
         assert_that(self.allowed(), equal_to(["b.service"]))
-        self.patch(committed, "local_configs", lambda path, file: [revision])
+        patch_source(self, committed, "local_configs", lambda path, file: [revision])
         self.allow()
         assert_that(self.allowed(), equal_to(["a.service"]))
 
@@ -282,7 +283,7 @@ class AllowTests(UnitsCase):
         assert_that(rule, contains_string('KERNEL=="watchdog7"'))
 
     def test_init_allows_the_units_on_every_host(self):
-        self.patch(units, "BOOTED", os.curdir)
+        patch_source(self, units, "BOOTED", os.curdir)
         self.patch(private_files, "service_group", os.getegid)
         self.patch(paths.Paths, "_state_dir", lambda _: self.root / "state")
         self.patch(init, "identify", lambda servers: "a")
@@ -298,7 +299,7 @@ class AllowTests(UnitsCase):
         assert_that(self.err.getvalue().count("+ start and stop a.service"), equal_to(2))
 
     def test_init_of_a_pair_in_a_different_directory_only_gives_advice(self):
-        self.patch(units, "BOOTED", os.curdir)
+        patch_source(self, units, "BOOTED", os.curdir)
         self.patch(private_files, "service_group", os.getegid)
         self.patch(paths.Paths, "_state_dir", lambda _: self.root / "state")
         self.patch(init, "identify", lambda servers: "a")

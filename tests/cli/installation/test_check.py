@@ -23,6 +23,7 @@ from flip.guard.fence import Inspection
 from flip.kernel import obstacles
 from flip.process import preflight, realtime
 from tests.cli.case import CommandCase
+from tests.lazy_imports import patch_source
 from tests.matchers import contains_exactly, has_entries, has_items, is_not
 
 
@@ -159,7 +160,7 @@ class CheckTests(CommandCase):
     def test_lease_that_is_too_short_for_the_watchdog_device_is_a_warning(self) -> None:
         self.description["cluster"]["system"]["ip"] |= {"exclusive": True, "fence": "watchdog"}
         self.description["watchdog_device"] = "/dev/null"
-        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=ITCO))
+        patch_source(self, device, "inspect", lambda path: Inspection(False, 30, identity=ITCO))
         found = {warning["place"]: warning["message"] for warning in self.json(0)["warnings"]}
         self.assertIn("at least 19000", found["cluster.system.ip.lease"])
 

@@ -25,6 +25,7 @@ from flip.units import rehearsal
 from flip.units.rehearsal import FailedCheck, Rehearsal
 from tests.cli.case import CommandCase
 from tests.kernel.fake import on
+from tests.lazy_imports import patch_source
 from tests.migration.cutover.fakes import SHARED, MemorySocket, host
 from tests.migration.cutover.fakes import VIP as UPLINK
 
@@ -75,7 +76,7 @@ class CutoverCase(CommandCase):
         self.patch(checklist, "unit_of", lambda _: None)
         self.patch(checklist, "processes", lambda _: ())
         self.patch(checklist.Checklist, "_masters", lambda _: self.masters)
-        self.patch(rehearsal, "service_of", lambda *_: self.installed)
+        patch_source(self, rehearsal, "service_of", lambda *_: self.installed)
         self.patch(daemons, "_systemctl", self.systemctl)
         self.patch(daemons.shutil, "which", lambda name, **_: None if "/" in name else name)
         self.patch(scripts, "launcher", lambda *_: ())
@@ -343,7 +344,7 @@ class RepetitionTests(CutoverCase):
         self.patch(checklist, "rehearse", None)
         self.patch(select, "select", lambda *_: None)
         self.tables = ["flip_cutover_mute"]
-        self.patch(firewall, "remove_leftover_tables", self.tables.clear)
+        patch_source(self, firewall, "remove_leftover_tables", self.tables.clear)
 
     def test_table_of_a_killed_command_is_deleted_but_not_by_a_check(self):
         self.accepted()
@@ -355,7 +356,7 @@ class RepetitionTests(CutoverCase):
         def fail():
             raise CutoverFailed("nft fails.")
 
-        self.patch(firewall, "remove_leftover_tables", fail)
+        patch_source(self, firewall, "remove_leftover_tables", fail)
         assert_that(self.flip("cutover", "--from=keepalived", "-c", self.write()), equal_to(4))
         assert_that(self.err.getvalue(), contains_string("flip cutover: nft fails. Delete"))
 

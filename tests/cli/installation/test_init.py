@@ -38,6 +38,7 @@ from tests.cli.case import CommandCase
 from tests.cli.init_case import PAIR, THREE, InitCommandCase
 from tests.config.case import unsafe_settings
 from tests.kernel.fake import on
+from tests.lazy_imports import patch_source
 from tests.required import require
 
 
@@ -62,14 +63,14 @@ class InitTests(InitCommandCase):
         assert_that(self.out.getvalue(), empty())
 
     def init_fenced(self, driver):
-        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=driver))
+        patch_source(self, device, "inspect", lambda path: Inspection(False, 30, identity=driver))
         assert_that(self.init(f"{THREE} --unit a.service --fence watchdog"), equal_to(0))
         return read_document(self.file).value["cluster"]["system"]["service"]
 
     def test_services_guide_shows_the_system_that_its_command_writes(self):
         command, _, system = manual.blocks("guides/services.md", "Create the cluster")
         options = command.removeprefix("flip init ").replace("\\\n", "")
-        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=SOFTDOG))
+        patch_source(self, device, "inspect", lambda path: Inspection(False, 30, identity=SOFTDOG))
         assert_that(self.init(options), equal_to(0), self.err.getvalue())
         written = read_document(self.file).value["cluster"]["system"]
         assert_that(written, equal_to(json.loads(f"{{{system}}}")))
@@ -81,7 +82,7 @@ class InitTests(InitCommandCase):
         assert "lease" not in self.init_fenced(SOFTDOG)
         options = self.out.getvalue().removeprefix("flip init ")
         self.move_to("192.0.2.2")
-        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=ITCO))
+        patch_source(self, device, "inspect", lambda path: Inspection(False, 30, identity=ITCO))
         self.assert_refused(options, "at least 19000")
 
     def test_units_with_a_vip_get_a_lease_that_keeps_the_usual_margins(self):
@@ -116,7 +117,7 @@ class InitTests(InitCommandCase):
         self.assert_refused(f"{self.line()} --vip-first", "--vip-first cannot be used with --from")
 
     def test_no_file_has_unsafe_settings(self):
-        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=SOFTDOG))
+        patch_source(self, device, "inspect", lambda path: Inspection(False, 30, identity=SOFTDOG))
         choices = (
             f"{nodes} {units}" for nodes in (PAIR, THREE) for units in ("", "--unit a.service")
         )

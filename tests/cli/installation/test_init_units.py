@@ -10,6 +10,7 @@ from flip.guard.drivers import ITCO, SOFTDOG
 from flip.guard.fence import Inspection
 from flip.hooks import units
 from tests.cli.init_case import PAIR, THREE, InitCommandCase
+from tests.lazy_imports import patch_source
 from tests.units.fake import FakeSystemd
 
 DISK, INNER = "srv.mount", "srv-a.mount"
@@ -20,14 +21,18 @@ class UnitsInitCase(InitCommandCase):
     def setUp(self):
         super().setUp()
         self.systemd = FakeSystemd(self)
-        self.patch(units, "BOOTED", os.curdir)
-        self.patch(device, "device_path", lambda configured, environ: "/nonexistent/watchdog")
+        patch_source(self, units, "BOOTED", os.curdir)
+        patch_source(
+            self, device, "device_path", lambda configured, environ: "/nonexistent/watchdog"
+        )
         self.driver = self.load_driver(SOFTDOG)
         self.systemd.install("app.service", "other.service")
         self.install_mount(DISK)
 
     def load_driver(self, driver, active=False):
-        return self.patch(device, "inspect", lambda path: Inspection(active, 30, identity=driver))
+        return patch_source(
+            self, device, "inspect", lambda path: Inspection(active, 30, identity=driver)
+        )
 
     def install_mount(self, name, **properties):
         self.systemd.install(name, FragmentPath=f"/run/{name}", **properties)
@@ -61,7 +66,7 @@ class FenceTests(UnitsInitCase):
             assert_that(self.system(name), has_entries(FENCED))
 
     def test_mount_counts_as_a_disk_without_systemd(self):
-        self.patch(units, "BOOTED", "/nonexistent")
+        patch_source(self, units, "BOOTED", "/nonexistent")
         self.systemd.break_down()
         assert_that(self.system(DISK), has_entries(FENCED))
 

@@ -20,6 +20,7 @@ from flip.cli.installation import check, invitation, local_settings
 from flip.cluster.consensus.revision import OWN
 from flip.config import Problem, load
 from tests.cli.invite_case import InviteCase
+from tests.lazy_imports import patch_source
 
 MINIMAL = {"id", "key", "servers"}
 
@@ -154,7 +155,7 @@ class JoinTests(LocalSettingsCase):
         self.joined = Path(self.mktemp()).absolute().with_name("flip.json")
         self.key = self.joined.with_name("flip.key")
         self.as_service = []
-        self.patch(check, "service_warnings", lambda config, reported: self.as_service)
+        patch_source(self, check, "service_warnings", lambda config, reported: self.as_service)
 
     def join(self, **settings):
         self.inherit(**settings)

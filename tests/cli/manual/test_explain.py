@@ -23,6 +23,7 @@ from flip.config.reference import SECTIONS
 from flip.config.sections.address_settings import CONFIG
 from flip.config.settings import schema
 from tests.cli.case import CommandCase
+from tests.lazy_imports import patch_source
 
 INTERVAL = "cluster.system.NAME.check.interval"
 
@@ -47,7 +48,7 @@ class ExplainTests(CommandCase):
     def setUp(self):
         super().setUp()
         parsed = entries.entries()
-        self.parsed_once = self.patch(entries, "entries", lambda: parsed)
+        self.parsed_once = patch_source(self, entries, "entries", lambda: parsed)
 
     def printed(self):
         text = self.out.getvalue()

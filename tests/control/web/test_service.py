@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -20,6 +19,7 @@ from flip.errors import CannotListen
 from tests.alarms import Alarms
 from tests.control.web.certificates import write_pem
 from tests.control.web.client import Client, get
+from tests.lazy_imports import replaced_module
 
 ROOT = Path(__file__).parents[3]
 HERE, THERE = Http("127.0.0.1", 2280), Http("::1", 2281)
@@ -94,7 +94,7 @@ class WebServiceTests(SynchronousTestCase):
     def test_broken_library_raises_an_alarm_and_is_logged_once(self) -> None:
         secure = Http("127.0.0.1", 2280, tls=Tls(Path("certificate"), Path("key"), None))
         for module in ("flip.control.web.site", "flip.control.web.tls"):
-            with mock.patch.dict(sys.modules, {module: object()}):
+            with replaced_module(module, object()):
                 service = self.service(secure)
                 self.reactor.pump([RETRY] * 3)
             assert_that(self.alarms["http-unavailable"], contains_string("'flip restart'"))

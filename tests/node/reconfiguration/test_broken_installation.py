@@ -1,6 +1,5 @@
 """A node on which code fails unexpectedly, as a module that is imported on demand can."""
 
-import sys
 from dataclasses import replace
 from itertools import product
 from unittest import mock
@@ -8,6 +7,7 @@ from unittest import mock
 from hamcrest import all_of, assert_that, contains_string, equal_to, has_length
 
 from flip.simulation.health import SimulatedProber
+from tests.lazy_imports import replaced_module
 from tests.node.reconfiguration.case import ReconfigurationCase, with_data, with_system
 from tests.samples import sampled
 from tests.scenarios.case import holdings, larger
@@ -78,7 +78,7 @@ class BrokenInstallationTests(ReconfigurationCase):
             "flip.reconciler.checks.tls": lambda file: with_second(file, **https),
         }.items():
             self.running()
-            with mock.patch.dict(sys.modules, {module: None}):
+            with replaced_module(module):
                 self.assert_refused(change(self.file))
                 self.assert_unusable(change(self.file))
 

@@ -10,7 +10,7 @@ import tempfile
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
-from unittest.mock import Mock, patch
+from unittest.mock import Mock
 
 import msgspec
 from hamcrest import assert_that, contains_string, equal_to, has_length, less_than
@@ -32,6 +32,7 @@ from flip.node.reconfiguration.restart_command import ProcessRestart, decode_tic
 from flip.process.predecessor import Predecessor
 from flip.reconciler.restart_ticket import RestartTicket
 from tests import phrases
+from tests.lazy_imports import replaced_module
 from tests.reconciler.fakes import open_journal
 from tests.scenarios.case import system
 
@@ -192,7 +193,7 @@ class RehearsalTests(FileTestCase):
     def test_failure_of_an_import_that_the_start_needs_is_refused(self):
         ip = {"type": "shard", "provider": "address", "data": ["10.0.0.9"], "check": {"link": "lo"}}
         for module in ("addresses.service", "kernel.linux", "kernel.addressing.watch"):
-            with patch.dict(sys.modules, {f"flip.{module}": None}):
+            with replaced_module(f"flip.{module}"):
                 self.refused("Repair the installation", cluster={"system": {"ip": ip}})
 
     def test_check_waits_for_the_disks_of_the_log_and_the_pidfile(self):

@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import math
 import socket
-import sys
 from dataclasses import replace
 from typing import Any
-from unittest import mock
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length, none
 from twisted.internet import reactor
@@ -30,6 +28,7 @@ from flip.reconciler.checks.http import LIFETIME, LONGEST_BODY, HttpProbe
 from flip.reconciler.checks.probes import Probes
 from flip.reconciler.checks.tcp import HALF_CLOSE_DELAY, LONGEST_ANSWER, TcpProbe, quiet, within
 from tests.configuration import config, system
+from tests.lazy_imports import replaced_module
 from tests.reconciler.checks.case import TIMEOUT, ProbeCase, check
 from tests.reconciler.fakes import HOOKS, Hooks
 
@@ -272,7 +271,7 @@ class HttpTests(ProbeCase):
 
     def test_broken_tls_library_fails_the_check_and_is_logged_once(self) -> None:
         probe = HttpProbe(self.reactor, check("http", "https://127.0.0.1/"))
-        with mock.patch.dict(sys.modules, {"flip.reconciler.checks.tls": None}):
+        with replaced_module("flip.reconciler.checks.tls"):
             for _ in range(2):
                 failure = self.failureResultOf(probe.look(), CheckFailed)
                 assert_that(str(failure.value), contains_string("'flip restart'"))

@@ -13,6 +13,7 @@ from flip.hooks import guarded_mounts
 from flip.units import permissions
 from flip.units.mount_guard import guard_files
 from flip.units.permissions import CONTROL, DROP_IN, POLKIT_RULE, SYSTEMD
+from tests.lazy_imports import patch_source
 from tests.matchers import has_items
 from tests.units.mount_guard.case import EVICTOR, GATE, MOUNT, SERVICE, GuardCase
 
@@ -87,7 +88,7 @@ class CoverageTests(GuardCase):
     def test_committed_configuration_takes_precedence_over_the_file(self):
         self.configure(SERVICE, exclusive=True)
         revision = load(self.path)
-        self.patch(committed, "local_configs", lambda path, file: [revision])
+        patch_source(self, committed, "local_configs", lambda path, file: [revision])
         self.configure(MOUNT, SERVICE, exclusive=True)
         self.guard()
         assert_that(self.guarded(), empty())

@@ -17,6 +17,7 @@ from flip.hooks import units
 from flip.units.mount_guard import guard_files
 from tests.cli.invite_case import InviteCase
 from tests.end_to_end.releases import LAST_RELEASE, installed_release
+from tests.lazy_imports import patch_source
 from tests.units.mount_guard.case import MOUNT, GuardCase
 
 NODES = ["--node=a=127.0.0.1", "--node=b=127.0.0.2", "--node=c=127.0.0.3"]
@@ -27,11 +28,11 @@ JOINING = {"id": "a", "key": "0123456789abcdefghij", "servers": {"a": {"ip": "12
 class NewHostTests(GuardCase):
     def setUp(self):
         super().setUp()
-        self.patch(units, "BOOTED", os.curdir)
+        patch_source(self, units, "BOOTED", os.curdir)
         self.patch(private_files, "service_group", os.getegid)
         self.patch(paths.Paths, "_state_dir", lambda _: self.root / "state")
         self.patch(init, "identify", lambda servers: "a")
-        self.patch(device, "inspect", lambda path: Inspection(False, 30, identity=SOFTDOG))
+        patch_source(self, device, "inspect", lambda path: Inspection(False, 30, identity=SOFTDOG))
         self.choice = paths.SYSTEM_FILE.with_name(guard_files.CHOICE)
 
     def init(self, *words):

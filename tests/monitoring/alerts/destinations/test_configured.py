@@ -1,6 +1,5 @@
 """The destinations of a configuration, and the program among them."""
 
-import sys
 from dataclasses import replace
 from pathlib import Path
 from unittest import mock
@@ -14,6 +13,7 @@ from flip.errors import DeliveryFailed, HookFailed
 from flip.monitoring.alerts.destinations import program
 from flip.monitoring.alerts.destinations.configured import destinations_of
 from tests.configuration import config
+from tests.lazy_imports import replaced_module
 from tests.monitoring.alerts.destinations.case import REPORT
 
 
@@ -40,7 +40,7 @@ class ConfiguredTests(SynchronousTestCase):
 
     def test_broken_library_only_fails_deliveries(self):
         destinations(webhook="http://chat/")  # the patch would unload what this imports
-        with mock.patch.dict(sys.modules, {"flip.reconciler.checks.tls": None}):
+        with replaced_module("flip.reconciler.checks.tls"):
             (webhook,) = destinations(webhook="https://chat/")
         self.failureResultOf(webhook.send(REPORT), DeliveryFailed)
         assert_that(self.flushLoggedErrors(ImportError), has_length(1))
