@@ -96,10 +96,34 @@ SHUT_DOWN = Procedure(
     ("poweroff", "flip disable service", "poweroff", "flip enable service"),
 )
 UPGRADE = Procedure(MAINTENANCE, "Upgrade flip", ("apt install", "health"))
-PIP_UPGRADE = Procedure("start/install.md", "Upgrade with pip", ("&& flip restart", "health"))
 DOWNGRADE = Procedure(UPGRADING, "Downgrade to", ("apt install", "health"))
 UPGRADE_STOPPED = Procedure(
     UPGRADING, "Upgrade a stopped cluster", ("disable --now", "apt install", START)
+)
+
+INSTALLATION = "start/install.md"
+PIP_INSTALL = Procedure(INSTALLATION, "Install with pip", ("-m venv", "pip install", "flip setup"))
+GET_PYTHON = Procedure(INSTALLATION, "Get Python", ("make python", "cp ", "ln "))
+PIP_UPGRADE = Procedure(INSTALLATION, "Upgrade with pip", ("&& flip restart", "health"))
+PIP_TO_PACKAGE = Procedure(
+    INSTALLATION,
+    "Move from pip to the package",
+    ("flip drain", "disable", "rm ", "rm ", "apt install", START, "undrain", "health", "rm -r"),
+)
+PIP_TO_NEW_PYTHON = Procedure(
+    INSTALLATION,
+    "Move to a new environment",
+    (
+        "-m venv",
+        "pip install",
+        "flip drain",
+        "stop",
+        "setup",
+        "start",
+        "undrain",
+        "health",
+        "rm -r",
+    ),
 )
 
 MIGRATION = "guides/migration.md"

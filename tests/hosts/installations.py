@@ -13,7 +13,6 @@ from tests.hosts.traffic import Pings
 from tests.waiting import wait_until
 
 PIP_PACKAGES = ("git", "python3-venv")
-# Debian 12's pip rejects a requirement whose URL has no host.
 FROM_GIT = "/opt/flip/bin/pip install 'flip @ git+file://localhost/mnt/flip.git'"
 
 
@@ -48,16 +47,15 @@ class InstallationTests(ClusterCase):
         """pip installs the last commit, without uncommitted changes."""
         self.boot(2, PIP_PACKAGES)
         shared = self.network.shared
+        pip_install.add_python(self.hosts)
         for host in self.hosts:
-            host.environment.update(
-                PATH=pip_install.PATH, PIP_NO_INDEX="1", PIP_FIND_LINKS="/mnt/index"
-            )
+            host.environment.update(PIP_NO_INDEX="1", PIP_FIND_LINKS="/mnt/index")
         # With the whole history, because pip's partial clone of a shallow repository never ends.
         output("git", "clone", "--quiet", "--bare", ROOT, shared / "flip.git")
         pip_install.copy_checkout(shared / "checkout")  # names the libraries to download
         pip_install.download_libraries(self.hosts[0], shared / "checkout", shared / "index")
         shutil.rmtree(shared / "checkout")
-        for command in (pip_install.CREATE.format(python="python3"), FROM_GIT, pip_install.SETUP):
+        for command in (pip_install.CREATE, FROM_GIT, pip_install.SETUP):
             self.everywhere(command)
         shutil.rmtree(shared / "flip.git")
         self.assert_failover()
