@@ -13,14 +13,13 @@ from hamcrest import (
     string_contains_in_order,
 )
 
-from tests.hosts import pip_install
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, WORKER, ClusterCase, report
 from tests.hosts.machines import GATEWAY, Host, Network
 from tests.hosts.traffic import Pings, Removals
 from tests.package import built_package
 from tests.waiting import wait_until
 
-PACKAGES = ("firewalld", "netbase", "network-manager", "python3-venv")
+PACKAGES = ("firewalld", "netbase", "network-manager")
 VIP = VIPS[0]
 ZONE = "work"  # not the default zone
 PROFILE = """\
@@ -52,6 +51,7 @@ class FirewalldCase(ClusterCase):
 
     def boot_with_firewalld(self, count):
         self.network = Network(self, PACKAGES)
+        shutil.copy(built_package(), self.network.shared / "flip-ha.deb")
         self.hosts = [Host(self.network, number) for number in range(1, count + 1)]
         for host in self.hosts:
             etc = host.disk / "files/etc"
@@ -72,7 +72,6 @@ class PackageTests(FirewalldCase):
     def test_package_defines_a_service_and_its_purge_leaves_firewalld_working(self):
         self.boot_with_firewalld(1)
         (host,) = self.hosts
-        shutil.copy(built_package(), self.network.shared / "flip-ha.deb")
         host.run(f"{INSTALL}; firewall-cmd --reload")
         assert_that(host.run("firewall-cmd --info-service=flip"), contains_string("2200/udp"))
         host.run("firewall-cmd --permanent --add-service=flip")
@@ -83,12 +82,12 @@ class PackageTests(FirewalldCase):
         host.run("test ! -e /etc/firewalld/services/flip.xml; firewall-cmd --reload")
 
 
-class PipTests(FirewalldCase):
-    def test_from_pip_to_a_failover_with_a_vip_and_then_with_a_unit(self):
-        """One test, because the installation takes longest."""
+class FailoverTests(FirewalldCase):
+    def test_from_the_package_to_a_failover_with_a_vip_and_then_with_a_unit(self):
+        """One test, because setting up the hosts takes longest."""
         self.boot_with_firewalld(3)
         (self.network.shared / "worker.log").touch()
-        pip_install.install(self.hosts)
+        self.everywhere(INSTALL)
         self.start_cluster("", port=2200)
         self.disturb_and_fail_over()
         definition = self.hosts[0].run("firewall-cmd --info-service=flip")

@@ -1,13 +1,11 @@
-"""An installation with pip on Debian 11, which stands in for Ubuntu 22.04.
+"""The package on Debian 11, which stands in for Ubuntu 22.04.
 
-Both have polkit 0.105, a systemd from before Debian 12, and a python3 that is too old for flip.
-The second Python comes from conda-forge. Installing takes longer than most disturbances, so each
-test applies several in turn.
+Both have polkit 0.105, and a systemd from before Debian 12. Setting up the hosts takes longer than
+most disturbances, so each test applies several in turn.
 """
 
 import json
 import re
-import shutil
 
 from hamcrest import (
     assert_that,
@@ -21,15 +19,10 @@ from hamcrest import (
 )
 
 from tests import manual
-from tests.hosts import pip_install
-from tests.hosts.cluster import ENABLE, VIPS, WORKER, ClusterCase, report
-from tests.hosts.machines import PREVIOUS_RELEASE, Network, build_tree, output
-from tests.required import require
+from tests.hosts.cluster import ENABLE, INSTALL, VIPS, WORKER, ClusterCase, report
+from tests.hosts.machines import PREVIOUS_RELEASE, build_base
 from tests.waiting import wait_until
 
-VERSION = "3.12"
-PYTHON = f"python{VERSION}"
-PREFIX = f"/opt/{PYTHON}"
 VIP, HOOKED = VIPS[:2]  # of the address provider, and of the bundled hooks
 UNIT = "worker.service"
 INVITATION = re.compile(r"^\s*(flip init .*)$", re.M)
@@ -39,34 +32,14 @@ FALSE_COMPLAINT = re.compile(r"Command (systemd-cat|systemctl) is not executable
 VERSIONS = "systemctl --version | head -1; pkaction --version; flip version"
 
 
-def build_tree_with_python():
-    """Return Debian 11 with a second Python, which is created on first use."""
-    base = build_tree(["git"], PREVIOUS_RELEASE)
-    tree = base.with_name(f"{base.name}-{PYTHON}")
-    if not tree.exists():
-        require("micromamba")
-        partial = tree.with_name(f"{tree.name}.partial")
-        shutil.rmtree(partial, ignore_errors=True)
-        output("cp", "-a", base, partial)
-        channel = ["--override-channels", "--channel=conda-forge"]
-        place = [f"--prefix={partial}{PREFIX}", f"--relocate-prefix={PREFIX}", "--always-copy"]
-        output("micromamba", "create", "--quiet", "--yes", *channel, *place, f"python={VERSION}")
-        (partial / "usr/bin" / PYTHON).symlink_to(f"{PREFIX}/bin/{PYTHON}")
-        partial.rename(tree)
-    return tree
-
-
 class OlderCase(ClusterCase):
     """Three hosts with flip. Only the second keeps Debian's python3."""
 
     def setUp(self):
-        tree = build_tree_with_python()
-        self.network = Network(self)
-        self.hosts = self.network.boot(3, [tree] * 3)
-        self.addCleanup(self.save_journals)
+        self.boot(3, trees=[build_base(PREVIOUS_RELEASE)] * 3)
         for host in self.hosts[0], self.hosts[2]:
             host.run("rm /usr/bin/python3 /usr/bin/python3.9")
-        pip_install.install(self.hosts, PYTHON)
+        self.everywhere(INSTALL)
         report(", ".join(self.hosts[0].run(VERSIONS).splitlines()))
 
     def nodes(self):
@@ -104,7 +77,7 @@ class OlderCase(ClusterCase):
     def assert_systemd_has_no_complaint(self):
         """Assert that systemd understands each line of flip's units."""
         for host in self.hosts:
-            verified = host.attempt("systemd-analyze verify /etc/systemd/system/flip*.service")
+            verified = host.attempt("systemd-analyze verify /usr/lib/systemd/system/flip*.service")
             lines = verified.stdout.splitlines()
             assert_that([line for line in lines if not FALSE_COMPLAINT.search(line)], empty())
             assert_that(host.run("journalctl").splitlines(), is_not(has_item(COMPLAINT)))
