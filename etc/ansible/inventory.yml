@@ -5,6 +5,7 @@ flip:
     web2:
     web3:
   vars:
+    # For hosts with dnf, set it to files/flip-ha.rpm in their group.
     flip_package: files/flip-ha.deb
     # flip keygen | ansible-vault encrypt_string --stdin-name vault_flip_key
     flip_key: "{{ vault_flip_key }}"

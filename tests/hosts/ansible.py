@@ -7,14 +7,15 @@ from pathlib import Path
 
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than, is_not
 
-from tests.hosts import packages, pip_install
+from tests.hosts import packages, pip_install, repositories, rpm
 from tests.hosts.cluster import ENABLE, INSTALL, VIPS, ClusterCase, report
-from tests.hosts.machines import GATEWAY, ROOT, output
+from tests.hosts.machines import GATEWAY, ROOT, build_tree, output
 from tests.hosts.procedures import WIPE
 from tests.hosts.traffic import Pings
-from tests.package import built_package
+from tests.package import built_package, built_rpm
 from tests.playbooks import EXAMPLES, failures, run_playbook
 from tests.required import require
+from tools.package.layout import PYTHON
 
 KEY, NEW_KEY = "Zmlyc3Qga2V5IG9mIHRoZSBwbGF5Ym9vaw", "c2Vjb25kIGtleSBvZiB0aGUgcGxheWJvb2s"
 # Stands in for ssh, whose last argument is the command.
@@ -26,6 +27,7 @@ SNAPSHOT = """
 find /etc/flip /etc/systemd/system /etc/polkit-1 /var/cache/flip ! -type d \
     -printf '%p %i %C@\\n' 2>/dev/null | sort
 dpkg-query -W flip-ha 2>&1 || true
+rpm --query flip-ha 2>&1 || true
 flip status --json 2>/dev/null | grep -E '^  "boot"|^    "revision"' || true
 """
 FILES = "cd /etc/flip; stat -c '%n %U:%G %a' $(ls -A)"
@@ -40,10 +42,10 @@ class PlaybookCase(ClusterCase):
 
     examples = EXAMPLES  # the directory with the playbook and the role
 
-    def set_up_inventory(self, count, members):
+    def set_up_inventory(self, count, members, trees=()):
         """Boot hosts, of which the first `members` are in the inventory."""
         require("ansible-playbook")
-        self.boot(count, ("python3-apt", "python3-venv"))
+        self.boot(count, ("python3-apt", "python3-venv"), trees)
         self.system = {"type": "shard", "provider": "address", "data": [*VIPS]}
         self.config = {"key": KEY, "servers": {}, "cluster": {"system": {"ip": self.system}}}
         self.variables = {"flip_config": self.config, "flip_package": str(built_package())}
@@ -285,16 +287,88 @@ class AdoptionTests(PlaybookCase):
         self.assert_stops("another file, stopped node", "reads /etc/cluster.json")
 
         self.first.run(f"{OTHER_INSTALLATION}; cp /usr/lib/flip-ha/bin/twistd /opt/other/bin")
-        twistd = "/opt/other/bin/python3.11 /opt/other/bin/twistd"
+        twistd = f"/opt/other/bin/{PYTHON} /opt/other/bin/twistd"
         self.run_as(f"{twistd} {arguments} /etc/flip/flip.json")
         self.assert_stops("another flip", "another installation", flip_package=str(self.later))
+        self.first.run("systemctl stop flip")
+        self.assert_stops("stopped", "another installation", flip_package=str(self.later))
+
+
+class RpmTests(PlaybookCase):
+    """The role with dnf on the first host, and with apt on the second."""
+
+    def set_up_families(self, *apt_tree):
+        self.set_up_inventory(2, 2, [build_tree(["dnf", "rpm"]), *apt_tree])
+        self.config["witness"] = {"ping": [GATEWAY]}
+        self.first = self.hosts[0]
+        rpm.add_base_system(self.network, [self.first])
+        self.first.run("rm /usr/bin/apt-get")
+        self.own = self.members[self.first.name]
+
+    def test_refused_upgrade_stops_the_play_until_a_repetition_finishes_it(self):
+        self.set_up_families()
+        self.assert_stops("a .deb for dnf", "has no apt-get")
+        self.own["flip_package"] = str(built_rpm())
+        self.play("build")
+        before = self.versions()
+
+        later = self.network.directory / "later"
+        packages.repack(later.with_suffix(".deb"))
+        packages.repack_rpm(later.with_suffix(".rpm"), rpm.REFUSES_WHILE_MARKED)
+        self.variables["flip_package"] = f"{later}.deb"
+        self.own["flip_package"] = f"{later}.rpm"
+        self.first.run("touch /run/broken")
+        pings = Pings(self.network, VIPS)
+        self.assert_stops("refused upgrade", "this version is broken")
+        self.assert_stops("the same again", "this version is broken")
+        self.first.run("rm /usr/lib/flip-ha/upgrade-failed")  # as if rpm had been killed
+        self.assert_stops("interrupted upgrade", "this version is broken")
+        assert_that(self.versions(), equal_to(before))
+
+        self.first.run("rm /run/broken")
+        self.play("cause corrected")
+        pings.stop()
+        report(str(pings))
+        assert_that((self.versions(), pings.lost), equal_to(({packages.LATER}, 0)))
+
+        self.own["flip_package"] = str(built_rpm())
+        self.play("downgrade", "--limit", "web1")
+        assert_that(self.versions(), equal_to({packages.LATER, *before}))
+        assert_that(self.play_without_effect("second run", "--limit", "web1"), equal_to(0))
+
+    def test_role_installs_a_version_from_the_repositories(self):
+        self.set_up_families(build_tree(["curl", "python3-apt"]))
+        url = repositories.serve(self.network, built_package(), built_rpm())
+        for host, manager in zip(self.hosts, ("dnf", "apt"), strict=True):
+            *add_repository, _install = repositories.commands(manager, url).splitlines()
+            host.run("\n".join(["rm /etc/apt/sources.list", *add_repository]))
+        version = output("dpkg-deb", "--field", built_package(), "Version")
+        self.variables |= {"flip_package": "", "flip_package_version": version}
+        assert_that(self.play_without_effect("check, fresh hosts", "--check"), greater_than(0))
+        self.play("build")
+        assert_that([vip for vip in VIPS if not self.network.reaches(vip)], empty())
+        assert_that(self.play_without_effect("second run"), equal_to(0))
+        self.assert_stops("unknown version", "flip-ha-98.0", flip_package_version="98.0")
 
 
 class WheelTests(PlaybookCase):
     """The role with a wheel."""
 
+    def test_role_refuses_an_older_python_before_any_change(self):
+        self.set_up_inventory(1, 1)
+        (host,) = self.hosts
+        wheel = self.network.directory / f"flip-{packages.LATER}-py3-none-any.whl"
+        wheel.touch()
+        self.variables |= {"flip_package": "", "flip_wheel": str(wheel)}
+        self.assert_stops("no such Python", f"flip_python ({PYTHON}) does not run")
+        self.assert_stops("older Python", "(python3) is Python 3.11", flip_python="python3")
+        host.run("test ! -e /opt/flip; python3 -m venv /opt/flip")
+        self.assert_stops("older environment", "of /opt/flip is Python 3.11")
+        host.run("test ! -e /var/cache/flip")
+
     def test_role_installs_a_wheel_without_an_index(self):
         self.set_up_inventory(1, 1)
+        pip_install.add_python(self.hosts)
         wheels, sources = self.network.shared / "wheels", self.network.directory / "sources"
         generated = shutil.ignore_patterns(".*", "build", "dist", "_trial_temp*")
         shutil.copytree(ROOT, sources, ignore=generated)
@@ -304,13 +378,14 @@ class WheelTests(PlaybookCase):
         self.variables |= {
             "flip_package": "",
             "flip_wheel": str(wheel),
+            "flip_python": f"/usr/local/bin/{PYTHON}",
             "flip_pip_args": ["--no-index", "--find-links", "/mnt/wheels"],
         }
         assert_that(self.play_without_effect("check, fresh host", "--check"), greater_than(0))
         self.play("build")
         assert_that([vip for vip in VIPS if not self.network.reaches(vip)], empty())
         assert_that(self.play_without_effect("second run"), equal_to(0))
-        host, site = self.hosts[0], "/opt/flip/lib/python3.11/site-packages"
+        host, site = self.hosts[0], f"/opt/flip/lib/{PYTHON}/site-packages"
         cache, setup = f"{site}/twisted/plugins/dropin.cache", "/opt/flip/bin/flip setup"
         host.run(f"chmod 600 {cache} && {setup} && runuser -u flip -- test -r {cache}")
         host.run(f"chmod 750 {site}/msgspec")

@@ -22,11 +22,12 @@ apt-get -qq --download-only install nginx ca-certificates
 """
 
 
-def serve(network, package):
-    """Serve a signed repository with a package from the client, and return its URL."""
+def serve(network, *packages):
+    """Serve a signed repository with packages from the client, and return its URL."""
     directory = network.directory / "dist"
     directory.mkdir()
-    shutil.copy(package, directory)
+    for package in packages:
+        shutil.copy(package, directory)
     ended = Keyring(network.case).publish(directory)
     assert_that(ended.returncode, equal_to(0), ended.stderr)
     server = sys.executable, "-m", "http.server", f"--bind={GATEWAY}", "8000"

@@ -1,8 +1,9 @@
 ---
 # meta/argument_specs.yml describes these: ansible-doc -t role -r roles flip
 flip_package: ""
+flip_package_version: ""
 flip_wheel: ""
-flip_python: python3
+flip_python: python3.15
 flip_pip_args: []
 flip_cloud_sdk: ""
 flip_cloud_env: ""

@@ -18,16 +18,24 @@ argument_specs:
         type: str
         default: ""
         description:
-          - A Debian package of flip on the controller.
-          - Without this and I(flip_wheel), flip must already be installed.
+          - A package of flip on the controller. dnf installs an .rpm, and apt any other file.
+          - Without this, I(flip_package_version) and I(flip_wheel), flip must already be installed.
+      flip_package_version:
+        type: str
+        default: ""
+        description:
+          - The version of flip-ha to install from a repository that the host already has.
+          - The role uses apt if the host has it, and otherwise dnf.
       flip_wheel:
         type: str
         default: ""
         description: A wheel of flip on the controller, to be installed in /opt/flip.
       flip_python:
         type: str
-        default: python3
-        description: The interpreter for I(flip_wheel); version 3.11 or newer, with C(venv).
+        default: python3.15
+        description:
+          - The interpreter that creates /opt/flip for I(flip_wheel).
+          - It must be version 3.15 or newer, with C(venv), and outside the home directories.
       flip_pip_args:
         type: list
         elements: str
@@ -37,7 +45,7 @@ argument_specs:
         type: str
         default: ""
         choices: ["", aws, hetzner, openstack]
-        description: The cloud whose SDK to install, with pip for I(flip_wheel) and otherwise with apt.
+        description: The cloud whose SDK to install with I(flip_wheel). The packages have all three.
       flip_cloud_env:
         type: str
         default: ""

@@ -6,5 +6,7 @@ galaxy_info:
   min_ansible_version: "2.14"
   platforms:
     - name: Debian
-      versions: [bookworm]
+      versions: [bookworm, trixie]
+    - name: EL
+      versions: ["9"]
 dependencies: []

@@ -56,6 +56,11 @@
           vars:
             flip_node: "{{ flip_started.stdout | flip_parse }}"
 
+        - name: Require the installed version
+          ansible.builtin.import_tasks: require_same_version.yml
+          vars:
+            flip_node: "{{ flip_started.stdout | flip_parse }}"
+
         - name: Keep the cluster's key
           ansible.builtin.import_tasks: require_same_key.yml
 

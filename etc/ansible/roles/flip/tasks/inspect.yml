@@ -20,8 +20,10 @@
   ansible.builtin.assert:
     that:
       - flip_key_count | int == 1
-      - flip_package | length == 0 or flip_wheel | length == 0
-    fail_msg: Set either flip_key or flip_config.key, and at most one of flip_package and flip_wheel.
+      - "[flip_package, flip_package_version, flip_wheel] | select | list | length <= 1"
+    fail_msg: >-
+      Set either flip_key or flip_config.key, and at most one of flip_package, flip_package_version
+      and flip_wheel.
     quiet: true
 
 - name: Look for the flip command

@@ -3,13 +3,7 @@
   ansible.builtin.import_tasks: inspect.yml
 
 - name: Install flip
-  ansible.builtin.include_tasks: install.yml
-  when: (flip_package or flip_wheel) | length > 0
-
-- name: Install the cloud's SDK
-  ansible.builtin.apt:
-    name: "python3-{{ flip_sdks[flip_cloud_sdk] }}"
-  when: flip_cloud_sdk | length > 0 and flip_wheel | length == 0
+  ansible.builtin.include_tasks: "install_{{ 'wheel' if flip_wheel else 'package' }}.yml"
 
 - name: Prepare the installed flip
   # In check mode, a fresh host has no flip that could examine anything.
@@ -48,6 +42,23 @@
     - name: Remove the candidate
       ansible.builtin.import_tasks: discard.yml
 
+# The package may have started it, or a different installation runs it.
+- name: Examine a node that did not answer before the installation
+  when: flip_before | length == 0 and not ansible_check_mode
+  block:
+    - name: Ask the node again
+      ansible.builtin.command:
+        argv: "{{ flip_commands.status }}"
+      register: flip_found_node
+      changed_when: false
+      failed_when: false
+
+    - name: Require the installed version
+      ansible.builtin.import_tasks: require_same_version.yml
+      vars:
+        flip_node: "{{ flip_found_node.stdout | flip_parse }}"
+      when: flip_node | length > 0
+
 - name: Bring the running node up to date
   when: flip_before | length > 0
   block:
@@ -67,9 +78,7 @@
 
     # The package does this itself, unless policy-rc.d forbids it or it was interrupted.
     - name: Run the installed version
-      vars:
-        flip_version: "{{ (flip_on_disk.stdout | from_json).flip }}"
-      when: flip_version != (flip_running.stdout | from_json).version
+      when: (flip_on_disk.stdout | from_json).flip != (flip_running.stdout | from_json).version
       block:
         - name: Require that an upgrade is safe
           ansible.builtin.import_tasks: require_safe_upgrade.yml
@@ -86,12 +95,9 @@
           changed_when: false
 
         - name: Require that it is the installed one
-          ansible.builtin.assert:
-            that: (flip_restarted.stdout | from_json).version == flip_version
-            fail_msg: >-
-              {{ flip_unit }} does not run {{ flip_command }}, but another installation. See
-              'systemctl cat {{ flip_unit }}'.
-            quiet: true
+          ansible.builtin.import_tasks: require_same_version.yml
+          vars:
+            flip_node: "{{ flip_restarted.stdout | flip_parse }}"
           when: not ansible_check_mode
 
     - name: Put the permissions into effect
