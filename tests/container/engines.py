@@ -17,7 +17,7 @@ from shutil import copytree, ignore_patterns, rmtree
 from tempfile import mkdtemp
 
 from tests.container.base import BASE_IMAGE, slim_tree
-from tests.container.mirror import mirror
+from tests.container.mirror import CONDA_CHANNEL, mirror
 from tests.hosts.docker import start_docker
 from tests.hosts.machines import COMMAND_LIMIT, ENVIRONMENT, GATEWAY, ROOT, output
 from tests.manual import DOCS
@@ -125,8 +125,9 @@ class EngineHost(ABC):
 
     def build_image(self, sources):
         """Type the guide's command for the build in a checkout."""
+        prepare = f"cd '{sources}'; export CONDA_CHANNEL={CONDA_CHANNEL}"
         with mirror(self.network):
-            self.run(f"cd '{sources}'\n{step('make image', GUIDE).script}", timeout=BUILD_LIMIT)
+            self.run(f"{prepare}\n{step('make image', GUIDE).script}", timeout=BUILD_LIMIT)
 
     def wait_until_idle(self):
         """Wait for the engine's background clean-up, which would create its files again."""

@@ -8,7 +8,7 @@ from functools import cached_property
 from pathlib import Path
 from unittest import SkipTest
 
-from hamcrest import assert_that, contains_string, equal_to, is_not, less_than
+from hamcrest import assert_that, contains_string, equal_to, is_not, less_than, matches_regexp
 
 from benchmarks.alerts import webhook
 from flip.config.parsing.document import parse
@@ -33,6 +33,16 @@ NETWORK_CAPABILITIES = (12, 13)  # CAP_NET_ADMIN and CAP_NET_RAW
 HEALTH = "docker exec flip flip health"
 LOG_LIMIT = 10  # megabytes
 NEWER_VERSION = "99.0.0"
+ADDED_SIZE = 280e6  # bytes beyond the base; a second copy of the package's files would exceed it
+# What scripts, and the states of earlier images, can rely on.
+TOOLS = """
+for name in flip twistd python3 ip ping host; do command -v $name; done
+/usr/bin/python3 -c "import boto3, hcloud, openstack"
+/opt/flip/bin/flip version
+test -x /opt/flip/lib/python3.11/site-packages/flip/hooks/ip_down
+test -x /opt/flip/share/flip/etc/hooks/systemd_unit
+test -s /usr/share/doc/flip-ha/copyright
+"""
 
 
 def commands(words):
@@ -144,6 +154,22 @@ class PairTests(ContainerCase):
                 self.wait_for_owner(self.web2)
                 self.web1.run("docker start flip")
                 self.wait_until_settled()
+
+    def test_packaged_node_restarts_in_place_and_saves_its_file(self):
+        self.set_up_pair()
+        self.web1.run("docker exec -i flip sh -e", TOOLS)
+        installed = self.web1.run("docker exec flip dpkg-query -Wf '${Package} ${Status}\\n'")
+        assert_that(installed, contains_string("flip-ha install ok installed"))
+        assert_that(installed, is_not(contains_string("python")))
+
+        pid, pings = self.web1.inspect("State.Pid"), Pings(self.lan, [VIP])
+        self.web1.run("docker exec flip flip restart")
+        pings.stop()
+        assert_that((self.web1.inspect("State.Pid"), pings.lost), equal_to((pid, 0)))
+        assert_that(self.web1.passes_health_check())
+        self.change_configuration(with_draining)
+        log = self.web1.run("docker logs flip")
+        assert_that(log, is_not(matches_regexp("Traceback|plugin cache|Read-only")))
 
     def test_connections_survive_a_move_and_a_move_back_with_draining(self):
         server = [sys.executable, "-I", connections.__file__, "serve"]
@@ -308,10 +334,13 @@ class AdviceTests(ContainerCase):
 class SizeTests(ContainerCase):
     """The image against the package."""
 
+    def test_image_has_the_files_of_the_package_once(self):
+        inspect = "docker image inspect --format '{{.Size}}'"
+        base, image = (int(self.web1.run(f"{inspect} {name}")) for name in (BASE_IMAGE, "flip"))
+        report(f"{image / 1e6:.0f} MB, of which the base has {base / 1e6:.0f} MB")
+        assert_that(image - base, less_than(ADDED_SIZE))
+
     def test_node_needs_at_most_a_tenth_more_memory_than_a_packaged_one(self):
-        for image in (BASE_IMAGE, "flip"):
-            size = self.web1.run("docker image inspect --format '{{.Size}}' " + image)
-            report(f"{image}: {int(size) / 1e6:.0f} MB")
         self.set_up_packaged_pair()
         self.set_up_pair()
         for contained, packaged in zip(self.nodes, self.hosts, strict=True):
