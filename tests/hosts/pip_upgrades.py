@@ -1,4 +1,4 @@
-"""From the last release in an environment of Debian's Python to this version, host by host."""
+"""From the last release in a virtual environment to this version, host by host."""
 
 import json
 import shutil
@@ -16,6 +16,7 @@ from tests.hosts.installations import PIP_PACKAGES
 from tests.hosts.machines import COMMAND_LIMIT, output
 from tests.hosts.procedures import HANDOVER, ProcedureCase
 from tests.hosts.traffic import Pings
+from tools.package.layout import PYTHON
 
 LAST = VERSIONS[LAST_RELEASE]
 EXCLUSIVE, ORDINARY, HOOKED = VIPS
@@ -42,9 +43,12 @@ class PipUpgradeCase(ClusterCase):
     """Three hosts with a guarded mount, an exclusive unit, and VIPs of a provider and of hooks."""
 
     type = ProcedureCase.type
+    python = "python3"  # of the last release
 
     def setUp(self):
         self.boot(3, PIP_PACKAGES)
+        if self.python == PYTHON:
+            pip_install.add_python(self.hosts)
         self.install_last_release()
         systems = {name: {"type": "failover", **system} for name, system in SYSTEMS.items()}
         servers = {host.name: {"ip": host.address, "systems": [*systems]} for host in self.hosts}
@@ -67,12 +71,22 @@ class PipUpgradeCase(ClusterCase):
                 PATH=pip_install.PATH, PIP_NO_INDEX="1", PIP_FIND_LINKS="/mnt/index"
             )
         wheel, index = packages.earlier_wheel(LAST_RELEASE), self.network.shared / "index"
-        pip_install.download_libraries(first, wheel, index, "python3")
-        first.run(f"python3 -m venv /opt/flip; /opt/flip/bin/pip install flip=={LAST}")
+        pip_install.download_libraries(first, wheel, index, self.python)
+        first.run(f"{self.python} -m venv /opt/flip; /opt/flip/bin/pip install flip=={LAST}")
         first.run("cp -a /opt/flip /mnt/environment")
         for host in others:
             host.run("cp -a /mnt/environment /opt/flip")
         self.everywhere(pip_install.SETUP)
+
+    def add_wheel(self):
+        """Put the wheel of this checkout into /mnt, and its libraries into the index."""
+        shared = self.network.shared
+        pip_install.copy_checkout(shared / "checkout")
+        output(sys.executable, "-m", "pip", "wheel", "--no-deps", "-w", shared, shared / "checkout")
+        shutil.rmtree(shared / "checkout")
+        (wheel,) = shared.glob("flip-*.whl")
+        pip_install.download_libraries(self.hosts[0], wheel, shared / "index")
+        return wheel.name
 
     @contextmanager
     def mount_refused(self, host):
@@ -166,12 +180,26 @@ class ToNewEnvironmentTests(PipUpgradeCase):
         assert_that({*self.everywhere(pip_install.SETUP)}, equal_to({"flip is set up."}))
         self.assert_works_without_the_old_environment()
 
-    def add_wheel(self):
-        """Put the wheel of this checkout into /mnt, and its libraries into the index."""
-        shared = self.network.shared
-        pip_install.copy_checkout(shared / "checkout")
-        output(sys.executable, "-m", "pip", "wheel", "--no-deps", "-w", shared, shared / "checkout")
-        shutil.rmtree(shared / "checkout")
-        (wheel,) = shared.glob("flip-*.whl")
-        pip_install.download_libraries(self.hosts[0], wheel, shared / "index")
-        return wheel.name
+
+class InPlaceTests(PipUpgradeCase):
+    """An environment that already has the Python of this version."""
+
+    python = PYTHON
+
+    def test_owner_keeps_its_process_and_its_guard_in_both_directions(self):
+        install, health = manual.PIP_UPGRADE.commands()
+        first, second, _ = self.hosts
+        first.run(f"cp /mnt/{self.add_wheel()} /mnt/index/flip-{LAST}-*.whl /root")
+        self.take_over(first)
+        pid = first.unit("MainPID")
+        for version in (NEXT, LAST):
+            printed = self.type(first, install.replace("VERSION", f"{version}*"))
+            assert_that(printed, contains_string(f"was restarted, and runs flip {version}"))
+            self.wait_until_healthy()
+            self.type(first, health)
+            assert_that((first.unit("MainPID"), self.holders(ORDINARY)), equal_to((pid, [first])))
+            self.take_over(second)
+            refusal = first.attempt(f"systemctl start {MOUNT}")
+            assert_that(refusal.stdout, contains_string("Assertion failed"))
+            self.take_over(first)
+        assert_that([hosts for _, hosts in self.worker_history() if len(hosts) > 1], empty())

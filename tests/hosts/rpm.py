@@ -55,7 +55,7 @@ class RpmTests(ClusterCase):
         return host.run("flip status --json | grep -m1 '\"version\"'")
 
     def test_install_refuse_upgrade_and_erase(self):
-        self.boot(3, ["dnf"])
+        self.boot(3, ["dnf", "rpm"])
         first, second, _ = self.hosts
         packages.repack_rpm(self.network.shared / "later.rpm", REFUSES_WHILE_MARKED)
         add_base_system(self.network, self.hosts)

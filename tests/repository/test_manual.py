@@ -37,7 +37,7 @@ class ManualTests(SynchronousTestCase):
     def test_every_procedure_has_its_heading_its_commands_and_a_scenario(self):
         scenarios = _source(
             *("procedures.py", "servers.py", "migration.py", "shutdowns.py"),
-            *("upgrades.py", "last_release.py"),
+            *("upgrades.py", "last_release.py", "pip_install.py", "pip_upgrades.py"),
         )
         for procedure in PROCEDURES.values():
             assert_that(procedure.commands(), has_length(len(procedure.steps)))
