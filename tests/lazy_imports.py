@@ -30,10 +30,16 @@ def _unbind(source):
 
 
 def patch_source(case, module, name, value):
-    """Replace an attribute of a module until a test ends."""
-    case.addCleanup(_unbind, module.__name__)
-    case.patch(module, name, value)
+    """Replace an attribute of a module until a test ends; return a function that undoes that."""
+    patch = case.patch(module, name, value)
+
+    def restore():
+        patch.restore()
+        _unbind(module.__name__)
+
+    case.addCleanup(restore)
     _unbind(module.__name__)
+    return restore
 
 
 @contextmanager

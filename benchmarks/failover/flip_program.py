@@ -23,7 +23,7 @@ DEFAULT_TIMERS = (1000, 1500)  # gossip_interval and ping_timeout, milliseconds
 FAST = (100, 200)
 FASTEST = (20, 40)
 BASELINE = "FLIP_BASELINE"  # the environment variable that names the tree of an earlier release
-# Names a directory with the unpacked packages "flip" and "baseline", which run instead of the trees.
+# Names a directory with the unpacked packages "flip" and "baseline", to run instead of trees.
 PACKAGES = "FLIP_PACKAGES"
 HOOKS = {"alive": "ip_up", "down": "ip_down", "config": {"interface": INTERFACE}}
 

@@ -25,7 +25,7 @@ class UnitsInitCase(InitCommandCase):
         patch_source(
             self, device, "device_path", lambda configured, environ: "/nonexistent/watchdog"
         )
-        self.driver = self.load_driver(SOFTDOG)
+        self.unload_driver = self.load_driver(SOFTDOG)
         self.systemd.install("app.service", "other.service")
         self.install_mount(DISK)
 
@@ -77,7 +77,7 @@ class FenceTests(UnitsInitCase):
                 assert_that(self.system(DISK, nodes=nodes), is_not(has_key("fence")))
 
     def test_single_node_needs_no_fence(self):
-        self.driver.restore()
+        self.unload_driver()
         assert_that(self.system(DISK, nodes="--node web1=192.0.2.1"), is_not(has_key("fence")))
 
     def test_pair_with_a_disk_is_refused(self):
@@ -92,7 +92,7 @@ class FenceTests(UnitsInitCase):
         self.assert_refused(f"{THREE} --unit other.service", "write the file by hand")
 
     def test_host_without_a_watchdog_device_is_refused(self):
-        self.driver.restore()
+        self.unload_driver()
         self.assert_refused(f"{THREE} --unit {DISK}", "does not exist; load a watchdog driver")
 
     def test_host_whose_device_a_different_program_has_is_refused(self):
@@ -100,7 +100,7 @@ class FenceTests(UnitsInitCase):
         self.assert_refused(f"{THREE} --unit {DISK}", "RuntimeWatchdogSec")
 
     def test_device_can_follow_a_fence_from_an_option_or_an_invitation(self):
-        self.driver.restore()
+        self.unload_driver()
         assert_that(self.system(DISK, nodes=f"{THREE} --fence watchdog"), has_entries(FENCED))
         assert_that(self.err.getvalue(), contains_string("softdog"))
         self.move_to("192.0.2.2")

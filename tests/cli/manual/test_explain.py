@@ -48,7 +48,7 @@ class ExplainTests(CommandCase):
     def setUp(self):
         super().setUp()
         parsed = entries.entries()
-        self.parsed_once = patch_source(self, entries, "entries", lambda: parsed)
+        self.parse_again = patch_source(self, entries, "entries", lambda: parsed)
 
     def printed(self):
         text = self.out.getvalue()
@@ -170,7 +170,7 @@ class ExplainTests(CommandCase):
             assert_that(text, contains_string(f"flip explain reference/alarms/{anchor}"))
 
     def test_missing_manual_is_reported(self):
-        self.parsed_once.restore()
+        self.parse_again()
         self.patch(pages, "DIRECTORY", Path(self.mktemp()))
         assert_that(self.flip("explain", "lease"), equal_to(1))
         assert_that(self.err.getvalue(), contains_string("Reinstall flip"))
