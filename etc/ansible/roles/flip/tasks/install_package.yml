@@ -29,11 +29,18 @@
 - name: Compare the package with the installed one
   when: flip_has_source and flip_is_uploaded
   block:
+    # Also in check mode, in which apt would otherwise not know a new version.
+    - name: Update the lists of apt
+      ansible.builtin.apt:
+        update_cache: true
+      changed_when: false
+      check_mode: false
+      when: flip_manager == 'apt-get' and flip_package | length == 0
+
     - name: Ask apt
       ansible.builtin.apt: &apt
         deb: "{{ flip_upload_path if flip_package else omit }}"
         name: "{{ omit if flip_package else 'flip-ha=' ~ flip_package_version }}"
-        update_cache: "{{ omit if flip_package else true }}"
         allow_downgrade: true
       register: flip_other_deb
       check_mode: true
