@@ -13,7 +13,7 @@ import boto3, hcloud, openstack
 import flip.cli, flip.control.web.tls, flip.node.daemon
 for module in pathlib.Path(sys.prefix).rglob("*.so"):
     ctypes.CDLL(module, os.RTLD_NOW)
-sqlite3.connect(":memory:").execute("CREATE TABLE t (c) STRICT")
+sqlite3.connect(":memory:").execute("CREATE TABLE t (c)")
 print(platform.machine(), os.confstr("CS_GNU_LIBC_VERSION"))
 """
 

@@ -66,7 +66,7 @@ class AddressTests(RoundTrip, ProcedureCase):
                 wait_until(lambda n=earlier: len(relay.mails()) == n + 3, "each host has mailed")
             assert_that(relay.mails(), has_length(6))  # no alert
 
-        self.boot(3, trees=[build_tree(["ca-certificates"], self.release)] * 3)
+        self.boot(3, trees=[build_tree((), self.release)] * 3)
         first = self.hosts[0]
         self.install_last_release()
         relay = SecureRelay(self.network)

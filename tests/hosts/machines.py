@@ -12,7 +12,7 @@ from tests.waiting import wait_until
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 BASE = Path(os.environ.get("HOSTS_BASE") or ROOT / "build" / "hosts-base").resolve()
-BASE_PACKAGES = "systemd-sysv,dbus,libpam-systemd,polkitd,iproute2,procps,python3"
+BASE_PACKAGES = "systemd-sysv,dbus,libpam-systemd,polkitd,ca-certificates,iproute2,procps,python3"
 RELEASE, NEXT_RELEASE = "bookworm", "trixie"  # Debian 12 and 13
 PREVIOUS_RELEASE = "bullseye"  # Debian 11
 GATEWAY = "192.0.2.254"  # also the address of the client

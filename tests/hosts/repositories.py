@@ -18,7 +18,7 @@ WITHOUT_PYTHON = """
 apt-get -qq update
 apt-get -qq purge '*python3*'
 apt-get -qq install --no-install-recommends curl
-apt-get -qq --download-only install nginx ca-certificates
+apt-get -qq --download-only install nginx
 """
 
 
@@ -30,8 +30,11 @@ def serve(network, *packages):
         shutil.copy(package, directory)
     ended = Keyring(network.case).publish(directory)
     assert_that(ended.returncode, equal_to(0), ended.stderr)
+    network.ip("link set lo up")
     server = sys.executable, "-m", "http.server", f"--bind={GATEWAY}", "8000"
-    network.spawn(*server, cwd=directory / "repository", stderr=subprocess.DEVNULL)
+    network.spawn(
+        *server, cwd=directory / "repository", stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+    )
     url = f"http://{GATEWAY}:8000"
     fetch = "curl", "-sfo", "/dev/null", "--noproxy", "*", url
     wait_until(lambda: network.spawn(*fetch).wait() == 0, "the repository is served")
@@ -57,7 +60,7 @@ class WithoutPythonTests(quick_start.QuickStartCase):
         script = commands("apt", serve(self.network, built_package()))
         for host in self.hosts:
             # The hosts do not reach Debian's mirror.
-            self.type(host, "apt install nginx ca-certificates; rm /etc/apt/sources.list")
+            self.type(host, "apt install nginx; rm /etc/apt/sources.list")
             self.type(host, script)
             host.run("! compgen -c python")
 
