@@ -81,7 +81,7 @@ class CodeTests(SynchronousTestCase):
 
     def test_only_the_installation_page_gives_paths_of_an_installation_with_pip(self) -> None:
         """They do not exist on a host with the package."""
-        quick_start = re.compile(r"python3 -m venv /opt/flip &&.*")  # installs with pip itself
+        quick_start = re.compile(r"python3\.15 -m venv /opt/flip &&.*")  # installs with pip itself
         texts = {one: quick_start.sub("", one.read_text()) for one in documents()}
         pages = [one.name for one, text in texts.items() if "/opt/flip" in text]
         assert_that({*pages} - {"install.md"}, empty())
