@@ -43,5 +43,5 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 26
-      - run: .ci/install-packages
+      - run: .ci/install-packages binutils-aarch64-linux-gnu # for the arm64 packages of `make dist`
       - run: ${{ matrix.command }}

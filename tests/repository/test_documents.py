@@ -67,7 +67,7 @@ class CodeTests(SynchronousTestCase):
     def test_every_module_that_a_document_names_exists(self) -> None:
         known = {
             path.relative_to(ROOT).as_posix()
-            for folder in ("flip", "tests", "benchmarks")
+            for folder in ("flip", "tests", "benchmarks", "tools")
             for path in (ROOT / folder).rglob("*.py")
         }
         missing, count = [], 0

@@ -27,7 +27,7 @@ from flip.process.programs.call import PROBE, VERIFY_SERVICE, Hook
 from flip.process.programs.users import launcher
 
 OWN = Path(__file__).resolve().parents[2] / "hooks"  # the bundled hooks
-# A node adopts a resource only if the path of its hook is unchanged. The Debian package moves its
+# A node adopts a resource only if the path of its hook is unchanged. The package moves its
 # code with each upgrade, so it names a permanent path.
 if (OWN / "location").is_symlink():
     OWN = (OWN / "location").readlink()
