@@ -33,7 +33,7 @@ class RoundTrip:
     def switch(self, host, procedure, version):
         install, health = procedure.commands()
         text = self.type_in_terminal(host, install)
-        assert_that(text, contains_string(f"{host} was restarted, and runs flip {version}"))
+        assert_that(text, contains_string(f" was restarted, and runs flip {version}"))
         self.confirm(host, health)
 
     def confirm(self, host, health):

@@ -8,7 +8,6 @@ from flip.base.version import NEXT
 from tests.hosts import packages, repositories
 from tests.hosts.cluster import ENABLE, VIPS, ClusterCase
 from tests.hosts.machines import output
-from tests.hosts.quick_start import QuickStartCase
 from tests.package import built_rpm
 from tests.waiting import wait_until
 
@@ -49,8 +48,6 @@ def add_base_system(network, hosts):
 class RpmTests(ClusterCase):
     """Three hosts with one VIP each."""
 
-    type = QuickStartCase.type
-
     def running_version(self, host):
         return host.run("flip status --json | grep -m1 '\"version\"'")
 
@@ -61,7 +58,7 @@ class RpmTests(ClusterCase):
         add_base_system(self.network, self.hosts)
         script = repositories.commands("dnf", repositories.serve(self.network, built_rpm()))
         for host in self.hosts:
-            self.type(host, script)
+            host.run(script.replace("dnf install", "dnf --assumeyes install"))
         first.run("rpm --verify flip-ha")
         self.initialize()
         self.everywhere(ENABLE)
