@@ -13,6 +13,7 @@ from tests.hosts.cluster import VIPS, report
 from tests.hosts.guarded_case import STUBBORN_JOB, GuardedCase
 from tests.hosts.machines import NEXT_RELEASE, RELEASE, build_tree
 from tests.hosts.procedures import ProcedureCase
+from tests.hosts.quick_start import QuickStartCase
 from tests.hosts.relay import TRUST, MailRelay, SecureRelay
 from tests.hosts.traffic import Pings
 from tests.waiting import wait_until
@@ -23,7 +24,7 @@ LAST = VERSIONS[LAST_RELEASE]
 class RoundTrip:
     """The steps of docs/operations/upgrading.md: a line that installs, and one that checks."""
 
-    type_in_terminal = ProcedureCase.type
+    run_and_confirm = QuickStartCase.type
 
     def install_last_release(self):
         shutil.copy(packages.earlier(LAST_RELEASE), self.network.shared)
@@ -32,12 +33,12 @@ class RoundTrip:
 
     def switch(self, host, procedure, version):
         install, health = procedure.commands()
-        text = self.type_in_terminal(host, install)
+        text = self.run_and_confirm(host, install)
         assert_that(text, contains_string(f" was restarted, and runs flip {version}"))
         self.confirm(host, health)
 
     def confirm(self, host, health):
-        self.type_in_terminal(host, health)
+        self.run_and_confirm(host, health)
 
     def upgrade(self):
         for host in self.hosts:
