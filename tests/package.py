@@ -275,6 +275,7 @@ class ContentTests(SynchronousTestCase):
             hook = self.root / HOME / "lib/python3.11/site-packages/flip/hooks" / name
             assert_that(hook.read_text(), starts_with(f"#!/{HOME}/bin/python3 -IS\n"))
             assert os.access(hook, os.X_OK)
+            assert hook.samefile(self.root / HOME / "library/flip/hooks" / name)
 
     def test_copyright_file_covers_every_bundled_library(self):
         text = (self.root / "usr/share/doc/flip-ha/copyright").read_text()

@@ -100,6 +100,8 @@ class RuntimeTests(SynchronousTestCase):
         python.chmod(0o755)
         update = calling(self.runtimes.update).with_args(build_runtime)
         assert_that(update, raises(Unusable, "GLIBC_2.28 not found"))
+        python.write_text("#!/bin/sh\n")  # writes no plugin cache
+        assert_that(update, raises(Unusable, "Is the disk .* full"))
         assert_that((self.current(), self.existing()), equal_to((first, {first})))
 
     def test_only_the_current_runtime_and_those_in_use_are_kept(self):

@@ -81,14 +81,13 @@ def _add_generated_files(share: Path) -> None:
 
 
 def _add_recorded_paths(tree: Path) -> None:
-    """Create the paths that running nodes and their state databases have, whatever the Python."""
+    """Create the paths that running nodes, their state databases and users' scripts have."""
     for name in ("python", "python3.11"):  # a restart executes the name that started the node
         _link(tree, HOME / "bin" / name, HOME / "bin/python3")
-    for minor in (11, 12, 13):
+    for directory in ("library", *(f"lib/python3.{minor}/site-packages" for minor in (11, 12, 13))):
         for name in HOOKS:
             hook = Path("flip/hooks", name)
-            recorded = HOME / f"lib/python3.{minor}/site-packages" / hook
-            _link(tree, recorded, HOME / "runtimes/library" / hook)
+            _link(tree, HOME / directory / hook, HOME / "runtimes/library" / hook)
     # The scripts of every version find the libraries of a runtime here.
     _link(tree, PAYLOAD / "lib/python3/dist-packages", PAYLOAD / SITE)
 

@@ -8,12 +8,13 @@ import flip
 
 # The package's script `configure` writes the command that repeats it here, until it succeeds.
 FAILURE = Path("/usr/lib/flip-ha/upgrade-failed")
+CONFIGURE = "/usr/lib/flip-ha/maintainer/configure"
 
 
 def failed_upgrade() -> str | None:
     """Return a message if the last installation of the package has failed, which rpm conceals."""
     try:
-        retry = FAILURE.read_text(errors="replace").strip()
+        retry = FAILURE.read_text(errors="replace").strip() or CONFIGURE  # empty on a full disk
     except OSError:
         return None
     return (

@@ -55,6 +55,8 @@ class HealthTests(CommandCase):
         failure = Path(self.mktemp())
         self.patch(installed_version, "FAILURE", failure)
         self.answered(0)
+        failure.touch()
+        assert_that(self.answered(1), contains_string("maintainer/configure'"))
         failure.write_text("dpkg --configure flip-ha\n")
         assert_that(self.answered(1), contains_string("run 'dpkg --configure flip-ha'"))
         self.status["active_alarms"] = [Alarm(AlarmCode.ADDRESS_NOT_MUTED, "outage").plain()]
