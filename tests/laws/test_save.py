@@ -76,7 +76,10 @@ class Commands(Operator):
         return self.apply(with_servers(self.committed(), **{f"n{variant}": {"port": 2201}}))
 
     def expect_idle_reload(self):
-        number = self.node().parts.consensus.number
+        consensus = self.node().parts.consensus
+        if consensus.revision is not None:  # the cluster admits a new node with one more revision
+            self.world.run_until(lambda: not consensus.revision.newcomers, 60)
+        number = consensus.number
         self.reload(SAVER)
         assert_that(self.node().parts.consensus.number, equal_to(number))
 
