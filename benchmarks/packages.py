@@ -162,7 +162,7 @@ def main() -> int:
             new, old = alternating(cost, roots, ROUNDS)
             add(f"{title}, ms", new, old, old + SLOWER_HOOK)
         for title, timers in {"default timers": "", "100/200 ms": "-fast"}.items():
-            new, old = outages(roots, timers, runs) if runs else (0, 0)
+            new, old = outages(roots, timers, runs)
             add(f"crash, {title}, ms", new, old, old * SLOWER_FAILOVER)
     print("\n".join(markdown(rows)))
     return int(any(row[-1].endswith("MISSED") for row in rows))

@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from tools.package.layout import PYTHON
+from tools.package.layout import PYTHON, SITE
 from tools.package.sources import PACKAGING, copy_sources
 
 NEWEST_GLIBC_MINOR = 28  # the wheels may need glibc 2.28, but no later one
@@ -107,5 +107,7 @@ def strip_binaries(payload: Path, machine: str) -> None:
 
 def compile_modules(payload: Path) -> None:
     """Write bytecode that stays valid if a packager or a copy changes the times of the files."""
-    options = ["-q", "-j0", "--invalidation-mode=checked-hash", "-s", str(payload)]
-    subprocess.check_call([sys.executable, "-m", "compileall", *options, payload / "lib" / PYTHON])
+    command = [sys.executable, "-m", "compileall", "-q", "-f", "-j0", "-s", str(payload)]
+    # Only flip's own is compared with its source, which is slower, so that a patch takes effect.
+    for mode, directory in (("unchecked", Path("lib", PYTHON)), ("checked", SITE / "flip")):
+        subprocess.check_call([*command, f"--invalidation-mode={mode}-hash", payload / directory])
