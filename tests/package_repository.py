@@ -8,7 +8,7 @@ from tempfile import TemporaryDirectory
 from hamcrest import assert_that, contains_string, equal_to, is_not
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.package import built_package, built_rpm
+from tests.package import ENVIRONMENT, built_package, built_rpm
 from tests.required import require
 from tests.signing import Keyring
 
@@ -16,9 +16,8 @@ CONTROL = "Package: flip-ha\nVersion: 0.1\nArchitecture: all\nMaintainer: m\nDes
 
 
 def attempt(*command, **options):
-    return subprocess.run(
-        command, text=True, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, **options
-    )
+    output = {"text": True, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+    return subprocess.run(command, env=ENVIRONMENT, **output, **options)
 
 
 def succeed(*command, **options):
