@@ -94,6 +94,8 @@ def matrix():
         "wrong CN": row(NONE, name="other.flip.test", names=()),
         "wrong address": row(NONE, host=ADDRESS, names=["127.0.0.2"]),
         "wrong address in the CN": row(NONE, host=ADDRESS, name="127.0.0.2", names=()),
+        # 0.5.0's clouds accepted this, although it matches a host in each of 256 networks.
+        "wildcard for an address": row(NONE, host=ADDRESS, name="*.0.0.1", names=()),
         "wrong address beside the right CN": row(
             NONE, host=ADDRESS, name=ADDRESS, names=["127.0.0.2"]
         ),
