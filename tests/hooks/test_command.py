@@ -195,7 +195,8 @@ class ScriptTests(SynchronousTestCase):
         """The installation may be on a frozen disk."""
         for name in ("ip_up", "ip_down", "_units"):
             program = (
-                "import atexit, runpy, sys;"
+                "import atexit, os, runpy, sys;"
+                "os._exit = sys.exit;"
                 "atexit.register(lambda: print(sys.dont_write_bytecode));"
                 f"runpy.run_path({str(OWN / name)!r})"
             )
