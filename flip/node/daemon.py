@@ -51,6 +51,7 @@ from flip.control.server import Command, ControlService
 from flip.control.socket_discovery import directories
 from flip.control.web.service import WebService
 from flip.errors import BAD_CONFIGURATION, FlipError, NotifyTestFailed
+from flip.kernel.cutover_device import in_cutover
 from flip.monitoring.history.notify import Notifier
 from flip.monitoring.reports.systemd_reporter import SystemdReporter
 from flip.node import host_parts
@@ -166,6 +167,7 @@ class Daemon(MultiService):
             dead_ports=partial(host_parts.make_dead_ports, reactor, self._in_thread, query),
             primary_passes=TmpfsRecord(config.state_dir / "primary"),
             route_lookup=host_route,
+            in_cutover=in_cutover,
             apprise=tried_url_problem,
             destinations=partial(host_parts.make_destinations, reactor, self._alert_runner),
         )

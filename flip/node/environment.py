@@ -58,6 +58,7 @@ class NodeEnvironment:
     :ivar route_lookup: returns the host's route to a witness.
     :ivar destinations: makes the destinations of the setting `alert`.
     :ivar apprise: returns why a URL of `send` is unusable, or ""; may block.
+    :ivar in_cutover: returns whether `flip cutover` runs on this host.
     """
 
     reactor: Any
@@ -87,3 +88,4 @@ class NodeEnvironment:
     route_lookup: RouteLookup | None = None
     destinations: DestinationFactory = lambda config, addresses: ()
     apprise: Callable[[str], str] = lambda url: ""
+    in_cutover: Callable[[], bool] = lambda: False

@@ -192,6 +192,7 @@ class Node(OrderedService):
             memories=self.memories,
             failed=self._env.failed,
             report_exit=self.alerts.send_last,
+            in_cutover=self._env.in_cutover,
         )
         membership.on_duplicate(self._exit.duplicate_found)
         history = self._env.history

@@ -24,6 +24,7 @@ class NodeExit:
     :param memories: returns what the node's components remember, for the next run.
     :param failed: called when this node must exit, after it has released its resources.
     :param report_exit: sends the last alerts, given the systems that the node has released.
+    :param in_cutover: returns whether `flip cutover` runs on this host.
     """
 
     def __init__(
@@ -36,6 +37,7 @@ class NodeExit:
         memories: Callable[[], dict[str, Raw]],
         failed: Callable[[], None],
         report_exit: Callable[[Sequence[str]], Awaitable[None]],
+        in_cutover: Callable[[], bool],
     ) -> None:
         self._parts = parts
         self._shutdown = shutdown
@@ -44,6 +46,7 @@ class NodeExit:
         self._memories = memories
         self._failed = failed
         self._report_exit = report_exit
+        self._in_cutover = in_cutover
 
     async def leave(self) -> RestartTicket | None:
         """Leave the cluster, or keep the resources if a graceful restart has set a deadline.
@@ -66,7 +69,9 @@ class NodeExit:
         await self._shutdown.leave((parts.state_hooks, self._scripts), voter_exit)
         if self._restart.stage.replaces:  # the process executes the installed version
             return RestartTicket(deadline=0.0, memories=self._memories())
-        await self._report_exit(held)
+        # A cutover keeps the VIPs served, until keepalived has them or flip has started again.
+        if not self._in_cutover():
+            await self._report_exit(held)
         return None
 
     def _held_until_stop(self) -> list[str]:

@@ -1,5 +1,7 @@
 """`flip cutover` between real keepalived and flip, in front of HAProxy."""
 
+import shlex
+
 from hamcrest import assert_that, contains_string, equal_to, is_not
 
 from flip.migration.cutover.preflight import GUARD
@@ -14,6 +16,7 @@ from tests.interop.cutover_lab import (
     CutoverLab,
     ended,
 )
+from tests.waiting import wait_until
 
 
 class CutoverTests(CutoverCase):
@@ -39,6 +42,20 @@ class CutoverTests(CutoverCase):
             f"virtual_rules {{\n{RULE} priority 100\n}}\nnotify_stop {script} root"
         )
         self.there_and_back(lab, (VIP, VIP6))
+
+    def test_only_a_stop_outside_a_cutover_is_reported_as_an_outage(self):
+        lab = CutoverLab(self)
+        subjects = lab.directory / "subjects"
+        subjects.touch()
+        lab.settings["alert"] = {"run": ["/bin/sh", "-c", f'echo "$FLIP_TEXT" >> {subjects}']}
+        lab.start()
+        lab.cut_over("--from")
+        lab.cut_over("--to")
+        assert_that(subjects.read_text(), equal_to(""))
+        lab.cut_over("--from")
+        for id, host in lab.hosts.items():
+            host.run(*shlex.split(lab.commands(id)["--stop-flip"]))
+        wait_until(lambda: "no node takes over" in subjects.read_text(), "the outage is reported")
 
     def test_failed_start_on_the_standby_rolls_back_the_owner_too(self):
         lab = CutoverLab(self)

@@ -27,10 +27,10 @@ from flip.kernel.addressing.sources import CUTOVER_LABEL
 from flip.kernel.addressing.table import Table
 from flip.kernel.blocking import listed
 from flip.kernel.capabilities import marks
+from flip.kernel.cutover_device import CUTOVER_INTERFACE
 from flip.kernel.interface import Address, Assigned, Kernel, Link, is_copy, is_macvlan
 
 CHECK_DELAY = 1.0  # seconds before a new address is checked; by then flip has recorded its own
-CUTOVER_INTERFACE = "flip-cutover"  # has a copy of each VIP while `flip cutover` runs
 LISTED = 3  # addresses named in a message; the rest are counted
 
 

@@ -25,10 +25,10 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import ExitStack
 from typing import NamedTuple
 
-from flip.addresses.neighbours.unmanaged import CUTOVER_INTERFACE
 from flip.errors import CutoverFailed
 from flip.kernel.addressing.table import Table
 from flip.kernel.blocking import BlockingRequests, listed
+from flip.kernel.cutover_device import CUTOVER_INTERFACE
 from flip.kernel.interface import Address, Link, RemoveAddress
 from flip.kernel.netlink.rtnetlink import (
     HOST,

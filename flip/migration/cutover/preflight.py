@@ -12,7 +12,6 @@ import socket
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 
-from flip.addresses.neighbours.unmanaged import CUTOVER_INTERFACE
 from flip.addresses.vips.view import ConfiguredVip, listings
 from flip.allocation.plan import plan
 from flip.base.abbreviation import few
@@ -26,6 +25,7 @@ from flip.config.loading import read_document
 from flip.config.values import System
 from flip.errors import CutoverFailed
 from flip.kernel.blocking import listed
+from flip.kernel.cutover_device import CUTOVER_INTERFACE
 from flip.kernel.interface import Address, Link, is_copy
 from flip.process.programs.call import Hook
 
