@@ -29,6 +29,8 @@ INVITATION = re.compile(r"^\s*(flip init .*)$", re.M)
 COMPLAINT = matches_regexp(r"systemd\[1\]: .*(/flip.*:\d+: |ordering cycle)")
 # This version of systemd-analyze searches no path for a command, although systemd does.
 FALSE_COMPLAINT = re.compile(r"Command (systemd-cat|systemctl) is not executable")
+# The hosts lack the program man.
+VERIFY = "systemd-analyze verify --man=no /usr/lib/systemd/system/flip*.service"
 VERSIONS = "systemctl --version | head -1; pkaction --version; flip version"
 
 
@@ -77,8 +79,7 @@ class OlderCase(ClusterCase):
     def assert_systemd_has_no_complaint(self):
         """Assert that systemd understands each line of flip's units."""
         for host in self.hosts:
-            verified = host.attempt("systemd-analyze verify /usr/lib/systemd/system/flip*.service")
-            lines = verified.stdout.splitlines()
+            lines = host.attempt(VERIFY).stdout.splitlines()
             assert_that([line for line in lines if not FALSE_COMPLAINT.search(line)], empty())
             assert_that(host.run("journalctl").splitlines(), is_not(has_item(COMPLAINT)))
 
