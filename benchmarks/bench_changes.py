@@ -46,8 +46,8 @@ from benchmarks.failover.programs import missing
 from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.trial import MEMORY
 from flip.control.client import request
-from tests.network.namespaces import unavailable
-from tests.waiting import wait_until
+from tests.real.network.namespaces import unavailable
+from tests.support.waiting import wait_until
 
 SERVERS, ADDRESSES = 5, 50
 EXTRA_ADDRESS = "10.78.9.9"  # added and removed, but never probed

@@ -24,8 +24,8 @@ import flip
 from flip.cli.demo.cluster import environment
 from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from flip.control.socket_discovery import VARIABLE
-from tests.end_to_end.cluster import Cluster
-from tests.launcher import BIN
+from tests.real.end_to_end.cluster import Cluster
+from tests.support.launcher import BIN
 
 MAX_RATIO = 7.5
 LOCAL = IDS[0]  # the only node that the commands can discover

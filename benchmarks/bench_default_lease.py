@@ -12,8 +12,8 @@ import sys
 import time
 from ipaddress import ip_address
 
-from tests.network.addresses import AddressLan
-from tests.network.namespaces import unavailable
+from tests.real.network.addresses import AddressLan
+from tests.real.network.namespaces import unavailable
 
 OWNER = "flip1"
 FIRST = {4: ip_address("10.78.0.1"), 6: ip_address("fd78::1")}

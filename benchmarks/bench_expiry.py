@@ -16,8 +16,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack
 
 from flip.config.kernel_expiry import lateness
-from tests.network.addresses import FOUR, SIX, AddressLan
-from tests.network.namespaces import Lan, unavailable
+from tests.real.network.addresses import FOUR, SIX, AddressLan
+from tests.real.network.namespaces import Lan, unavailable
 
 LEASES = (3, 10, 20, 60)  # seconds
 VIPS = {"IPv4": FOUR[0], "IPv6": SIX[0]}

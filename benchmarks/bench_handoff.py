@@ -16,7 +16,7 @@ import time
 
 from flip.cli.demo.records import HookRun, overlaps
 from flip.cli.demo.scenario import ALL_ACTIVE
-from tests.end_to_end.cluster import Cluster
+from tests.real.end_to_end.cluster import Cluster
 
 DATUM, LEAVING, NEXT_OWNER = "192.168.0.2", "flip1", "flip"
 TARGET = 0.030  # seconds, median

@@ -24,8 +24,8 @@ import time
 from collections.abc import Callable
 from typing import NamedTuple
 
-from tests.network.lan import DEFAULT_VIP, LanCluster
-from tests.network.namespaces import unavailable
+from tests.real.network.lan import DEFAULT_VIP, LanCluster
+from tests.real.network.namespaces import unavailable
 
 OWNER = "flip1"
 TARGET = 0.100  # seconds of silence, median

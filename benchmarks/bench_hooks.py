@@ -13,8 +13,8 @@ import sys
 import time
 from pathlib import Path
 
-from tests.end_to_end.cluster import Cluster
-from tests.waiting import wait_until
+from tests.real.end_to_end.cluster import Cluster
+from tests.support.waiting import wait_until
 
 COUNT, CONCURRENCY = 1000, 4
 OWNER, NEXT_OWNER = "flip1", "flip"

@@ -24,9 +24,9 @@ from multiprocessing import Process
 
 from benchmarks.bench_idle import cpu, rss
 from flip.cli.demo.scenario import ALL_ACTIVE, IDS
-from tests.end_to_end.cluster import LOOPBACK, Cluster
-from tests.launcher import tie_to_parent
-from tests.ports import free_ports
+from tests.real.end_to_end.cluster import LOOPBACK, Cluster
+from tests.support.launcher import tie_to_parent
+from tests.support.ports import free_ports
 
 LOADED = IDS[0]
 OTHER = "127.0.0.2"  # the source address of the well-behaved client

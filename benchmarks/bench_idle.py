@@ -15,8 +15,8 @@ import time
 from pathlib import Path
 
 from flip.cli.demo.scenario import ALL_ACTIVE, IDS
-from tests.end_to_end.cluster import LOOPBACK, Cluster
-from tests.ports import free_ports
+from tests.real.end_to_end.cluster import LOOPBACK, Cluster
+from tests.support.ports import free_ports
 
 CPU = 0.7  # percent of one core
 TIME_TO_QUORUM = 1.5  # seconds from the start of the process

@@ -13,7 +13,7 @@ import statistics
 import sys
 import time
 
-from tests.end_to_end.cluster import Cluster
+from tests.real.end_to_end.cluster import Cluster
 
 COUNT = 100  # data points
 OWNER, NEXT_OWNER = "flip1", "flip"

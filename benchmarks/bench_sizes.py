@@ -27,8 +27,8 @@ from benchmarks.failover.intervals import export
 from flip.cli.demo.cluster import environment
 from flip.control.client import request
 from flip.errors import ControlUnavailable
-from tests.end_to_end.cluster import KEY
-from tests.launcher import BIN, Process, node_command, tail
+from tests.real.end_to_end.cluster import KEY
+from tests.support.launcher import BIN, Process, node_command, tail
 
 MAX_GROWTH = 15.0  # of the time outside the kernel
 NOISE = 0.05  # seconds; a smaller difference from the fixed cost counts as this

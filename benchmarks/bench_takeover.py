@@ -19,7 +19,7 @@ from dataclasses import dataclass
 from itertools import chain
 
 from flip.cli.demo.scenario import ALL_ACTIVE
-from tests.end_to_end.cluster import Cluster
+from tests.real.end_to_end.cluster import Cluster
 
 DATUM, KILLED, NEXT_OWNER = "192.168.0.2", "flip1", "flip"
 LIMIT = 15.0  # seconds to wait for a failover

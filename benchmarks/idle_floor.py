@@ -15,8 +15,8 @@ from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from flip.cluster.wire.messages import Ack, Ping, decode_datagram, encode
 from flip.cluster.wire.seal import Seal, Transport
 from flip.process.reactor import daemon_reactor
-from tests.end_to_end.cluster import LOOPBACK, Cluster
-from tests.ports import free_ports
+from tests.real.end_to_end.cluster import LOOPBACK, Cluster
+from tests.support.ports import free_ports
 
 INTERVAL = 0.1  # seconds
 WATCHED = 20.0  # seconds

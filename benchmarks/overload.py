@@ -16,8 +16,8 @@ from benchmarks.bench_idle import cpu
 from benchmarks.failover.flip_program import ROOT
 from flip.cli.demo.scenario import SYSTEM
 from flip.cli.installation.keygen import new_key
-from tests.end_to_end.cluster import LOOPBACK, Cluster
-from tests.ports import free_ports
+from tests.real.end_to_end.cluster import LOOPBACK, Cluster
+from tests.support.ports import free_ports
 
 SPACING = 0.4  # seconds between two starts
 PAUSE = 10.0  # seconds

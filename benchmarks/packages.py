@@ -26,11 +26,11 @@ from benchmarks.failover.regression import BUILDS
 from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.table import markdown
 from benchmarks.failover.trial import Trial
-from tests.end_to_end.releases import LAST_RELEASE, VERSIONS
-from tests.hosts.packages import earlier
-from tests.launcher import node_command
-from tests.package import built_package
-from tests.waiting import wait_until
+from tests.labs.hosts.packages import earlier
+from tests.real.end_to_end.releases import LAST_RELEASE, VERSIONS
+from tests.support.launcher import node_command
+from tests.support.waiting import wait_until
+from tests.tooling.package import built_package
 from tools.package.layout import HOME
 
 HOOKS = 500  # in one round

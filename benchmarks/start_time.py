@@ -20,8 +20,8 @@ from statistics import median
 from benchmarks.failover.intervals import export
 from flip.cli.demo.scenario import IDS
 from flip.cli.installation.keygen import new_key
-from tests.end_to_end.cluster import Cluster
-from tests.launcher import BIN
+from tests.real.end_to_end.cluster import Cluster
+from tests.support.launcher import BIN
 
 NODE = IDS[0]
 POLL = 0.02  # seconds

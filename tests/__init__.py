@@ -2,9 +2,9 @@
 
 from hypothesis import HealthCheck, settings
 
-from tests.overhead import reduce_overhead
-from tests.runtime_directory import use_short_runtime_directory
-from tests.watchdog import hide_real_devices
+from tests.labs.watchdog import hide_real_devices
+from tests.support.overhead import reduce_overhead
+from tests.support.runtime_directory import use_short_runtime_directory
 
 reduce_overhead()
 hide_real_devices()

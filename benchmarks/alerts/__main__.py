@@ -23,7 +23,7 @@ from benchmarks.failover.lab import NotStable
 from benchmarks.failover.programs import missing
 from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.trial import lab_directory
-from tests.network.namespaces import unavailable
+from tests.real.network.namespaces import unavailable
 
 STAGGER = 3.0  # seconds between the first labs, because starting nodes keep the CPUs busy
 

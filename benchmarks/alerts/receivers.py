@@ -13,8 +13,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 from benchmarks.failover.flip_program import ROOT
-from tests.network.namespaces import Host
-from tests.waiting import SELDOM, wait_until
+from tests.real.network.namespaces import Host
+from tests.support.waiting import SELDOM, wait_until
 
 SMTP_PORT = 2525
 HTTP_PORT = 8025

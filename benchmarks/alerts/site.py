@@ -21,7 +21,7 @@ from flip.control.client import request
 from flip.errors import ControlUnavailable
 from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.assessment.status_types import read
-from tests.waiting import SELDOM, wait_until
+from tests.support.waiting import SELDOM, wait_until
 
 CLUSTERS = ("three", "pair", "exclusive")
 OWNER, STANDBY = 0, 1  # nodes

@@ -19,9 +19,9 @@ from benchmarks.cloud.idle import COUNTS, IdleCluster
 from benchmarks.cloud.results import LARGEST_RATIOS, Figures, misses, table
 from benchmarks.failover.programs import missing
 from benchmarks.failover.signals import install_signal_handlers
-from tests.cloud.lab.cluster import FIRST, SECOND
-from tests.network.namespaces import unavailable
-from tests.waiting import SELDOM, wait_until
+from tests.real.cloud.lab.cluster import FIRST, SECOND
+from tests.real.network.namespaces import unavailable
+from tests.support.waiting import SELDOM, wait_until
 
 REST = 2.0  # seconds before a move, in which a restarted node or a script finishes its work
 

@@ -9,13 +9,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
-from tests.cloud.lab import aws
-from tests.cloud.lab.cluster import FIRST, SECOND, THIRD, CloudCluster
-from tests.cloud.lab.hetzner import HetznerApi
-from tests.cloud.lab.network import ApiClass, CloudNetwork
-from tests.cloud.lab.neutron import NeutronApi
-from tests.launcher import Process
-from tests.waiting import SELDOM, wait_until
+from tests.real.cloud.lab import aws
+from tests.real.cloud.lab.cluster import FIRST, SECOND, THIRD, CloudCluster
+from tests.real.cloud.lab.hetzner import HetznerApi
+from tests.real.cloud.lab.network import ApiClass, CloudNetwork
+from tests.real.cloud.lab.neutron import NeutronApi
+from tests.support.launcher import Process
+from tests.support.waiting import SELDOM, wait_until
 
 PRIORITIES = {FIRST: 150, SECOND: 125, THIRD: 100}
 # Without `env`, keepalived would resolve the link to Python, and so use the SDKs of the host.

@@ -6,8 +6,8 @@ import re
 import time
 from pathlib import Path
 
-from tests.cloud.lab.cluster import CloudCluster
-from tests.cloud.lab.network import ApiClass
+from tests.real.cloud.lab.cluster import CloudCluster
+from tests.real.cloud.lab.network import ApiClass
 
 COUNTS = (1, 20)  # of VIPs
 # In seconds. Reads are frequent after a start. The window holds a whole number of cycles of eight

@@ -17,7 +17,7 @@ from benchmarks.dead_service.lab import Lab
 from benchmarks.dead_service.results import Results, failures, report
 from benchmarks.dead_service.trials import measure_harm, measure_idle, measure_outage
 from benchmarks.failover.signals import install_signal_handlers
-from tests.network.namespaces import unavailable
+from tests.real.network.namespaces import unavailable
 
 PARTS = ("idle", "outage", "harm")
 

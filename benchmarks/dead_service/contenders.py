@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Protocol
 
 from benchmarks.dead_service.lab import ALERT_PORT, VIP, Lab
-from tests.end_to_end.releases import LAST_RELEASE, VERSIONS
-from tests.hosts import packages
-from tests.hosts.cluster import ENABLE, INSTALL
-from tests.hosts.machines import GATEWAY
-from tests.package import built_package
-from tests.waiting import wait_until
+from tests.labs.hosts import packages
+from tests.labs.hosts.cluster import ENABLE, INSTALL
+from tests.labs.hosts.machines import GATEWAY
+from tests.real.end_to_end.releases import LAST_RELEASE, VERSIONS
+from tests.support.waiting import wait_until
+from tests.tooling.package import built_package
 
 POLL = 0.5  # seconds; each poll starts an interpreter
 TRACKED_FILE = "/run/service-is-dead"

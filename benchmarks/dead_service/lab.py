@@ -11,9 +11,9 @@ from typing import NamedTuple
 
 from benchmarks.dead_service import client
 from benchmarks.dead_service.events import Event
-from tests.hosts.machines import RELEASE, Host, Network, build_tree
-from tests.hosts.traffic import Recording
-from tests.waiting import wait_until
+from tests.labs.hosts.machines import RELEASE, Host, Network, build_tree
+from tests.labs.hosts.traffic import Recording
+from tests.support.waiting import wait_until
 
 PACKAGES = ("nginx", "haproxy", "keepalived", "curl", "nftables")
 VIP = "192.0.2.10"

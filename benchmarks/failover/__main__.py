@@ -23,7 +23,7 @@ from benchmarks.failover.grid import Grid, Results, trials
 from benchmarks.failover.programs import missing
 from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.table import lines
-from tests.network.namespaces import unavailable
+from tests.real.network.namespaces import unavailable
 
 TOOLS = ("ip", "bridge", "nft")
 REPORTS = {

@@ -29,7 +29,7 @@ from benchmarks.failover.programs import Program, missing
 from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.tcp_service import PORT
 from benchmarks.failover.vrrp import Keepalived
-from tests.network.namespaces import unavailable
+from tests.real.network.namespaces import unavailable
 
 DOWN = 5.0  # seconds
 UP = 7.0  # seconds

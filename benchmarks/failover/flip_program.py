@@ -11,7 +11,7 @@ from typing import Any
 
 from benchmarks.failover.network import INTERFACE, Network
 from benchmarks.failover.programs import Program
-from tests.launcher import BIN, node_command
+from tests.support.launcher import BIN, node_command
 from tools.package.layout import HOME
 
 ROOT = Path(__file__).parents[2]

@@ -25,7 +25,7 @@ from benchmarks.failover.prober import PERIOD
 from benchmarks.failover.programs import missing
 from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.trial import Trial
-from tests.network.namespaces import unavailable
+from tests.real.network.namespaces import unavailable
 
 TIMERS = {"": "defaults", "-fast": "100/200 ms", "-fastest": "20/40 ms"}
 FINE_PERIOD = 0.001  # seconds between probes at 20/40 ms, where 5 ms are a tenth of the outage

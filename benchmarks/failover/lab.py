@@ -20,7 +20,7 @@ from benchmarks.failover.measures import Event, Holders, Silence
 from benchmarks.failover.network import Network
 from benchmarks.failover.prober import PERIOD
 from benchmarks.failover.programs import Program
-from tests.network.namespaces import Host, Lan
+from tests.real.network.namespaces import Host, Lan
 
 ROOT = Path(__file__).parents[2]
 TICKS = os.sysconf("SC_CLK_TCK")

@@ -7,7 +7,7 @@ import subprocess
 from collections.abc import Iterable, Sequence
 
 from benchmarks.failover.datagrams import PORT
-from tests.network.namespaces import Host, Lan
+from tests.real.network.namespaces import Host, Lan
 
 NET = "10.78.0.0/16"  # the VIPs; the client reaches them without a router
 INTERFACE = "eth0"

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from benchmarks.failover.network import Network
-from tests.network.namespaces import Host
+from tests.real.network.namespaces import Host
 
 STOP_LIMIT = 15.0  # seconds that a clean stop may take
 APT = {

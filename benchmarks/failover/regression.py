@@ -24,7 +24,7 @@ from benchmarks.failover.programs import missing
 from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.table import markdown, seconds
 from benchmarks.failover.trial import Trial
-from tests.network.namespaces import unavailable
+from tests.real.network.namespaces import unavailable
 
 BUILDS = ("flip", "baseline")
 # The timers by number of VIPs. They are short, because the scatter of long ones hides a slowdown.

@@ -22,7 +22,7 @@ from benchmarks.failover.lab import Lab
 from benchmarks.failover.programs import missing
 from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.trial import MEMORY, Trial, probing
-from tests.network.namespaces import unavailable
+from tests.real.network.namespaces import unavailable
 
 STAGES = (
     "until the first voter probes",

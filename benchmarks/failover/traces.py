@@ -16,7 +16,7 @@ from pathlib import Path
 from benchmarks.failover.flip_program import DEFAULT_TIMERS, Flip, provider_system
 from benchmarks.failover.lab import Lab
 from benchmarks.failover.network import INTERFACE, Network
-from tests.network.namespaces import Host
+from tests.real.network.namespaces import Host
 
 NET6 = "fd78::/64"
 LEASE = 3000  # milliseconds

@@ -21,8 +21,8 @@ from benchmarks.pacemaker.safety import Unsafe
 from benchmarks.pacemaker.series import IDLE, run_series
 from benchmarks.pacemaker.table import report
 from benchmarks.pacemaker.trials import DISTURBANCES
-from tests.network.namespaces import unavailable
-from tests.package import built_package
+from tests.real.network.namespaces import unavailable
+from tests.tooling.package import built_package
 
 CONTENDERS: dict[str, type[Contender]] = {PACEMAKER: PacemakerCluster, FLIP: FlipCluster}
 ROWS = [*DISTURBANCES, IDLE]

@@ -10,7 +10,8 @@ import time
 from benchmarks.failover import prober
 from benchmarks.pacemaker.lab import VIP
 from benchmarks.pacemaker.outage import InvalidTrial, outage
-from tests.hosts.machines import ROOT, Network
+from tests.labs.hosts.machines import Network
+from tests.support.checkout import ROOT
 
 STEADY = 1.0  # seconds of answers before and after a trial
 LIMIT = 60.0  # seconds to wait for them

@@ -6,8 +6,8 @@ from abc import ABC, abstractmethod
 from pathlib import Path
 
 from benchmarks.pacemaker.lab import Lab
-from tests.hosts.machines import Host
-from tests.waiting import wait_until
+from tests.labs.hosts.machines import Host
+from tests.support.waiting import wait_until
 
 POLL = 0.5  # seconds
 

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from benchmarks.pacemaker.contender import Contender
 from benchmarks.pacemaker.outage import InvalidTrial
-from tests.hosts.machines import Host
+from tests.labs.hosts.machines import Host
 
 WINDOW = 10.0  # seconds; a multiple of the intervals of all checks
 

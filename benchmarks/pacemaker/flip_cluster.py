@@ -9,10 +9,10 @@ from pathlib import Path
 
 from benchmarks.pacemaker.contender import POLL, Contender
 from benchmarks.pacemaker.lab import UNIT, VIP
-from tests.hosts.cluster import ENABLE, INSTALL
-from tests.hosts.machines import Host, build_base
-from tests.package import built_package
-from tests.waiting import wait_until
+from tests.labs.hosts.cluster import ENABLE, INSTALL
+from tests.labs.hosts.machines import Host, build_base
+from tests.support.waiting import wait_until
+from tests.tooling.package import built_package
 
 SYSTEM = "service"  # the name that `flip init` chooses
 

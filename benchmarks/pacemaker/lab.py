@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 from benchmarks.failover.datagrams import PORT
 from benchmarks.pacemaker import echo
-from tests.hosts.machines import Host, Network
+from tests.labs.hosts.machines import Host, Network
 
 HOSTS = 3
 VIP = "192.0.2.20"

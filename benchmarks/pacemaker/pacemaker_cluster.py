@@ -8,8 +8,8 @@ from xml.etree import ElementTree
 from benchmarks.pacemaker import safety
 from benchmarks.pacemaker.contender import POLL, Contender
 from benchmarks.pacemaker.lab import HOSTS, UNIT, VIP
-from tests.hosts.machines import Host, derive_tree
-from tests.waiting import wait_until
+from tests.labs.hosts.machines import Host, derive_tree
+from tests.support.waiting import wait_until
 
 PACKAGES = "pacemaker corosync pacemaker-cli-utils resource-agents crmsh"
 DAEMONS = " ".join(safety.UNITS)

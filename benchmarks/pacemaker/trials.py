@@ -9,8 +9,8 @@ from collections.abc import Callable
 from benchmarks.pacemaker.client import Client
 from benchmarks.pacemaker.contender import Contender
 from benchmarks.pacemaker.lab import UNIT
-from tests.hosts.machines import Host
-from tests.waiting import wait_until
+from tests.labs.hosts.machines import Host
+from tests.support.waiting import wait_until
 
 SPREAD = 4.0  # seconds over which a fault may fall; checks and renewals have shorter periods
 FAULTS = ("power-off", "crash")

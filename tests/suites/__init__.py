@@ -1,7 +1,7 @@
 """Divides all tests into suites: two for `make test`, and the others for `make test-slow`.
 
 Each filters what trial discovers, so every test is in one of them. A quick test with a sample
-(`tests.samples`) is also in `slow`, because `make test` runs only a part of the sample.
+(`tests.support.samples`) is also in `slow`, because `make test` runs only a part of the sample.
 
 For CI, each suite of `make test-slow` is divided again into two *tiers*; see `first_tier`.
 """
@@ -11,9 +11,9 @@ from unittest import TestSuite
 
 from twisted.trial.runner import ErrorHolder, TestLoader
 
-from tests.samples import has_sample
 from tests.suites.first_tier import FIRST_TIER
 from tests.suites.lists import LAN, NODES, PROCESSES, QUICK, RESTART, SLOW, TIMING
+from tests.support.samples import has_sample
 
 SUITES = {
     "quick": QUICK,

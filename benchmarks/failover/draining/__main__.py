@@ -20,7 +20,7 @@ from benchmarks.failover.draining.results import Outcome, Scenario, problems, ta
 from benchmarks.failover.draining.trial import Trial
 from benchmarks.failover.programs import missing
 from benchmarks.failover.signals import install_signal_handlers
-from tests.network.namespaces import unavailable
+from tests.real.network.namespaces import unavailable
 
 MOVES = {1: 20, 250: 5}  # by the number of VIPs
 SHOWN = 20  # problems per trial

@@ -14,7 +14,7 @@ from benchmarks.failover.flip_program import ROOT, Flip, provider_system
 from benchmarks.failover.network import Network
 from benchmarks.failover.programs import Program
 from benchmarks.failover.vrrp import PRIORITIES, Keepalived
-from tests.launcher import BIN
+from tests.support.launcher import BIN
 
 
 class Movable(Program):

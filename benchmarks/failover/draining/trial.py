@@ -18,7 +18,7 @@ from benchmarks.failover.draining.results import InvalidTrial, Outcome, Scenario
 from benchmarks.failover.draining.schedule import HOLD, SETTLE, Move, drain_time, rounds
 from benchmarks.failover.lab import POLL, STABLE_FOR, START_LIMIT, Lab
 from benchmarks.failover.network import INTERFACE
-from tests.network.namespaces import Host
+from tests.real.network.namespaces import Host
 
 MOVE_LIMIT = 20.0  # seconds
 

@@ -26,7 +26,7 @@ from benchmarks.failover.programs import missing
 from benchmarks.failover.signals import install_signal_handlers
 from benchmarks.failover.trial import lab_directory
 from flip.errors import ControlUnavailable
-from tests.network.namespaces import unavailable
+from tests.real.network.namespaces import unavailable
 
 TOOLS = ("ip", "bridge", "nft", "keepalived", "arping", "ping", "fsfreeze", "mkfs.ext4")
 ATTEMPTS = 2

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from benchmarks.failover.network import INTERFACE, TABLE, Network
-from tests.network.namespaces import Host
+from tests.real.network.namespaces import Host
 
 SECOND = "eth1"
 VIPS = {INTERFACE: "10.77.0.100", SECOND: "10.79.0.100"}

@@ -30,8 +30,8 @@ from benchmarks.failover.systems.trial import (
     perform,
 )
 from benchmarks.failover.trial import lab_directory
-from tests.end_to_end.releases import installed_release
-from tests.network.namespaces import unavailable
+from tests.real.end_to_end.releases import installed_release
+from tests.real.network.namespaces import unavailable
 
 
 @contextmanager

@@ -67,7 +67,8 @@ def add(subparsers: Any) -> None:
         "--schedule",
         type=Path,
         metavar="FILE",
-        help="replay a schedule file (see tests/schedules), which sets cluster, seed and faults",
+        help="replay a schedule file, which sets cluster, seed and faults"
+        " (see tests/simulated/schedules)",
     )
     add_placement(parser)
     option("--seed", type=int, metavar="N", help="random seed (default: 1)")

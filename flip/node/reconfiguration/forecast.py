@@ -12,8 +12,8 @@ reviewing node, which runs the placement on all of them (`prediction.py`). There
 Nothing here changes the node, so a mistake gives a wrong preview, or wrongly refuses or allows a
 change. The forecast must match what the node then does (law L2): a new `ExclusionCause` needs a row
 in the table of `_Exclusions`, and a change to the gossiped state needs the same change in
-`_Standing`. `tests.laws` and `tests.node.reconfiguration.test_prediction` compare previews with
-reality.
+`_Standing`. `tests.simulated.laws` and `tests.unit.node.reconfiguration.test_prediction` compare
+previews with reality.
 
 `before` is the active configuration and `after` the new one; `name` is always that of a system.
 """

@@ -154,8 +154,8 @@ class MissedDown(Invariant):
     may revive the node. For a node that announced a restart, it begins after the grace period.
     An outdated node cannot declare a server down that too many of its peers have removed.
 
-    This bound always holds. `tests.campaign.bounds` measures the time within which a killed node
-    is declared down in 99 of 100 runs.
+    This bound always holds. `tests.simulated.campaign.bounds` measures the time within which a
+    killed node is declared down in 99 of 100 runs.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:

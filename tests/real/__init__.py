@@ -1,0 +1,1 @@
+"""Tests of real nodes, on loopback or in network namespaces, and beside real programs."""

@@ -1,0 +1,1 @@
+"""Real nodes in stand-ins for clouds."""

@@ -1,0 +1,18 @@
+"""A failover, a drain and a stop of nodes with VIPs import nothing."""
+
+from hamcrest import assert_that, contains_string, empty
+
+from tests.real.end_to_end.installation import drain_fail_over_and_stop
+from tests.real.network.address_case import AddressTestCase
+from tests.real.network.installed import InstalledLan
+from tests.support.checkout import ROOT
+
+
+class LateImportTests(AddressTestCase):
+    def test_nodes_drain_fail_over_and_stop_without_their_files(self):
+        with InstalledLan(ROOT) as cluster:
+            cluster.installation.remove()
+            drain_fail_over_and_stop(cluster)
+            assert_that(cluster.installation.late_imports(), empty())
+            assert_that(cluster.logged("flip"), contains_string("connection draining ended"))
+            self.assert_no_traceback(cluster)

@@ -1,0 +1,76 @@
+"""A crashed service that will not be restarted, and whose port refuses connections."""
+
+from hamcrest import assert_that, contains_string, equal_to, greater_than, less_than
+
+from flip.config.sections.checks import Port
+from flip.simulation.faults import read
+from flip.simulation.faults.fault import schedule_faults
+from tests.simulated.scenarios.penalty_case import DelayCase
+
+WEB = {"name": "web", "http": "http://127.0.0.1/"}
+REASON = "nginx.service has crashed (signal), and port 80 refuses connections"
+AT_ONCE = 0.2  # seconds
+FULL_WAIT = 2.0  # seconds; the least time for three probes
+
+
+class DeadServiceTests(DelayCase):
+    def describe(self, **settings):
+        return super().describe(**{"check": [WEB], **settings})
+
+    def crash(self, port=80):
+        """Let the service of n0 die."""
+        machine = self.world["n0"]
+        machine.check_faults.fails = {"ip"}
+        self.world.fault("the service of n0 crashes")
+        machine.services.dead_port_observer(Port("127.0.0.1", port), REASON)
+
+    def test_vip_moves_at_once_and_returns_with_the_service(self):
+        self.begin()
+        self.crash()
+        assert_that(self.time_until_owner("n1"), less_than(AT_ONCE))
+        (event,) = self.events("n0", "unfit")
+        assert_that(event.text, contains_string(REASON))
+        self.expect_nothing_for(2 * FULL_WAIT)
+        self.world["n0"].check_faults.fails = set()
+        self.world.fault("the service of n0 is started")
+        self.time_until_owner("n0")
+
+    def test_each_form_of_a_check_names_its_port(self):
+        for check, port in (
+            ({"tcp": "127.0.0.1:5432"}, 5432),
+            ({"http": "http://127.0.0.1:8080/health"}, 8080),
+            ({"http": "https://127.0.0.1/"}, 443),
+            ({"tcp": "127.0.0.1:80", "interval": 1500, "fall": 2}, 80),
+        ):
+            self.begin(check=check)
+            self.crash(port)
+            assert_that(self.time_until_owner("n1"), less_than(AT_ONCE), check)
+
+    def test_check_that_waits_longer_than_the_default_keeps_its_wait(self):
+        for timing in ({"fall": 4}, {"interval": 1001}):
+            self.begin(check=[WEB | timing])
+            self.crash()
+            assert_that(self.time_until_owner("n1"), greater_than(FULL_WAIT), timing)
+
+    def test_only_the_checks_of_that_port_fail_at_once(self):
+        cache = {"name": "cache", "tcp": "127.0.0.1:81", "penalty": 10}
+        patient = {"name": "patient", "tcp": "127.0.0.1:80", "fall": 10}
+        self.begin(check=[WEB, cache, patient])
+        self.crash()
+        self.world.run(AT_ONCE)
+        checks = self.status("n0")["systems"]["ip"]["checks"]
+        assert_that([check["fit"] for check in checks], equal_to([False, True, True]))
+
+    def test_pause_keeps_the_vip_in_place(self):
+        self.begin()
+        schedule_faults(self.world, [read(f"pause n0@{self.world.now + 0.01}")])
+        self.world.run(2)
+        self.crash()
+        self.expect_nothing_for(2 * FULL_WAIT)
+
+    def test_changed_configuration_decides_which_ports_count(self):
+        self.begin(check=[{"name": "web", "tcp": "127.0.0.1:81"}])
+        self.change([WEB])
+        self.world.run(FULL_WAIT)
+        self.crash()
+        assert_that(self.time_until_owner("n1"), less_than(AT_ONCE))

@@ -1,0 +1,1 @@
+"""Tests of the repository, its builds, its packages, its models and its benchmarks."""

@@ -1,0 +1,1 @@
+"""Tests of one part of flip at a time. The folders mirror those of `flip`."""
