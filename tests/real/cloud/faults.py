@@ -28,6 +28,7 @@ from tests.real.cloud.lab.cluster import FIRST, SECOND, THIRD, CloudCluster
 from tests.real.cloud.lab.gateway import EVERYONE, Fault
 from tests.real.cloud.lab.network import Outage
 from tests.real.network.namespaces import unavailable
+from tests.support.marks import needs_prompt_restart
 from tests.unit.units.fake import SYSTEMCTL
 
 REPORT = "cloud-faults.txt"
@@ -343,6 +344,7 @@ class FaultTable:
     def test_pair_does_not_fight(self):
         self.play(self.partition, self.start_while_cut_off, ids=(FIRST, SECOND))
 
+    @needs_prompt_restart
     def test_restart_keeps_the_last_answer(self):
         self.play(self.restart_while_down)
 

@@ -2,6 +2,9 @@
 
 from tests.real.cloud.faults import CloudCase, FaultTable
 from tests.real.cloud.lab.hetzner import HetznerApi
+from tests.support.marks import first_tier, needs_lan
+
+MARKS = [needs_lan, first_tier]  # guarantees
 
 
 class HetznerTests(FaultTable, CloudCase):

@@ -7,6 +7,9 @@ from hamcrest import assert_that, equal_to, string_contains_in_order
 
 from flip.cli.demo.scenario import ALL_ACTIVE
 from tests.real.end_to_end.case import DaemonTestCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 
 class AlertSettingTests(DaemonTestCase):

@@ -19,11 +19,13 @@ from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from tests.real.end_to_end.case import DaemonTestCase
 from tests.real.end_to_end.cluster import Cluster
 from tests.support import phrases
+from tests.support.marks import first_tier
 from tests.support.quiet import quiet_nodes
 
 THREE = "192.168.0.3"
 
 
+@first_tier
 class ApplyTests(DaemonTestCase):
     """`flip apply` on one of three nodes."""
 

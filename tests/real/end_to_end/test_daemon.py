@@ -30,6 +30,7 @@ from tests.real.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
 from tests.real.end_to_end.cluster import Cluster
 from tests.support.checkout import ROOT
 from tests.support.launcher import BIN, FOREGROUND, node_command, tie_to_parent
+from tests.support.marks import first_tier, quick
 from tests.support.matchers import all_of, has_entries, not_
 
 ONE, TWO = "192.168.0.1", "192.168.0.2"
@@ -45,9 +46,11 @@ def events(cluster: Cluster, id: str, datum: str, since: int) -> list[str]:
     ]
 
 
+@first_tier
 class FailoverTests(DaemonTestCase):
     """Crashes, restarts and signals."""
 
+    @quick
     def test_killed_node_fails_over_and_back(self) -> None:
         cluster = self.start_cluster()
         at = cluster.kill("flip1")
@@ -243,6 +246,7 @@ class StartupErrorTests(DaemonTestCase):
         return output
 
 
+@first_tier
 class DuplicateIdTests(DaemonTestCase):
     """Two processes with the same node ID."""
 

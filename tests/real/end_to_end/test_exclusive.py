@@ -38,6 +38,7 @@ from tests.real.end_to_end.exclusive import (
     overlaps,
     spans,
 )
+from tests.support.marks import first_tier
 from tests.support.quiet import quiet_nodes
 
 MARGIN = HOOK_TIMEOUT / 1000 + RESOLUTION
@@ -110,6 +111,7 @@ class ExclusiveTestCase(SynchronousTestCase):
         print(self.id().rsplit(".", 1)[-1], format_measurements(**values), file=sys.__stdout__)
 
 
+@first_tier  # guarantees
 class DaemonTests(ExclusiveTestCase):
     """The owner's daemon dies or stalls."""
 
@@ -194,6 +196,7 @@ class DaemonTests(ExclusiveTestCase):
         self.assert_one_owner()
 
 
+@first_tier
 class GuardTests(ExclusiveTestCase):
     """Resources are unaffected by the guard's fate while the daemon runs."""
 

@@ -15,7 +15,10 @@ from flip.cli.demo.scenario import IDS
 from flip.cli.demo.workspace import TRACEBACK
 from tests.labs.watchdog.stand_in import StandIn
 from tests.real.end_to_end.exclusive import DATA, SYSTEM, ExclusiveCluster, now
+from tests.support.marks import first_tier, needs_quiet_cpu
 from tests.support.required import require
+
+MARKS = [needs_quiet_cpu, first_tier]  # the shortest watchdog timeout; guarantees
 
 OWNER, HEIR, UNEQUIPPED = IDS
 DATUM = DATA[0]

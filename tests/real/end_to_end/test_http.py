@@ -14,8 +14,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.real.end_to_end.cluster import LOOPBACK
 from tests.real.end_to_end.single_node import ID, SingleNode
+from tests.support.marks import first_tier
 from tests.support.matchers import has_entries, raises
 from tests.support.ports import free_ports
+
+MARKS = [first_tier]
 
 WEB_MODULES = ("twisted.web", "prometheus_client", "flip.control.web.site")
 TIMEOUT = 60.0  # seconds, even on a busy machine

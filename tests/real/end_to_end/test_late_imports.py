@@ -6,6 +6,9 @@ from tests.real.end_to_end.case import DaemonTestCase
 from tests.real.end_to_end.exclusive import ExclusiveCluster, overlaps
 from tests.real.end_to_end.installation import Installation, drain_fail_over_and_stop
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 
 class LateImportTests(DaemonTestCase):

@@ -10,6 +10,7 @@ from hamcrest import assert_that, contains_string, equal_to, has_entries
 from flip.cli.demo.scenario import ALL_ACTIVE, FLIP1_KILLED
 from tests.real.end_to_end.case import DaemonTestCase
 from tests.real.end_to_end.cluster import Cluster
+from tests.support.marks import needs_prompt_restart
 from tests.support.matchers import has_item
 
 THREE = "192.168.0.3"
@@ -78,6 +79,7 @@ class NotifyTests(DaemonTestCase):
         assert_that((failed.returncode, passed.returncode), equal_to((1, 0)))
         assert_that(failed.stderr, contains_string("no mail server"))
 
+    @needs_prompt_restart
     def test_notify_alarm_survives_a_restart(self) -> None:
         cluster = self.cluster()
         program = cluster.hook("once", FAILS_ONCE.format(marker=cluster.root / "failed"))

@@ -14,6 +14,9 @@ from tests.real.end_to_end.release_case import ReleaseTestCase
 from tests.real.end_to_end.releases import LAST_RELEASE
 from tests.support.checkout import ROOT
 from tests.support.launcher import BIN
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 
 class OlderDaemonTests(ReleaseTestCase):

@@ -11,6 +11,9 @@ from hamcrest import assert_that, contains_string, empty, is_not
 from flip.cli.demo.scenario import IDS, SYSTEM
 from tests.real.end_to_end.exclusive import DATA, ExclusiveCluster, Record, now, overlaps, spans
 from tests.real.end_to_end.release_case import ReleaseTestCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 ORDINARY = "ordinary"
 ORDINARY_DATA = ("x", "y", "z")

@@ -17,6 +17,9 @@ from hamcrest import (
 
 from flip.monitoring.movement.outage_starts import AFTERMATH
 from tests.real.end_to_end.page_case import HEADLINE, PageCase, each
+from tests.support.marks import first_tier, needs_prompt_restart
+
+MARKS = [first_tier]
 
 OUTAGES = each("#picture .gap")
 PLANNED = each("#picture .planned")
@@ -62,6 +65,7 @@ class IncidentTests(PageCase):
             if event["kind"] == "in-touch"
         )
 
+    @needs_prompt_restart
     def test_planned_work_is_neither_an_outage_nor_a_gap_in_the_history(self):
         browser = self.browser
         self.command("flip1", "drain", "--wait")

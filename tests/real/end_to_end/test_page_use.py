@@ -3,6 +3,9 @@
 from hamcrest import assert_that, contains_string, equal_to, has_items, is_, not_
 
 from tests.real.end_to_end.page_case import HEADLINE, PageCase, each, resize
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 FIRST, SECOND, THIRD = IDS = [f"prod-lb-frankfurt-0{number}" for number in (1, 2, 3)]
 LIST = f'members.get("{FIRST}").element.querySelector(".data")'

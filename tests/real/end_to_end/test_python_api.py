@@ -17,9 +17,12 @@ from tests.real.end_to_end.python_examples import PAGE, example
 from tests.real.end_to_end.releases import LAST_RELEASE
 from tests.support.checkout import ROOT
 from tests.support.launcher import BIN, FOREGROUND, Process, tail
+from tests.support.marks import first_tier
 from tests.support.ports import free_ports
 from tests.support.required import require
 from tests.support.waiting import LIMIT, wait_until
+
+MARKS = [first_tier]
 
 
 class PythonApiTests(SynchronousTestCase):

@@ -12,6 +12,7 @@ from flip.errors import RequestRefused
 from tests.real.end_to_end.release_case import ReleaseTestCase
 from tests.real.end_to_end.releases import VERSIONS, install
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier
 
 ID = "flip1"
 
@@ -62,6 +63,7 @@ class RefusalTests(ReleaseTestCase):
         cluster.await_row(ALL_ACTIVE)
         assert_that(cluster.status(ID), has_entries(version=flip.__version__))
 
+    @first_tier
     def test_release_before_the_last(self):
         self.begin("278fbab9")
         self.assert_command_refuses()

@@ -12,6 +12,9 @@ from tests.real.end_to_end.exclusive import ExclusiveCluster, overlaps
 from tests.real.end_to_end.installation import Installation, drain_fail_over_and_stop
 from tests.real.end_to_end.release_case import ReleaseTestCase
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier, needs_prompt_restart
+
+MARKS = [first_tier]
 
 
 class ReplacedCase(ReleaseTestCase):
@@ -48,6 +51,7 @@ class ExclusiveTests(ReplacedCase):
             assert_that(cluster.status(id), has_entries(version=flip.__version__))
 
 
+@needs_prompt_restart
 class RestartTests(ReplacedCase):
     def test_nodes_restart_into_this_version(self):
         for id in IDS:

@@ -28,8 +28,11 @@ from flip.guard.messages import (
 from flip.guard.notes import CRITICAL
 from flip.process.programs.call import Hook, HookCall
 from tests.labs.watchdog.stand_in import StandIn
+from tests.support.marks import first_tier, needs_prompt_restart
 from tests.support.required import require
 from tests.support.waiting import LIMIT, wait_until
+
+MARKS = [needs_prompt_restart, first_tier]
 
 POINT = ("db", "one")
 LEASE = 8.0  # seconds

@@ -13,7 +13,10 @@ from flip.control.client import request
 from flip.errors import RequestRefused
 from tests.real.end_to_end.case import LONG_TIMEOUT, DaemonTestCase
 from tests.support import phrases
+from tests.support.marks import needs_prompt_restart
 from tests.support.quiet import quiet_nodes
+
+MARKS = [needs_prompt_restart]
 
 # Simulates a different installed version: runs in every new Python process once the trigger exists.
 SABOTAGE = """

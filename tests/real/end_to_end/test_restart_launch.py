@@ -16,8 +16,11 @@ from flip.errors import ControlUnavailable, RequestRefused
 from tests.real.end_to_end.python_examples import example
 from tests.support.checkout import ROOT
 from tests.support.launcher import BIN, FOREGROUND, Process, tail
+from tests.support.marks import first_tier, needs_prompt_restart
 from tests.support.ports import free_ports
 from tests.support.waiting import LIMIT, wait_until
+
+MARKS = [needs_prompt_restart]
 
 TWISTD = str(BIN / "twistd")
 PLUGIN = ("flip", "--id", "web1")
@@ -168,6 +171,7 @@ class LaunchTests(SynchronousTestCase):
         request(self.control, "restart", timeout=LIMIT)
         wait_until(lambda: self.runs()[-1] == "down", "the resource is released")
 
+    @first_tier
     def test_signal_that_a_thread_takes_is_not_lost(self):
         self.write("sitecustomize.py", LINGERING_THREAD + TERMINATE_AT_EXEC)
         self.start(TWISTD, *FOREGROUND, *PLUGIN)

@@ -12,6 +12,7 @@ from flip.guard.fence import SERVING
 from tests.labs.watchdog.stand_in import StandIn
 from tests.real.end_to_end.exclusive import DATA, ExclusiveCluster, overlaps
 from tests.real.end_to_end.release_case import ReleaseTestCase
+from tests.support.marks import needs_prompt_restart
 from tests.support.required import require
 
 A, B, C = IDS
@@ -138,6 +139,7 @@ class PairTests(RoleTestCase):
         self.start(A, old=False)
         self.assert_serves_without_a_wait()
 
+    @needs_prompt_restart
     def test_upgrade_of_the_last_node_keeps_its_resource(self):
         self.nodes.start(A, path=self.path, environ={"PYTHONPATH": str(self.install(A, old=True))})
         self.await_alarm(A, "primary-barred")

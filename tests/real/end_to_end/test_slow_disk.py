@@ -12,7 +12,10 @@ from hamcrest import assert_that, empty, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.real.end_to_end.exclusive import ExclusiveCluster, format_measurements, now, overlaps
+from tests.support.marks import needs_quiet_cpu
 from tests.support.required import require
+
+MARKS = [needs_quiet_cpu]
 
 SECONDS = 1.0  # more than three times the ping_timeout
 BLOCKED = 0.8 * SECONDS  # the least stall that a wait for the disk would cause

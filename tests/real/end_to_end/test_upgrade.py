@@ -21,6 +21,7 @@ from flip.cluster.journal.disk import RUN
 from tests.real.end_to_end.exclusive import ExclusiveCluster, overlaps
 from tests.real.end_to_end.release_case import ReleaseTestCase
 from tests.real.end_to_end.releases import VERSIONS
+from tests.support.marks import first_tier, needs_prompt_restart
 
 
 class HandoverTests(ReleaseTestCase):
@@ -220,6 +221,7 @@ class RestartCase(ReleaseTestCase):
         self.nodes.await_settled()
 
 
+@needs_prompt_restart
 class RestartTests(RestartCase):
     def test_upgrade_without_revisions_moves_nothing(self):
         self.begin(old=True)
@@ -265,6 +267,8 @@ class RestartTests(RestartCase):
         assert_that(self.flip("flip", "restart"), contains_string(flip.__version__))
 
 
+@needs_prompt_restart
+@first_tier
 class LastReleaseRestartTests(RestartCase):
     def test_upgrade_and_rollback_with_revisions_move_nothing(self):
         self.begin(old=True)

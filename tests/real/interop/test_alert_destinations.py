@@ -25,10 +25,13 @@ from flip.cli.installation import init_trials
 from flip.cli.installation.init_trials import mail_problem
 from flip.config.values import Alert
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier
 from tests.support.required import require
 from tests.support.waiting import LIMIT, wait_until
 from tests.support.webhooks import serve_webhook
 from tests.unit.control.web.certificates import write_pem
+
+MARKS = [first_tier]
 
 
 def mail(port, host="localhost"):

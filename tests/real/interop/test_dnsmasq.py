@@ -6,6 +6,7 @@ import sys
 from hamcrest import assert_that, contains_string, empty, equal_to, greater_than
 
 from tests.real.network.host import NODE, VIP, HostTestCase
+from tests.support.marks import first_tier, needs_prompt_restart
 from tests.support.required import require
 
 QUERY = r"""
@@ -57,6 +58,7 @@ class DnsmasqTests(HostTestCase):
         self.eventually(self.resolve, ANSWER)
 
 
+@first_tier
 class AdvertisementTests(HostTestCase):
     def setUp(self):
         require("dnsmasq")
@@ -98,6 +100,7 @@ class AdvertisementTests(HostTestCase):
         self.assert_advertisements_are_long()
         self.assert_vip_is_released()
 
+    @needs_prompt_restart
     def test_vip_is_a_source_across_a_restart(self):
         self.ip(f"address del {self.host.address6}/64 dev eth0")
         self.start(kernel_lease=60_000)

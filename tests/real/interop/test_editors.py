@@ -23,9 +23,12 @@ from flip.config.parsing.document import parse
 from tests.real.interop.language_server import CURSOR, PROGRAM, LanguageServer
 from tests.support.checkout import ROOT
 from tests.support.documents import JSON_BLOCK, completed, documents, printed
+from tests.support.marks import first_tier
 from tests.support.required import require
 from tests.unit.cli.init_case import PAIR, THREE, InitCase
 from tests.unit.migration.importer.case import NODES, SCRIPT, halves
+
+MARKS = [first_tier]
 
 # A file with each kind of object. It has one setting per line, so that a line identifies it.
 FILE = json.dumps(

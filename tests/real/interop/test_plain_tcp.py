@@ -19,8 +19,11 @@ from flip.errors import NoReaction
 from flip.reconciler.checks.tcp import TcpProbe
 from tests.real.end_to_end.release_case import ReleaseTestCase
 from tests.real.interop.listeners import PROGRAMS, Listeners
+from tests.support.marks import first_tier
 from tests.support.waiting import SELDOM
 from tests.unit.reconciler.checks.case import check
+
+MARKS = [first_tier]
 
 SECONDS = float(os.environ.get("FLIP_TEST_TCP_SECONDS", "5"))
 SERVERS = ("flip", "flip1")

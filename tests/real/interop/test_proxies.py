@@ -7,6 +7,7 @@ from urllib.parse import urljoin
 from hamcrest import assert_that, contains_string
 
 from tests.real.interop.http_case import CURL, HttpCase, curl
+from tests.support.marks import first_tier
 from tests.support.required import require
 
 HAPROXY = """
@@ -48,6 +49,7 @@ http {{
 """
 
 
+@first_tier
 class HaproxyTests(HttpCase):
     """HAProxy's health check of /v1/ready."""
 

@@ -4,7 +4,10 @@ from hamcrest import assert_that, equal_to, has_length
 
 from tests.real.end_to_end.case import DaemonTestCase
 from tests.real.network.namespaces import unavailable
+from tests.support.marks import first_tier
 from tests.support.webhooks import serve_webhook
+
+MARKS = [first_tier]  # guarantees
 
 # The node resolves names only by the test's own hosts file.
 OWN_NAMES = 'for f in hosts nsswitch.conf; do mount --bind "$0/$f" /etc/$f; done; exec "$@"'

@@ -13,6 +13,7 @@ from flip.kernel.interface import link_problem
 from tests.real.end_to_end.cluster import QUICK_GOSSIP
 from tests.real.network.lan import DEFAULT_VIP, PORT, LanCluster
 from tests.real.network.namespaces import unavailable
+from tests.support.marks import needs_quiet_cpu
 
 ONE, TWO = DEFAULT_VIP["flip"], DEFAULT_VIP["flip1"]
 CHECK: dict[str, Any] = {
@@ -25,6 +26,7 @@ CHECK: dict[str, Any] = {
 BUSY = 4  # busy loops, on at least two CPUs
 
 
+@needs_quiet_cpu  # it also keeps the CPUs busy itself
 class ServiceTests(SynchronousTestCase):
     """Three nodes; the service on one of them dies."""
 

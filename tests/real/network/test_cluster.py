@@ -13,6 +13,9 @@ from flip.cli.demo.workspace import TRACEBACK
 from tests.real.end_to_end.cluster import QUICK_GOSSIP
 from tests.real.network.lan import DEFAULT_VIP, LanCluster
 from tests.real.network.namespaces import unavailable
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 ONE, TWO = DEFAULT_VIP["flip"], DEFAULT_VIP["flip1"]
 

@@ -7,6 +7,9 @@ from hamcrest import assert_that, contains_string, equal_to
 from flip.cli.demo.scenario import IDS
 from tests.real.network.address_case import AddressTestCase
 from tests.real.network.addresses import FOUR
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 UPLINK = "10.78.0.1"
 ROUTE = ("10.79.0.0/24", "dev", "uplink")

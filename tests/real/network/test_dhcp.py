@@ -5,6 +5,9 @@ import sys
 from hamcrest import assert_that, equal_to
 
 from tests.real.network.host import HostTestCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 ASK = """
 import pathlib, socket, sys

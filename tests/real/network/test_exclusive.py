@@ -13,6 +13,9 @@ from flip.cli.demo.workspace import TRACEBACK
 from tests.real.end_to_end.exclusive import format_measurements, now, overlaps
 from tests.real.network.lans import ExclusiveLan
 from tests.real.network.namespaces import unavailable
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 
 class PartitionTests(SynchronousTestCase):

@@ -13,6 +13,9 @@ from tests.real.network.address_case import AddressTestCase
 from tests.real.network.addresses import DATA
 from tests.real.network.kernel_case import KernelTestCase
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier, needs_quiet_cpu
+
+MARKS = [needs_quiet_cpu]  # the shortest leases
 
 LIMIT = 0.3
 # Two addresses expire 0.3 s after a scan, which the kernel does not repeat within a second.
@@ -60,6 +63,7 @@ class ScanTests(KernelTestCase):
         assert_that(result.stderr, contains_string("PermissionError"))
 
 
+@first_tier  # guarantees
 class LateScanTests(AddressTestCase):
     def exclusive_cluster(self, **config):
         return self.cluster_with(system={"exclusive": True, "lease": 5000}, config=config)

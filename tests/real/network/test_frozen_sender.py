@@ -14,10 +14,13 @@ from flip.cli.demo.scenario import ALL_ACTIVE, IDS
 from tests.real.end_to_end.case import DaemonTestCase
 from tests.real.network.freezing import LoopDisk, unreadable
 from tests.real.network.namespaces import unavailable
+from tests.support.marks import first_tier
 from tests.support.ports import free_ports
 from tests.support.required import require
 from tests.support.webhooks import serve_webhook
 from tests.unit.control.web.certificates import write_pem
+
+MARKS = [first_tier]  # guarantees
 
 SENDER = min(IDS)
 PROMISED = 45.0  # seconds from an outage to its report

@@ -19,6 +19,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.kernel.arp_ndp import frames
 from flip.process.programs.hooks import OWN
 from tests.real.network.namespaces import Host, Lan, unavailable
+from tests.support.marks import needs_quiet_cpu
 from tests.support.matchers import all_of, contains_exactly, not_
 from tests.support.waiting import wait_until
 
@@ -347,6 +348,7 @@ class IpHooksTests(SynchronousTestCase):
         )
         assert_that((done.returncode, done.stderr), equal_to((0, "")))
 
+    @needs_quiet_cpu
     def test_hook_uses_little_cpu_and_does_not_wait(self) -> None:
         """A failover waits for the hook."""
         before = resource.getrusage(resource.RUSAGE_CHILDREN)

@@ -4,7 +4,10 @@ from flip.cli.demo.scenario import IDS
 from tests.real.end_to_end.releases import LAST_RELEASE, installed_release
 from tests.real.network.address_case import AddressTestCase
 from tests.real.network.addresses import AddressLan
+from tests.support.marks import first_tier
 from tests.support.required import require
+
+MARKS = [first_tier]  # guarantees
 
 SYSTEMS = {f"{'long-name-' * 5}{number}": f"10.77.0.{number}" for number in range(101, 141)}
 SUCCESSOR, OWNER = IDS[:2]

@@ -6,6 +6,9 @@ from tests.real.end_to_end.installation import drain_fail_over_and_stop
 from tests.real.network.address_case import AddressTestCase
 from tests.real.network.installed import InstalledLan
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 
 class LateImportTests(AddressTestCase):

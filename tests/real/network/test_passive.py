@@ -13,6 +13,7 @@ from flip.hooks.reannounce import AGAIN
 from tests.real.network.address_case import AddressTestCase
 from tests.real.network.lans import ARBITER, NEW, OLD, VIPS, PassiveLan, TwoLinkLan
 from tests.real.network.macvlans import MAC
+from tests.support.marks import needs_prompt_restart
 from tests.support.required import require
 
 THOUSAND = tuple(f"10.78.{n // 250}.{n % 250 + 1}" for n in range(1000))
@@ -122,10 +123,12 @@ class PassiveTests(AddressTestCase):
         cluster.kill(OLD)
         assert_that(cluster.hosts[OLD].run("nft", "list", "tables").stdout.count("flip"), is_(0))
 
+    @needs_prompt_restart
     def test_vips_stay_muted_through_a_restart(self) -> None:
         """The nftables tables still end with the process."""
         self.check_restart()
 
+    @needs_prompt_restart
     def test_vips_of_hooks_stay_muted_through_a_restart(self) -> None:
         self.check_restart(hooks=True)
 

@@ -10,8 +10,11 @@ from tests.real.network.address_case import AddressTestCase
 from tests.real.network.draining_lan import ESTABLISHED, Clients, DrainingLan
 from tests.real.network.lans import NEW, OLD
 from tests.real.network.tcp_echo import FAILED
+from tests.support.marks import first_tier
 from tests.support.quiet import quiet_nodes
 from tests.support.required import require
+
+MARKS = [first_tier]
 
 BEYOND_THE_TEST = {"connection_draining": 3_600_000}
 

@@ -15,6 +15,7 @@ from tests.real.network import idle
 from tests.real.network.address_case import AddressTestCase
 from tests.real.network.addresses import DATA, FOUR, AddressLan
 from tests.real.network.namespaces import Host
+from tests.support.marks import first_tier, needs_quiet_cpu
 from tests.support.quiet import quiet_nodes
 from tests.support.required import require
 
@@ -22,6 +23,7 @@ LEASE = 2.0  # seconds; the minimum
 LATE = 1.2  # seconds by which a kernel may be late
 
 
+@first_tier
 class FailoverTests(AddressTestCase):
     """VIPs move when their node stops and returns."""
 
@@ -87,6 +89,8 @@ class FailoverTests(AddressTestCase):
         assert_that(f"{ip}/24" in host.addresses(), equal_to(True))
 
 
+@needs_quiet_cpu  # the shortest leases
+@first_tier  # guarantees
 class KernelLeaseTests(AddressTestCase):
     """The kernel removes addresses that are not renewed."""
 
@@ -130,6 +134,8 @@ class KernelLeaseTests(AddressTestCase):
         assert_that(cluster.overlaps(at), empty())
 
 
+@needs_quiet_cpu  # the shortest leases
+@first_tier  # guarantees
 class ExclusiveTests(AddressTestCase):
     """The kernel lease prevents two owners."""
 
@@ -163,6 +169,7 @@ class ExclusiveTests(AddressTestCase):
         self.assert_no_traceback(cluster)
 
 
+@needs_quiet_cpu  # the shortest leases
 class SharedLeaseTests(ExclusiveTests):
     """The same with one shared lifetime for the IPv4 addresses."""
 

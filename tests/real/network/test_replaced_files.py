@@ -7,6 +7,9 @@ from tests.real.end_to_end.releases import LAST_RELEASE, installed_release
 from tests.real.network.address_case import AddressTestCase
 from tests.real.network.installed import InstalledLan
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 
 class ReplacedFilesTests(AddressTestCase):

@@ -12,7 +12,10 @@ from flip.cli.demo.workspace import TRACEBACK
 from tests.real.end_to_end.cluster import QUICK_GOSSIP
 from tests.real.network.addresses import DATA, AddressLan
 from tests.real.network.namespaces import unavailable
+from tests.support.marks import needs_quiet_cpu
 from tests.support.required import require
+
+MARKS = [needs_quiet_cpu]  # the shortest leases
 
 FOUR, SIX = "10.77.0.101", "fd77::101"  # flip1 is the default owner of both
 FAR = {FOUR: "10.88.0.1", SIX: "fd88::1"}  # clients behind a router

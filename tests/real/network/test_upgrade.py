@@ -15,6 +15,9 @@ from tests.real.end_to_end.releases import LAST_RELEASE, VERSIONS, installed_rel
 from tests.real.network.address_case import AddressTestCase
 from tests.real.network.addresses import FOUR, SIX, AddressLan
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier, needs_prompt_restart
+
+MARKS = [needs_prompt_restart, first_tier]
 
 OWNERS = IDS[:2]
 

@@ -9,7 +9,10 @@ from hamcrest import assert_that, empty, equal_to
 from tests.real.network.address_case import AddressTestCase
 from tests.real.network.macvlans import NAME, macvlans
 from tests.real.network.virtual_mac_lan import FIRST, SECOND, VirtualMacLan
+from tests.support.marks import needs_quiet_cpu
 from tests.support.required import require
+
+MARKS = [needs_quiet_cpu]  # the shortest leases
 
 
 class StaticNeighbourTests(AddressTestCase):

@@ -16,6 +16,7 @@ from flip.cli.demo.workspace import TRACEBACK
 from tests.real.end_to_end.cluster import QUICK_GOSSIP
 from tests.real.network.lan import DEFAULT_VIP, LanCluster
 from tests.real.network.namespaces import Host, Lan, unavailable
+from tests.support.marks import first_tier
 
 PAIR = ("flip", "flip1")
 ONE, TWO = DEFAULT_VIP["flip"], DEFAULT_VIP["flip1"]
@@ -101,6 +102,7 @@ class WitnessTests(SynchronousTestCase):
         cluster.await_addresses({"flip": {ONE, TWO}})
         self.assert_no_traceback()
 
+    @first_tier  # guarantees
     def test_unplugged_node_acquires_nothing_and_its_peer_takes_over(self) -> None:
         cluster = self.cluster
         cluster.wait(lambda: self.reached("flip"), 10, "a witness answers")

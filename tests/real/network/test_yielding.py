@@ -6,6 +6,7 @@ from hamcrest import assert_that, has_entries
 
 from tests.real.network.address_case import AddressTestCase
 from tests.real.network.lans import ARBITER, NEW, OLD, VIPS, PassiveLan
+from tests.support.marks import first_tier
 from tests.support.required import require
 from tests.support.waiting import LIMIT
 
@@ -37,6 +38,7 @@ class PairLan(PassiveLan):
 class YieldingTests(AddressTestCase):
     """The real frames and socket filters, for both IP versions."""
 
+    @first_tier  # guarantees
     def test_standby_gives_way_until_the_owner_is_killed(self):
         require("nft", "ping")
         with PairLan() as pair:

@@ -32,7 +32,10 @@ from tests.real.stored.cluster import (
     relocate_hooks,
     unpack,
 )
+from tests.support.marks import needs_nodes
 from tests.support.waiting import LIMIT
+
+MARKS = [needs_nodes]
 
 
 @for_each_release(globals())

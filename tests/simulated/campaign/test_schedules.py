@@ -49,6 +49,7 @@ from tests.simulated.mutations.directed import DIRECTED
 from tests.simulated.mutations.rules_off import RULES, switched_off
 from tests.simulated.scenarios.case import larger
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier
 from tests.support.matchers import has_items
 from tests.unit.node.reconfiguration.case import with_data
 
@@ -56,6 +57,7 @@ SAMPLE = int(os.environ.get("FLIP_SCHEDULES", "200"))
 FILES = sorted((Path(__file__).parent.parent / "schedules").glob("*.json"))
 
 
+@first_tier  # safety rules
 class RegressionTests(SynchronousTestCase):
     """One generated test per file of tests/simulated/schedules, and per rule in `DIRECTED`."""
 
@@ -101,6 +103,7 @@ class RegressionTests(SynchronousTestCase):
         assert_that(len(FILES), greater_than(20))
 
 
+@first_tier
 class PageTests(SynchronousTestCase):
     """The table in tests/README.md that locates the design's schedules."""
 

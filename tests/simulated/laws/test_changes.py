@@ -22,7 +22,10 @@ from flip.simulation.world import World
 from tests.simulated.laws import changes, derived, states
 from tests.simulated.laws.campaign import check, main
 from tests.simulated.laws.hosts import Resources, running, terms
+from tests.support.marks import slow
 from tests.support.samples import sampled
+
+MARKS = [slow]
 
 SETTLING = 10  # seconds for a change, or for a failover
 LEASED_SETTLING = 20  # the same if a lease has to expire
@@ -50,8 +53,8 @@ def generate(rng, seed):
     state = states.generate(seed)
     ((title, setting),) = rng.choices(changes.SETTINGS, changes.WEIGHTS)
     if setting.name not in FIXED and rng.random() < 0.5:
-        slow = title != changes.TOP and rng.random() < 0.5
-        earlier = changes.change_setting(rng, state.file, title, setting, slow=slow)
+        is_slow = title != changes.TOP and rng.random() < 0.5
+        earlier = changes.change_setting(rng, state.file, title, setting, slow=is_slow)
         state = state._replace(file=earlier.file) if earlier else state
     change = changes.change_setting(rng, state.file, title, setting)
     return state, change or changes.generate(rng, state.file)

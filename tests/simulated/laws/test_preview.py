@@ -16,7 +16,10 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.host import validated
 from flip.simulation.observer import WorldObserver
 from tests.simulated.laws import campaign, changes, states
+from tests.support.marks import slow
 from tests.support.samples import sampled
+
+MARKS = [slow]
 
 SLOW = 1.2  # seconds; more than the default timeout of an exclusive system
 QUIET, LIMIT = 5.0, 25.0  # seconds without a hook that count as idle; the longest wait
@@ -190,14 +193,14 @@ def play(seed):
 
 def disturb(rng, world, before, after):
     """Let the cluster become stable, sometimes with slow hooks or failed links."""
-    slow = rng.random() < 0.3 and may_be_slow(before, after)
-    for machine in world.machines.values() if slow else ():
+    is_slow = rng.random() < 0.3 and may_be_slow(before, after)
+    for machine in world.machines.values() if is_slow else ():
         machine.hook_time = Uniform(SLOW, SLOW)
     world.run(states.STABLE - 3)
     if rng.random() < 0.15 and all(one.provider for one in before.systems.values()):
         for machine in rng.sample([*world.machines.values()], rng.choice([1, len(before.servers)])):
             machine.stack.set_link("eth0", up=False)
-    world.run(3 + 6 * slow)
+    world.run(3 + 6 * is_slow)
 
 
 def compare(rng, world, before, file):

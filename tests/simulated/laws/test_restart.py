@@ -27,7 +27,10 @@ from flip.simulation.observer import WorldObserver
 from tests.simulated.laws import changes, states
 from tests.simulated.laws.campaign import check, forked, main
 from tests.simulated.laws.hosts import running
+from tests.support.marks import slow
 from tests.support.samples import sampled
+
+MARKS = [slow]
 
 WATCHED = 10.0  # seconds for which the twins are compared after the last restart could have ended
 AWAY = 3.0  # seconds that one restart may delay anything, including the wait for its turn

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import larger
+from tests.support.marks import slow
 from tests.support.samples import sampled
 from tests.unit.node.reconfiguration.case import (
     Operator,
@@ -18,6 +19,8 @@ from tests.unit.node.reconfiguration.case import (
     with_servers,
     with_system,
 )
+
+MARKS = [slow]
 
 SAVER = "n1"
 FILE = larger(4, 3)

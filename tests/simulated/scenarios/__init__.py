@@ -1,0 +1,5 @@
+"""Whole clusters in the simulator."""
+
+from tests.support.marks import slow
+
+MARKS = [slow]

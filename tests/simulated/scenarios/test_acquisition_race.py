@@ -11,6 +11,9 @@ from flip.simulation.faults import read, schedule_faults
 from flip.simulation.invariants import Invariants
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import ClusterTestCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # safety
 
 LATENCIES = (0.1, 5, 25, 100)  # ms, from one node to another
 HOOKS = Uniform(0.2, 0.21)  # seconds

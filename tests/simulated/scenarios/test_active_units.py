@@ -9,6 +9,9 @@ from twisted.internet.defer import Deferred
 from flip.reconciler.per_system.active_units import ActiveUnits
 from flip.simulation import hooks
 from tests.simulated.scenarios.service_case import ServiceCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 INTERVAL = 2
 JOBS = {"data": ["a", "b", "c"], "units": ["job@.service"]}

@@ -20,6 +20,7 @@ from tests.simulated.campaign.clusters import crowded
 from tests.simulated.campaign.generator import CHANGING, generate
 from tests.simulated.laws import changes, states
 from tests.simulated.scenarios.case import ADDRESSES, system
+from tests.support.marks import quick
 from tests.support.samples import sampled
 
 
@@ -71,6 +72,7 @@ class LargeSystemTests(SynchronousTestCase):
         assert_that(0 < 10 * calls["decided"] < calls["asked"], str(calls))
 
 
+@quick
 class InterfaceTests(SynchronousTestCase):
     """The `interface` of a held address is either named or detected; detection finds eth0."""
 

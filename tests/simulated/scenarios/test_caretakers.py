@@ -28,6 +28,7 @@ from flip.simulation.world import Violation
 from tests.simulated.campaign.generator import generate
 from tests.simulated.scenarios.case import SETTLING, holdings, larger
 from tests.simulated.scenarios.lagging import CHECK, LaggingCase
+from tests.support.marks import first_tier, quick
 from tests.unit.node.reconfiguration.case import renamed, with_data, with_system
 from tests.unit.simulation.violations import violation_of
 
@@ -87,6 +88,7 @@ class FilesCase(LaggingCase):
         assert_that(self.hooks_since(began), empty())
 
 
+@quick
 class SuccessorTests(FilesCase):
     """The newer file of n0 has the resource of d1, which n1 runs, in a different form."""
 
@@ -222,6 +224,7 @@ class NewerArbiterTests(FilesCase):
             assert_that(holdings(self.world), has_entries(n0=set(), n1=DATA))
             self.expect_rest()
 
+    @first_tier  # guarantees
     def test_no_node_is_a_caretaker_beside_an_older_build(self):
         """That may keep what it holds, and the caretaker would not yield to it either."""
         file = two_servers(check=[CHECK])

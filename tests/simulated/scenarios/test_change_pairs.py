@@ -17,6 +17,7 @@ from flip.cluster.leases.voter import Voter
 from tests.simulated.campaign.fenced_changes import MOVES, OWNER
 from tests.simulated.scenarios.change_pairs import CASES, RESTARTS, Case, play
 from tests.simulated.scenarios.fence_case import without_stop_rule
+from tests.support.marks import first_tier
 
 _, ONE_RESTART, TWO_RESTARTS = RESTARTS
 
@@ -33,6 +34,7 @@ RESETS = {
 }
 
 
+@first_tier  # guarantees
 class ChangePairTests(SynchronousTestCase):
     """One generated test for each case."""
 

@@ -23,8 +23,11 @@ from tests.simulated.scenarios.case import (
     larger,
 )
 from tests.simulated.scenarios.recorders import OutageTimer
+from tests.support.marks import first_tier
 from tests.support.matchers import has_item, not_
 from tests.support.samples import sampled
+
+MARKS = [first_tier]
 
 THREE = "192.168.0.3"
 

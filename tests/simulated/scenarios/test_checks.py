@@ -21,7 +21,10 @@ from tests.simulated.scenarios.case import (
     larger,
     system,
 )
+from tests.support.marks import first_tier, quick
 from tests.support.matchers import has_item, is_not
+
+MARKS = [first_tier]
 
 FALL_TIME = 3 * 0.5 + 0.4 + 0.1  # seconds until three consecutive checks have failed
 RISE_TIME = 2 * 0.5 + 0.1
@@ -69,6 +72,7 @@ class ChecksCase(ClusterTestCase):
         return world[id].running_node.parts.reconciler.eligibility.state("ip").name
 
 
+@quick
 class UnhealthyNodeTests(ChecksCase):
     """A service fails and recovers."""
 
@@ -148,6 +152,7 @@ class UnhealthyNodeTests(ChecksCase):
         self.await_holdings(world, first, RISE_TIME + HANDOVER)
 
 
+@quick
 class NoHealthyNodeTests(ChecksCase):
     """All servers are unhealthy."""
 

@@ -4,6 +4,9 @@ from hamcrest import assert_that, empty, equal_to, has_item, none, not_
 
 from tests.simulated.scenarios.case import kinds
 from tests.simulated.scenarios.service_case import EXCLUSIVE, PROVIDER, UNITS, VIP, ServiceCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # safety
 
 STEPS = (0.6, 1, 60, 86_400, 50 * 365 * 86_400)  # seconds
 KERNEL_LEASE = PROVIDER | {"config": {"interface": "eth0", "kernel_lease": 15_000}}

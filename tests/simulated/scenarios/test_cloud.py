@@ -45,8 +45,11 @@ from tests.simulated.scenarios.cloud_case import (
 )
 from tests.simulated.scenarios.role_case import ROLE
 from tests.simulated.scenarios.service_case import DB, PROVIDER, VIP, described
+from tests.support.marks import first_tier
 from tests.unit.control.requests import ask
 from tests.unit.node.reconfiguration.case import with_data, with_servers, with_system
+
+MARKS = [first_tier]  # guarantees
 
 API_FAILED = {"cloud-api-failed": "warning"}
 FREQUENT = {"api": "hetzner", "interval": 2000}

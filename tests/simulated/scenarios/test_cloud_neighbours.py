@@ -4,6 +4,9 @@ from hamcrest import assert_that, empty, equal_to
 
 from tests.simulated.scenarios.cloud_case import CloudCase, pair_in_cloud
 from tests.simulated.scenarios.service_case import VIP
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 
 class NeighbourTests(CloudCase):

@@ -27,6 +27,9 @@ from tests.simulated.laws.changes import apply
 from tests.simulated.scenarios.case import larger
 from tests.simulated.scenarios.fence_case import Resets
 from tests.simulated.scenarios.service_case import DB, MOUNT, UNITS, VIP, ServiceCase, Steps
+from tests.support.marks import first_tier, quick
+
+MARKS = [first_tier]  # guarantees
 
 STOP = 15  # seconds, which is more than the lease
 AT_ONCE = 0.2  # seconds
@@ -74,6 +77,7 @@ class ShutdownCase(ServiceCase):
         assert_that([formatEvent(event) for event in self.logs], has_item(contains_string(text)))
 
 
+@quick
 class OrderTests(ShutdownCase):
     def test_all_at_once_and_the_service_returns(self):
         self.serve(failback="manual")

@@ -8,6 +8,9 @@ from hamcrest import assert_that, empty, equal_to, has_item
 
 from flip.simulation.host import SimulatedHost
 from tests.simulated.scenarios.case import ALL_ACTIVE, FLIP1_DOWN, ONE, TWO, ClusterTestCase, system
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 
 class CohostTests(ClusterTestCase):

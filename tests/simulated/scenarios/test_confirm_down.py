@@ -30,9 +30,13 @@ from tests.simulated.scenarios.case import (
     larger,
 )
 from tests.support import phrases
+from tests.support.marks import first_tier, quick
 from tests.support.matchers import has_item
 
+MARKS = [first_tier]  # safety
 
+
+@quick
 class SurvivorTests(ClusterTestCase):
     """Three nodes, of which two are lost."""
 

@@ -16,6 +16,9 @@ from flip.kernel.interface import AddAddress, Address, Assigned, RemoveAddress
 from flip.simulation.observer import WorldObserver
 from tests.simulated.scenarios.case import CHECK, DETECTION
 from tests.simulated.scenarios.draining_case import SECONDS, VIP, VIP6, DrainingCase, described
+from tests.support.marks import first_tier, quick
+
+MARKS = [first_tier]  # guarantees
 
 REVIEWS = 1.2  # seconds in which one node, and then the other, notices a change
 
@@ -67,6 +70,7 @@ class Case(DrainingCase):
         return allowed
 
 
+@quick
 class PlannedMoveTests(Case):
     def test_copy_precedes_the_release_and_forwarding_the_acquisition(self):
         self.serving()

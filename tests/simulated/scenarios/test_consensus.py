@@ -36,6 +36,9 @@ from tests.simulated.scenarios.case import SETTLING, confirm, holdings, is_conve
 from tests.simulated.scenarios.consensus_case import ConsensusCase
 from tests.simulated.scenarios.recorders import OutageTimer
 from tests.simulated.scenarios.reload_case import planned
+from tests.support.marks import first_tier, quick
+
+MARKS = [first_tier]  # safety
 
 THREE_EACH = {"n0": 3, "n1": 3, "n2": 3}
 ONE_EACH = {"n0": 1, "n1": 1, "n2": 1, "n3": 1}
@@ -47,6 +50,7 @@ def accepted(world: World, id: str) -> bool:
     return read(world[id].disk.mount().load(AGREEMENT), lambda: "").accepted is not None
 
 
+@quick
 class ChangeTests(ConsensusCase):
     """Changes that are proposed on one node."""
 
@@ -356,6 +360,7 @@ class MemberTests(ConsensusCase):
         self.expect_committed_everywhere(world, self.apply(world, "n0", larger(3, 8)))
 
 
+@quick
 class KeyTests(ConsensusCase):
     """Key rotation by a single change."""
 

@@ -13,6 +13,9 @@ from flip.errors import CannotAgree
 from flip.node.reconfiguration.reload import Reload
 from tests.simulated.scenarios.case import confirm, larger
 from tests.simulated.scenarios.consensus_case import ConsensusCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # safety
 
 
 class RefusalTests(ConsensusCase):

@@ -25,7 +25,10 @@ from tests.simulated.scenarios import draining_case, role_case
 from tests.simulated.scenarios.case import SETTLING
 from tests.simulated.scenarios.log_case import HOOKS
 from tests.simulated.scenarios.penalty_case import QUIET, TIMING, DelayCase
+from tests.support.marks import first_tier
 from tests.unit.control.requests import ask
+
+MARKS = [first_tier]  # guarantees
 
 CHECK = {"name": "web", "tcp": "127.0.0.1:80", **TIMING}
 DETECTION = 1.5  # seconds for `CHECK` to fail, and the VIP to move

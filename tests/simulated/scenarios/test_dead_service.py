@@ -6,6 +6,9 @@ from flip.config.sections.checks import Port
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from tests.simulated.scenarios.penalty_case import DelayCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 WEB = {"name": "web", "http": "http://127.0.0.1/"}
 REASON = "nginx.service has crashed (signal), and port 80 refuses connections"

@@ -5,6 +5,9 @@ from hamcrest import assert_that, empty, equal_to, has_entries, less_than
 from flip.simulation.kernel import StackClient
 from tests.simulated.laws import changes
 from tests.simulated.scenarios.case import ADDRESSES, SETTLING, ClusterTestCase, larger
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 VIP = "10.1.0.1"
 SINGLE, LINK_LOCAL, PREFIXED = "2001:db8::1", "fe80::1/64", "2001:db8::2/64"

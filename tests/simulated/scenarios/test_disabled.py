@@ -15,9 +15,12 @@ from flip.allocation import plan
 from flip.simulation.distributions import Uniform
 from flip.simulation.host import validated
 from tests.simulated.scenarios.service_case import DB, PROVIDER, UNITS, VIP, Steps, described
+from tests.support.marks import first_tier
 from tests.unit.control.requests import ask
 from tests.unit.node.reconfiguration.case import with_system
 from tests.unit.node.reconfiguration.disable_case import FENCED, DisableCase
+
+MARKS = [first_tier]  # guarantees
 
 
 class NodeTests(DisableCase):

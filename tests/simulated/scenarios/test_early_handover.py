@@ -23,7 +23,10 @@ from tests.simulated.scenarios.draining_case import SECONDS, VIP, DrainingCase, 
 from tests.simulated.scenarios.log_case import HOOKS
 from tests.simulated.scenarios.role_case import ROLE
 from tests.simulated.scenarios.service_case import MOUNT, PROVIDER, Steps
+from tests.support.marks import first_tier
 from tests.unit.control.requests import ask
+
+MARKS = [first_tier]  # guarantees
 
 PLAIN = {"connection_draining": False}
 JOB = {"exclusive": True, "units": ["job.service"]}

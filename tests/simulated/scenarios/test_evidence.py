@@ -19,6 +19,9 @@ from tests.simulated.scenarios.case import (
     is_converged,
     larger,
 )
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # safety
 
 PROBE = 1.5
 

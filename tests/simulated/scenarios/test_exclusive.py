@@ -44,6 +44,7 @@ from tests.simulated.scenarios.case import (
     larger,
     system,
 )
+from tests.support.marks import first_tier, quick
 from tests.support.matchers import has_item, is_not
 from tests.support.samples import sampled
 
@@ -82,6 +83,7 @@ class ExclusiveTestCase(ClusterTestCase):
         return granted["ip", datum][0].node if ("ip", datum) in granted else None
 
 
+@quick
 class StartTests(ExclusiveTestCase):
     """A first start, and restarts."""
 
@@ -298,6 +300,7 @@ class TakeoverTests(ExclusiveTestCase):
             world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
 
 
+@first_tier  # guarantees
 class VoterTests(ExclusiveTestCase):
     """Faults of lease voters."""
 
@@ -410,6 +413,7 @@ class VoterTests(ExclusiveTestCase):
         assert_that(set.union(*holdings(world).values()), empty())
 
 
+@quick
 class HandoverTests(ExclusiveTestCase):
     """Planned moves."""
 
@@ -456,6 +460,7 @@ class HandoverTests(ExclusiveTestCase):
             assert_that(world.now - began, less_than(1.0), f"seed {seed}")
 
 
+@quick
 class RecoveryTests(ExclusiveTestCase):
     """Failed releases, watchdog faults and clock steps."""
 

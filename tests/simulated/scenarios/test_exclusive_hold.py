@@ -7,6 +7,9 @@ from flip.simulation.observer import WorldObserver
 from tests.simulated.scenarios.fence_case import Resets
 from tests.simulated.scenarios.role_case import ROLE
 from tests.simulated.scenarios.service_case import DB, MOUNT, PROVIDER, VIP, ServiceCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 HOOKS = {"alive": "start", "down": "stop"}
 UNITS = {**PROVIDER, "units": [MOUNT, DB], "hook_timeout": 1000}

@@ -19,9 +19,11 @@ from tests.simulated.scenarios.case import (
     is_converged,
     larger,
 )
+from tests.support.marks import quick
 from tests.support.samples import sampled
 
 
+@quick
 class FailoverTests(ClusterTestCase):
     """Normal operation, failover, failback and a total partition."""
 
@@ -82,6 +84,7 @@ class FailoverTests(ClusterTestCase):
             )
 
 
+@quick
 class StartTests(ClusterTestCase):
     """Machines and processes that start."""
 
@@ -173,6 +176,7 @@ class StartTests(ClusterTestCase):
         self.expect(world, ALL_ACTIVE)
 
 
+@quick
 class LeaveTests(ClusterTestCase):
     """A graceful stop (R5)."""
 

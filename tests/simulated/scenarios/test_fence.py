@@ -13,9 +13,13 @@ from flip.monitoring.reports.status import status
 from tests.simulated.laws import changes
 from tests.simulated.scenarios.case import ONE, TWO, system
 from tests.simulated.scenarios.fence_case import FAILOVER, FENCED, HEIR, OWNER, STOP, FenceTestCase
+from tests.support.marks import first_tier, quick
 from tests.support.matchers import has_item
 
+MARKS = [first_tier]  # guarantees
 
+
+@quick
 class FailureTests(FenceTestCase):
     def setUp(self):
         self.start()

@@ -10,6 +10,9 @@ from flip.cluster.wire.messages import FEATURES, READS_ADDITIONS
 from flip.config.changes import additions
 from tests.simulated.scenarios.case import SETTLING
 from tests.simulated.scenarios.unsafe_case import SERVICE, UnsafeCase, with_system
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 GATED = with_system(SERVICE, alive_attempts=7)
 UNGATED = with_system(SERVICE, retry_after=7000)

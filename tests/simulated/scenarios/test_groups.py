@@ -17,6 +17,9 @@ from tests.simulated.scenarios.case import (
     is_converged,
     system,
 )
+from tests.support.marks import first_tier, quick
+
+MARKS = [first_tier]
 
 HOOK = 0.04  # seconds that a hook takes, at most
 MEMBERS = ("10.1.0.1", "10.1.0.2", "10.1.0.3")
@@ -38,6 +41,7 @@ class GroupTestCase(ClusterTestCase):
         return [member for member in MEMBERS if world[id].has(("ip", "web"), member)]
 
 
+@quick
 class GroupTests(GroupTestCase):
     """An ordinary system."""
 

@@ -13,6 +13,9 @@ from flip.simulation.invariants.truth import STRETCH
 from tests.simulated.scenarios.case import ClusterTestCase
 from tests.simulated.scenarios.witness_pair import FOUR, OWNER, STANDBY, described
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 PAGE = ROOT / "docs" / "guarantees.md"
 FORMULAS = PAGE.parent / "reference" / "lease-timing.md"

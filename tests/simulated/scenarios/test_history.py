@@ -15,6 +15,7 @@ from flip.simulation.invariants import Invariants
 from flip.simulation.method import Method
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import ClusterTestCase, larger
+from tests.support.marks import quick
 from tests.unit.control.requests import ask
 
 FIT, RETURNED, DRAINED, FAILING = list(EligibilityState)[:4]
@@ -85,6 +86,7 @@ class HistoryCase(ClusterTestCase):
         return self.world.now
 
 
+@quick
 class DrainTests(HistoryCase):
     def test_node_drain_covers_added_and_renamed_systems(self):
         world = self.begin(file(), file(BOTH), file({"web": ["x"], "db": ["y"], "job": ["z"]}))

@@ -21,6 +21,7 @@ from flip.errors import LeasesPending
 from flip.monitoring.reports.status import status
 from flip.simulation.faults import read
 from tests.simulated.scenarios.case import confirm
+from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import (
     ReconfigurationCase,
     addresses,
@@ -28,6 +29,8 @@ from tests.unit.node.reconfiguration.case import (
     with_servers,
     with_system,
 )
+
+MARKS = [first_tier]  # guarantees
 
 VIP = "192.0.2.10"
 LEASE = 20

@@ -9,6 +9,9 @@ from flip.errors import CannotRestart
 from flip.monitoring.reports.status import status
 from tests.simulated.scenarios.case import SETTLING, holdings
 from tests.simulated.scenarios.command_line_case import CommandLineCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # safety
 
 ALL = "n0,n1,n2"
 

@@ -9,6 +9,9 @@ from tests.simulated.laws.changes import apply
 from tests.simulated.scenarios.case import confirm, larger
 from tests.simulated.scenarios.role_case import ROLE, RoleCase
 from tests.simulated.scenarios.service_case import DB, PROVIDER, VIP
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 GATEWAY = "10.0.0.254"
 WITNESS = {"witness": {"ping": [GATEWAY]}}

@@ -20,6 +20,9 @@ from flip.simulation.world import Violation
 from tests.simulated.laws.changes import apply
 from tests.simulated.scenarios.case import larger
 from tests.simulated.scenarios.service_case import DB, MOUNT, UNITS, VIP, ServiceCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 STOP = 30  # seconds, which is much more than the lease
 AT_ONCE = 0.2  # seconds

@@ -7,6 +7,9 @@ from flip.cluster.wire.eligibility import ExclusionCause
 from flip.cluster.wire.messages import Gossip, Status, encode
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import ADDRESSES, SETTLING, ClusterTestCase, larger
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 NAMES = [f"{'long-name-' * 5}{number}" for number in range(30)]
 PROMPTLY = 0.3  # seconds

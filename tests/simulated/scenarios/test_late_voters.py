@@ -6,6 +6,9 @@ from flip.simulation.machine import HOOK_TIME
 from tests.simulated.laws import changes
 from tests.simulated.scenarios.case import ONE, system
 from tests.simulated.scenarios.fence_case import FAILOVER, FENCED, HEIR, STOP, FenceTestCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # safety
 
 LATE = "flip2", "flip3"
 TERMS = {"voters": [HEIR, *LATE], "lease": 12_000, "on_isolation": "hold"}

@@ -11,6 +11,9 @@ from flip.monitoring.reports.status import status
 from tests.simulated.laws import changes
 from tests.simulated.scenarios.case import ONE, TWO, system
 from tests.simulated.scenarios.fence_case import FENCED, HEIR, OWNER, STOP, FenceTestCase, Resets
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # safety
 
 REQUIRED = contains_string("requires a lease of at least 19000")
 

@@ -21,6 +21,9 @@ from tests.simulated.scenarios.fence_case import (
     FenceTestCase,
     without_stop_rule,
 )
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # safety
 
 POINT = "ip", "web"
 

@@ -9,6 +9,7 @@ from tests.simulated.laws.campaign import check
 from tests.simulated.scenarios import lease_changes
 from tests.simulated.scenarios.case import ClusterTestCase
 from tests.simulated.scenarios.lease_changes import DATA, HOOKS, SERVERS, configuration
+from tests.support.marks import first_tier
 from tests.support.samples import sampled
 
 LONG, SHORT = 30, 5
@@ -30,6 +31,7 @@ def leasing(lease, name="ip", voters=("n0", "n2", "n3")):
     return file
 
 
+@first_tier  # safety
 class LaterChangeTests(ClusterTestCase):
     """The owner freezes, and its watchdog lets it serve for the lease that is then lowered."""
 

@@ -7,6 +7,9 @@ from hamcrest import assert_that, equal_to, has_entries
 from tests.simulated.laws import changes
 from tests.simulated.scenarios.case import ClusterTestCase
 from tests.simulated.scenarios.service_case import DB, PROVIDER, Steps, described
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # safety
 
 EXCLUSIVE = {**PROVIDER, "exclusive": True}
 FENCED = {**EXCLUSIVE, "units": [DB], "fence": "watchdog"}

@@ -6,7 +6,10 @@ from flip.cluster.leases.lease import LeaseTerms
 from flip.simulation.lifetimes import longest_delay
 from tests.simulated.scenarios.case import ONE, TWO, system
 from tests.simulated.scenarios.reload_case import ReloadTestCase
+from tests.support.marks import quick
 from tests.support.samples import sampled
+
+MARKS = [quick]
 
 
 def waiting(lease):

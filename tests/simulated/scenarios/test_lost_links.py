@@ -16,6 +16,9 @@ from tests.simulated.scenarios.peer_probe_case import (
     described,
     give_addresses,
 )
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 LIMIT = 45  # seconds for which health may be OK
 

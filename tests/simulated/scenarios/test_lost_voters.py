@@ -25,7 +25,10 @@ from flip.simulation.world import Violation
 from tests.simulated.scenarios.case import CHECK, ClusterTestCase, larger
 from tests.simulated.scenarios.role_case import ROLE
 from tests.simulated.scenarios.verdict_case import troubles
+from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import Operator, renamed, with_system
+
+MARKS = [first_tier]  # guarantees
 
 LEASE = 5.0
 FAILOVER = LEASE + 3.5

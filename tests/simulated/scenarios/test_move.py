@@ -16,6 +16,9 @@ from tests.simulated.scenarios.case import holdings, larger
 from tests.simulated.scenarios.command_line_case import NOT_SERVED, START, UNKNOWN, CommandLineCase
 from tests.simulated.scenarios.unit_watch_case import UNIT
 from tests.simulated.scenarios.unit_watch_case import description as with_unit
+from tests.support.marks import quick
+
+MARKS = [quick]
 
 
 class MoveTests(CommandLineCase):

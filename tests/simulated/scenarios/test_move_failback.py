@@ -8,6 +8,9 @@ from twisted.internet.task import deferLater
 
 from tests.simulated.scenarios.case import CHECK, larger
 from tests.simulated.scenarios.command_line_case import NOT_SERVED, CommandLineCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 
 class ManualFailbackTests(CommandLineCase):

@@ -9,6 +9,9 @@ from flip.units.findings import Survey
 from tests.simulated.scenarios.command_line_case import NOT_SERVED
 from tests.simulated.scenarios.failed_stop_case import FENCED, FailedStopCase
 from tests.simulated.scenarios.service_case import MOUNT, described
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 CONFIRMATION = 25  # seconds in which two surveys find a stray
 KEEPS_STRAYS = FENCED | {"remove_on_start": False}

@@ -18,6 +18,9 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.kernel import SimulatedKernel
 from tests.simulated.scenarios.case import ClusterTestCase, system
 from tests.simulated.scenarios.recorders import Announcements
+from tests.support.marks import quick
+
+MARKS = [quick]
 
 OLD, NEW, VIP = "flip1", "flip", "192.0.2.10"
 ADDRESS = Address("eth0", VIP, 32)

@@ -22,6 +22,7 @@ from tests.simulated.scenarios.case import (
     larger,
     system,
 )
+from tests.support.marks import first_tier, quick
 from tests.support.samples import sampled
 
 PAIRS = (("flip", "flip1"), ("flip", "flip2"), ("flip1", "flip2"))
@@ -41,6 +42,7 @@ def downs(world: World) -> list[str]:
 class LossTests(ClusterTestCase):
     """Datagrams that are lost, duplicated, delayed or reordered."""
 
+    @first_tier  # rule S2
     @sampled(range(3, 6))
     def test_thirty_percent_loss_causes_no_false_verdict(self, seeds) -> None:
         for seed in seeds:
@@ -87,6 +89,7 @@ class LossTests(ClusterTestCase):
         self.await_holdings(world, ALL_ACTIVE)
 
 
+@first_tier  # guarantees
 class OneWayTests(ClusterTestCase):
     """Members that can only receive, or only send."""
 
@@ -135,6 +138,8 @@ class OneWayTests(ClusterTestCase):
                 assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
 
+@quick
+@first_tier  # guarantees
 class PartitionTests(ClusterTestCase):
     """Partitions between groups of nodes."""
 

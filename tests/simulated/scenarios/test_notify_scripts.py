@@ -8,7 +8,10 @@ from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from tests.simulated.scenarios.case import CHECK, ONE, ClusterTestCase, system
 from tests.simulated.scenarios.state_hooks import alarms, reconfigure
+from tests.support.marks import first_tier, quick
 from tests.unit.control.requests import ask
+
+MARKS = [first_tier]
 
 MASTER, STANDBY = "flip1", "flip"
 ENTRY = {"name": "VI_1", "priority": {MASTER: 150}, "notify": "notify"}
@@ -44,6 +47,7 @@ class ScriptTestCase(ClusterTestCase):
         self.world.fault(f"checks fail on {id}", began=not healthy)
 
 
+@quick
 class StartTests(ScriptTestCase):
     def test_scripts_get_the_arguments_that_keepalived_passes(self):
         """Only `notify` gets arguments appended, and each entry runs on its own servers."""

@@ -27,6 +27,7 @@ from tests.simulated.laws import changes
 from tests.simulated.scenarios.case import ONE, TWO, system
 from tests.simulated.scenarios.fence_case import FAILOVER, FENCED, HEIR, OWNER, FenceTestCase
 from tests.simulated.scenarios.verdict_case import report
+from tests.support.marks import first_tier
 
 ARBITER = "flip2"
 STOP = 50  # seconds
@@ -127,6 +128,7 @@ class StoppingCase(FenceTestCase):
         assert_that(self.resets.machines, empty())
 
 
+@first_tier  # guarantees
 class WaitingTests(StoppingCase):
     def test_changes_of_voters_resources_and_servers_wait_even_if_forced(self):
         self.begin_stop(rename)

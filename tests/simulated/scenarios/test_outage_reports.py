@@ -30,7 +30,10 @@ from tests.simulated.scenarios import witness_pair
 from tests.simulated.scenarios.case import ADDRESSES, ONE, larger
 from tests.simulated.scenarios.outage_case import CHECK, NODES, OutageCase, described
 from tests.simulated.scenarios.verdict_case import codes, troubles
+from tests.support.marks import first_tier
 from tests.unit.simulation.violations import violation_of
+
+MARKS = [first_tier]
 
 
 def between(low, high):

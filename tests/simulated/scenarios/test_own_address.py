@@ -7,6 +7,9 @@ from flip.simulation.invariants import FalseDown, NoNeedlessMove, Served
 from tests.simulated.scenarios.case import SETTLING, confirm, holdings, larger
 from tests.simulated.scenarios.verdict_case import VerdictCase, codes, troubles
 from tests.simulated.scenarios.witness_pair import OWNER, STANDBY, VIPS, described
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # safety
 
 ALARM = "server-address-missing"
 

@@ -7,6 +7,9 @@ from hamcrest import assert_that, equal_to, has_entries, has_item, not_
 from flip.reconciler.candidacy.peer_waits import MOMENT, MOMENT_ALONE
 from tests.simulated.scenarios.case import larger
 from tests.simulated.scenarios.role_case import QUIET, ROLE, RoleCase, describe
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 WITNESS = {"witness": {"ping": ["10.0.0.254"]}}
 CHECK = ROLE | {"expect": "master", "standby": "slave"}

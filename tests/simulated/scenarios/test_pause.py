@@ -17,6 +17,9 @@ from flip.simulation.schedules.schedule import Schedule
 from tests.simulated.laws.changes import apply
 from tests.simulated.scenarios.case import holdings, larger
 from tests.simulated.scenarios.command_line_case import CommandLineCase
+from tests.support.marks import first_tier, quick
+
+MARKS = [first_tier]
 
 VIP = "192.0.2.20"
 UNIT = "db.service"
@@ -216,6 +219,7 @@ class ServiceTests(PauseCase):
         assert_that(self.status()["systems"]["ip"]["paused"], close_to(3590, 1))
 
 
+@quick
 class UnitTests(PauseCase):
     def systemctl(self, verb):
         self.owner.services.systemctl((verb, "--", UNIT), lambda reply: None)

@@ -6,7 +6,10 @@ from twisted.internet.defer import Deferred
 from flip.base.durations import PLANNED_WORK
 from tests.simulated.scenarios.case import holdings
 from tests.simulated.scenarios.log_case import FILES, LogCase
+from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import with_system
+
+MARKS = [first_tier]
 
 MARGIN = 20.0  # seconds
 CHECK = {"tcp": "127.0.0.1:80", "interval": 4000, "fall": 3, "rise": 1}

@@ -32,9 +32,11 @@ from tests.simulated.scenarios.peer_probe_case import (
     give_addresses,
     unanswered,
 )
+from tests.support.marks import quick
 from tests.support.samples import sampled
 
 
+@quick
 class AlarmTests(PeerProbeCase):
     def test_peer_verifies_vips_soon_after_acquisition_and_then_rarely(self):
         """The peer probes from its own addresses."""

@@ -19,7 +19,10 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.invariants.convergence import Convergence
 from tests.simulated.scenarios.case import SETTLING
 from tests.simulated.scenarios.penalty_case import CHECKS, QUIET, TIMING, PenaltyCase
+from tests.support.marks import first_tier, quick
 from tests.unit.control.web.sites import scrape
+
+MARKS = [first_tier]
 
 
 class RankingTests(PenaltyCase):
@@ -90,6 +93,7 @@ class RankingTests(PenaltyCase):
         assert_that(world.run_until(world["n0"].held, SETTLING), less_than(0.4))
 
 
+@quick
 class FailbackTests(PenaltyCase):
     def test_manual_failback_does_not_wait_for_a_worse_owner(self):
         self.begin(failback="manual")

@@ -15,6 +15,9 @@ from flip.simulation.invariants import NoNeedlessMove, Served
 from tests.simulated.scenarios.case import holdings, larger
 from tests.simulated.scenarios.command_line_case import CommandLineCase
 from tests.simulated.scenarios.witness_pair import OWNER, STANDBY, described
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 ASSUMED = "every other node is healthy"
 LAST_RESORT = "only as a last resort"

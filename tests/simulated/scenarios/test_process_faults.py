@@ -24,6 +24,7 @@ from tests.simulated.scenarios.case import (
     kinds,
     larger,
 )
+from tests.support.marks import first_tier, quick
 from tests.support.matchers import has_item
 from tests.support.samples import sampled
 from tests.unit.reconciler.exclusions import exclude
@@ -63,6 +64,7 @@ class OrphanTests(ClusterTestCase):
             self.expect(world, ALL_ACTIVE)
 
 
+@quick
 class StallTests(ClusterTestCase):
     """SIGSTOP and SIGCONT."""
 
@@ -81,6 +83,7 @@ class StallTests(ClusterTestCase):
             announcements = [at for at, event, _ in world["flip1"].runs if event == "alive"]
             assert_that(max(announcements), greater_than(max(releases)), f"seed {seed}")
 
+    @first_tier  # rule D5
     @sampled(range(20))
     def test_stalled_node_regains_quorum_promptly_from_fresh_responses(self, seeds) -> None:
         for seed in seeds:
@@ -170,6 +173,7 @@ class SnapshotTests(ClusterTestCase):
 class FlappingTests(ClusterTestCase):
     """Members that fail and return repeatedly."""
 
+    @first_tier  # rule R8
     def test_flapping_member_is_ineligible_for_increasing_periods(self) -> None:
         """Rule R8."""
         world = self.example_cluster()
@@ -241,6 +245,7 @@ class FullDiskTests(ClusterTestCase):
             self.expect(world, ALL_ACTIVE)
 
 
+@quick
 class HookTests(ClusterTestCase):
     """A broken node must not be a black hole (R3)."""
 
@@ -306,6 +311,7 @@ class HookTests(ClusterTestCase):
 class DuplicateIdTests(ClusterTestCase):
     """Two processes with the same ID (M5)."""
 
+    @first_tier  # rule M5
     @sampled(range(5))
     def test_younger_duplicate_exits_and_the_older_raises_an_alarm(self, seeds) -> None:
         for seed in seeds:
@@ -346,6 +352,7 @@ class LargeClusterTests(ClusterTestCase):
         )
         return world
 
+    @first_tier  # rule S1
     @sampled(50, small=20)
     def test_one_failure_causes_no_lasting_probe_storm(self, count) -> None:
         """Scenario S1."""

@@ -27,7 +27,10 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import EXAMPLE_CONFIG, FLIP1_DOWN, TWO, ClusterTestCase
+from tests.support.marks import first_tier
 from tests.unit.control.requests import ask
+
+MARKS = [first_tier]
 
 OWNER, STANDBY = NODES = "flip1", "flip"
 ADDRESSES = X, Y, Z = "192.0.2.1", "192.0.2.2", "192.0.2.3"

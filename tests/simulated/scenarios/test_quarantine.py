@@ -18,6 +18,7 @@ from tests.simulated.scenarios.case import (
     is_converged,
     system,
 )
+from tests.support.marks import first_tier
 
 RETRY = 5.0  # seconds, `retry_after` of these tests
 
@@ -45,6 +46,7 @@ class QuarantineCase(ClusterTestCase):
 class HookTests(QuarantineCase):
     """An `alive` that fails."""
 
+    @first_tier  # rule R3-out
     def test_permanently_broken_node_does_not_disturb_the_owner(self) -> None:
         world = self.broken()
         assert_that(self.moves(world, 20 * RETRY), equal_to(0))

@@ -5,7 +5,10 @@ from hamcrest import assert_that, contains_string, has_item, has_key, not_
 from tests.simulated.scenarios.case import CHECK
 from tests.simulated.scenarios.log_case import FILES
 from tests.simulated.scenarios.quiet_case import PAUSE, QuietCase
+from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import data_of, with_data, with_servers, with_system
+
+MARKS = [first_tier]  # guarantees
 
 
 class QuietLogTests(QuietCase):

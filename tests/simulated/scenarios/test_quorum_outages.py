@@ -5,6 +5,9 @@ from hamcrest import assert_that, contains_string, empty, equal_to
 from flip.base.durations import PLANNED_WORK
 from flip.cluster.wire.messages import Status
 from tests.simulated.scenarios.log_case import FILES, LogCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 (VIP,) = FILES["vip"]["cluster"]["system"]["ip"]["data"]
 

@@ -5,7 +5,10 @@ from __future__ import annotations
 from hamcrest import assert_that, equal_to, greater_than, has_length, less_than
 
 from tests.simulated.scenarios.case import ALL_ACTIVE, TWO, ClusterTestCase
+from tests.support.marks import quick
 from tests.support.samples import sampled
+
+MARKS = [quick]
 
 
 class ReannouncementTests(ClusterTestCase):

@@ -25,7 +25,10 @@ from flip.monitoring.reports.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from tests.simulated.scenarios.case import DETECTION, confirm, holdings, larger
+from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import ReconfigurationCase
+
+MARKS = [first_tier]  # safety
 
 GATEWAY = {"witness": {"ping": ["10.0.9.9"]}}
 PAIR = larger(2, 2, **GATEWAY)

@@ -10,6 +10,7 @@ from twisted.internet.task import deferLater
 from flip.cluster.membership.sync import Sync
 from flip.simulation.faults import read, schedule_faults
 from tests.simulated.scenarios.case import confirm, holdings, larger
+from tests.support.marks import first_tier
 from tests.support.matchers import has_item
 from tests.unit.node.reconfiguration.case import (
     ReconfigurationCase,
@@ -17,6 +18,8 @@ from tests.unit.node.reconfiguration.case import (
     with_data,
     with_system,
 )
+
+MARKS = [first_tier]  # safety
 
 WITNESS = {"ping": ["10.0.0.254"]}
 

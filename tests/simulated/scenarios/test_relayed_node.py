@@ -17,6 +17,9 @@ from tests.simulated.scenarios.service_case import (
     ServiceCase,
     Steps,
 )
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 HOOKS = {"alive": "ip_up", "down": "ip_down"}
 BOUND = 13.1  # seconds; see docs/internals/guarantee-tests.md

@@ -11,9 +11,13 @@ from flip.simulation.world import World
 from tests.simulated.scenarios.case import SETTLING, holdings, larger
 from tests.simulated.scenarios.recorders import OutageTimer
 from tests.simulated.scenarios.reload_case import ReloadTestCase, planned
+from tests.support.marks import first_tier, quick
 from tests.support.matchers import has_item
 
+MARKS = [first_tier]
 
+
+@quick
 class DataTests(ReloadTestCase):
     """Data points that are added, removed or changed."""
 

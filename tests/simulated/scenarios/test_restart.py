@@ -38,6 +38,9 @@ from tests.simulated.scenarios.case import (
     system,
 )
 from tests.simulated.scenarios.recorders import Changes
+from tests.support.marks import first_tier, quick
+
+MARKS = [first_tier]
 
 IDS = ("flip", "flip1", "flip2")
 MOVES = {"taken", "released", "probably-down", "down", "returned", "unfit"}
@@ -80,6 +83,7 @@ class RestartTestCase(ClusterTestCase):
         return Deferred.fromCoroutine(self.world[id].running_node.restart.prepare(*check))
 
 
+@quick
 class UndisturbedTests(RestartTestCase):
     """Nothing moves, and no resource is interrupted."""
 

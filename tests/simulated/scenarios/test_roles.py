@@ -13,8 +13,12 @@ from flip.simulation.invariants.roles import FollowsPrimary
 from flip.simulation.world import Violation
 from tests.simulated.laws.changes import apply
 from tests.simulated.scenarios.role_case import LIVE, QUIET, ROLE, RoleCase, describe
+from tests.support.marks import first_tier, quick
+
+MARKS = [first_tier]  # guarantees
 
 
+@quick
 class PromotionTests(RoleCase):
     def test_standby_is_healthy_and_counts_as_redundancy(self):
         self.begin()

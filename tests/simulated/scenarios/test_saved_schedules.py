@@ -11,7 +11,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.schedules import Schedule, play
 from tests.simulated.campaign.generator import SERVICES, SILENCE, generate
+from tests.support.marks import first_tier
 from tests.support.samples import sampled
+
+MARKS = [first_tier]  # safety rules
 
 FILES = sorted((Path(__file__).parent.parent / "schedules").glob("*.json"))
 

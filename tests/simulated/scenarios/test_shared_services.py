@@ -9,7 +9,10 @@ from flip.simulation.services import UnitState
 from tests.simulated.laws.changes import apply
 from tests.simulated.scenarios.case import kinds
 from tests.simulated.scenarios.service_case import DB, PROVIDER, ServiceCase, described
+from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import renamed
+
+MARKS = [first_tier]
 
 A, B, C, D = (f"192.0.2.{number}" for number in range(30, 34))
 HOOKS = {"alive": "start", "down": "stop", "hook_timeout": 3000, **PROVIDER}

@@ -23,6 +23,9 @@ from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from tests.simulated.scenarios.case import ONE, TWO, ClusterTestCase, is_converged, system
 from tests.simulated.scenarios.recorders import RecordingLink
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 OWNER, NEXT_OWNER = "flip1", "flip"  # of TWO
 

@@ -14,6 +14,9 @@ from flip.cluster.wire.eligibility import SILENCE_PENALTY
 from flip.reconciler.checks.health import STORE_DELAY
 from tests.simulated.scenarios.case import SETTLING, holdings
 from tests.simulated.scenarios.penalty_case import TIMING, DelayCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 PLAIN = {"name": "web", "tcp": "127.0.0.1:80", **TIMING}
 WAIT = 4.0  # seconds for a check to fall or rise, and for the move

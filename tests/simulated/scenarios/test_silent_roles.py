@@ -6,6 +6,9 @@ from flip.reconciler.candidacy import role_states
 from flip.simulation.world import Violation
 from tests.simulated.laws.changes import apply
 from tests.simulated.scenarios.role_case import LIVE, QUIET, ROLE, RoleCase, describe
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 THREE_RESULTS = [ROLE | {"expect": "master", "standby": "slave"}, LIVE]
 TWO_RESULTS = [ROLE, LIVE]

@@ -10,6 +10,9 @@ from flip.simulation.world import Violation
 from tests.simulated.mutations.rules_off import switched_off
 from tests.simulated.scenarios.case import SETTLING, larger
 from tests.simulated.scenarios.service_case import POINT, PROVIDER, VIP, ServiceCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 LEASED = PROVIDER | {"config": {"interface": "eth0", "kernel_lease": 3000}}
 CHECK = {"http": "http://127.0.0.1:80/"}

@@ -8,8 +8,11 @@ from flip.reconciler.local.slow_releases import LONGEST_ADVISED
 from flip.simulation.distributions import Uniform
 from tests.simulated.scenarios.case import larger
 from tests.simulated.scenarios.unit_watch_case import UNIT, UnitWatchCase
+from tests.support.marks import first_tier
 from tests.unit.control.requests import ask
 from tests.unit.node.reconfiguration.case import renamed, with_system
+
+MARKS = [first_tier]  # safety
 
 CODE = "release-too-slow"
 

@@ -6,8 +6,11 @@ from flip.monitoring.assessment.problems import headline
 from tests.simulated.scenarios.case import CHECK, larger
 from tests.simulated.scenarios.command_line_case import CommandLineCase
 from tests.simulated.scenarios.log_case import FILES, LogCase
+from tests.support.marks import first_tier
 from tests.unit.monitoring.statuses import ask
 from tests.unit.node.reconfiguration.case import with_system
+
+MARKS = [first_tier]
 
 
 class PeerCheckTests(LogCase):

@@ -7,6 +7,9 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.invariants.convergence import state_hook_mismatches
 from tests.simulated.scenarios.case import DETECTION, FLIP1_DOWN, ONE, TWO, ClusterTestCase, system
 from tests.simulated.scenarios.state_hooks import alarms, reconfigure
+from tests.support.marks import first_tier, quick
+
+MARKS = [first_tier]
 
 HOOKS = {"on_acquire": "acquire", "on_release": "release"}
 
@@ -99,6 +102,7 @@ class StateHookTests(ClusterTestCase):
         assert_that(calls[-1], contains_string("acquire"))
 
 
+@quick
 class LocalMoveTests(ClusterTestCase):
     """The events from which a notify program infers what its node holds."""
 

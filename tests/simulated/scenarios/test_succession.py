@@ -12,6 +12,7 @@ from flip.simulation.method import Method
 from tests.simulated.scenarios import change_sequences
 from tests.simulated.scenarios.case import larger
 from tests.simulated.scenarios.verdict_case import VerdictCase, codes, troubles
+from tests.support.marks import first_tier
 from tests.support.samples import sampled
 
 HOOK = 2.0  # seconds; within `hook_timeout` also for a group of two
@@ -201,6 +202,7 @@ class SuccessionTests(VerdictCase):
         world.run_until(lambda: world["n2"].held("db") == {"x"}, 5)
 
 
+@first_tier  # safety
 class NewlyExclusiveTests(VerdictCase):
     """n0 holds x without a lease when a change makes it exclusive."""
 

@@ -21,6 +21,7 @@ from flip.simulation.faults import read
 from flip.simulation.health import true_health
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import ADDRESSES, SETTLING, ClusterTestCase, larger
+from tests.support.marks import first_tier
 from tests.unit.monitoring.statuses import ADDRESS, ask
 
 
@@ -95,6 +96,7 @@ class WorkTests(ManySystemsCase):
             assert_that(many[step] / few[step], less_than(12), step)
 
 
+@first_tier
 class StatusWorkTests(ManySystemsCase):
     """Each function counts by itself, because the total hides a small quadratic term."""
 

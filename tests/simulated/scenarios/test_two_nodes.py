@@ -23,7 +23,10 @@ from tests.simulated.scenarios.case import (
     is_converged,
 )
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier, quick
 from tests.support.samples import sampled
+
+MARKS = [first_tier]  # guarantees
 
 PAGE = ROOT / "docs" / "guides" / "two-nodes.md"
 GATEWAY = "10.0.0.254"
@@ -202,6 +205,7 @@ class TwoNodeCase(ClusterTestCase):
         world.run_until(lambda: self.divided(world), LATER)
 
 
+@quick
 class ArbiterTests(TwoNodeCase):
     """A third server without systems."""
 
@@ -263,6 +267,7 @@ class ArbiterTests(TwoNodeCase):
         self.lone_start()
 
 
+@quick
 class WitnessTests(TwoNodeCase):
     """A gateway that both nodes can ping."""
 

@@ -14,6 +14,9 @@ from tests.simulated.scenarios.service_case import (
     Steps,
     described,
 )
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 TIMER = "backup.timer"
 JOB = "job.service"

@@ -17,7 +17,10 @@ from tests.simulated.scenarios.service_case import (
     Steps,
     described,
 )
+from tests.support.marks import first_tier
 from tests.unit.monitoring.alerts.case import AlertCase, codes
+
+MARKS = [first_tier]  # guarantees
 
 CONFIRMATION = 2 * PERIOD + 1  # seconds in which two surveys find a stray
 FENCED = {"exclusive": True, "fence": "watchdog"}

@@ -15,7 +15,10 @@ from flip.simulation.host import SimulatedHost
 from flip.simulation.services import UnitState
 from flip.units.findings import Survey, UnitFault
 from tests.simulated.scenarios.unit_watch_case import UNIT, UnitWatchCase, description
+from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import with_system
+
+MARKS = [first_tier]
 
 
 class StatusTests(UnitWatchCase):

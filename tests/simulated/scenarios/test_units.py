@@ -31,6 +31,7 @@ from tests.simulated.scenarios.service_case import (
     Steps,
     described,
 )
+from tests.support.marks import quick
 from tests.support.samples import sampled
 
 HOOKS = {"alive": "start", "down": "stop", **PROVIDER}
@@ -42,6 +43,7 @@ def on(id, steps):
     return [f"{id} {step}" for step in steps]
 
 
+@quick
 class OrderTests(ServiceCase):
     def test_units_start_in_order_before_the_vip_and_stop_in_reverse(self):
         for settings in ({}, EXCLUSIVE):

@@ -10,6 +10,9 @@ from flip.monitoring.reports.status import status
 from flip.simulation.host import SimulatedHost
 from tests.simulated.scenarios.case import ADDRESSES, SETTLING, larger
 from tests.simulated.scenarios.unsafe_case import SERVICE, UnsafeCase, silent_systemd, with_system
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 WEAK_KEY = "tulips"
 STRONG_KEY = "q3Zr8LwT1vXk5NbYc0HsJd7GmPa2UeRf9OiVt4KxWn8="

@@ -15,7 +15,10 @@ from tests.simulated.scenarios.case import SETTLING
 from tests.simulated.scenarios.role_case import ROLE, describe
 from tests.simulated.scenarios.service_case import DB, MOUNT, UNITS
 from tests.simulated.scenarios.unsafe_case import SERVICE, UnsafeCase, silent_systemd, with_system
+from tests.support.marks import first_tier
 from tests.unit.monitoring.alerts.case import AlertCase, codes
+
+MARKS = [first_tier]  # guarantees
 
 ACCEPTED = describe(check=ROLE)
 UNSAFE = copy.deepcopy(ACCEPTED)

@@ -14,6 +14,7 @@ from flip.simulation.method import Method
 from tests.simulated.scenarios import stable_states
 from tests.simulated.scenarios.case import ONE, TWO, larger, system
 from tests.simulated.scenarios.verdict_case import VerdictCase, codes, troubles
+from tests.support.marks import first_tier, quick
 from tests.support.samples import sampled
 
 PAIR = larger(2, 2, witness={"ping": ["10.0.0.254"]})
@@ -58,6 +59,7 @@ class PropertyTests(VerdictCase):
             assert_that(stable_states.judge(seed)[1], empty(), f"seed {seed}")
 
 
+@quick
 class LossTests(VerdictCase):
     """Warnings that the loss of a host would cause an outage."""
 
@@ -151,6 +153,7 @@ class LossTests(VerdictCase):
         assert_that(self.healthy(description)["flip"].held(), equal_to({ONE, TWO}))
 
 
+@first_tier
 class ServiceTests(VerdictCase):
     """Reports of resources that have too few or too many owners."""
 

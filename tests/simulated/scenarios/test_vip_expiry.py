@@ -7,6 +7,9 @@ from flip.simulation.lifetimes import SimulatedLifetimes
 from flip.simulation.stack import Stack
 from tests.simulated.laws import changes
 from tests.simulated.scenarios.service_case import DB, PROVIDER, ServiceCase, described
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 EXCLUSIVE = {**PROVIDER, "exclusive": True}
 

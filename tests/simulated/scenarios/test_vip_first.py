@@ -22,6 +22,9 @@ from tests.simulated.scenarios.service_case import (
     Steps,
     described,
 )
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 PLAIN = {**UNITS, "vip_first": True}
 EXPIRING = {**PLAIN, "config": {"interface": "eth0", "kernel_lease": 3000}}

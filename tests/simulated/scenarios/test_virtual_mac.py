@@ -11,6 +11,9 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import ONE, SETTLING, TWO, ClusterTestCase, is_converged, system
 from tests.simulated.scenarios.recorders import Changes
+from tests.support.marks import quick
+
+MARKS = [quick]
 
 MAC, OTHER = "00:00:5e:00:01:33", "00:00:5e:00:01:34"
 

@@ -9,7 +9,10 @@ from flip.simulation.observer import WorldObserver
 from flip.simulation.schedules import Schedule, play
 from tests.simulated.campaign.fenced_changes import fenced_cluster
 from tests.simulated.campaign.generator import generate
+from tests.support.marks import first_tier
 from tests.support.phrases import awaits_leases
+
+MARKS = [first_tier]  # safety
 
 CHANGE = 21  # seconds; shortly after a voter has returned
 

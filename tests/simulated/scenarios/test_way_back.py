@@ -4,6 +4,9 @@ from hamcrest import assert_that, empty, equal_to, has_item, not_
 
 from tests.simulated.scenarios.failed_stop_case import FENCED, FailedStopCase
 from tests.simulated.scenarios.service_case import DB, MOUNT, PROVIDER, UNITS, VIP
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]
 
 VOLUME = "volume.service"
 VIP_FIRST = {**FENCED, "vip_first": True}

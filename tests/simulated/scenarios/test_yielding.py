@@ -29,8 +29,11 @@ from tests.simulated.scenarios.case import (
 )
 from tests.simulated.scenarios.recorders import Announcements
 from tests.simulated.scenarios.witness_pair import FOUR, OWNER, STANDBY, VIPS, described
+from tests.support.marks import first_tier, quick
 from tests.support.samples import sampled
 from tests.unit.kernel.fake import on
+
+MARKS = [first_tier]  # safety
 
 ON_OWNER = {OWNER: VIPS, STANDBY: set()}
 ON_STANDBY = {OWNER: set(), STANDBY: VIPS}
@@ -317,6 +320,7 @@ class SilenceTests(PairCase):
             assert_that(world[OWNER].held() & world[STANDBY].held(), empty())
 
 
+@quick
 class NeverBothTests(PairCase):
     """Frames that cross, and that are delayed, lost or duplicated."""
 

@@ -1,0 +1,5 @@
+"""Tests of the programs in benchmarks/."""
+
+from tests.support.marks import slow
+
+MARKS = [slow]

@@ -1,0 +1,5 @@
+"""Tests of the Spin models."""
+
+from tests.support.marks import slow
+
+MARKS = [slow]

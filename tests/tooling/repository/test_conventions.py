@@ -10,6 +10,9 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier, slow
+
+MARKS = [first_tier]
 
 TESTS = ROOT / "tests"
 UNSEEDED = re.compile(
@@ -49,6 +52,7 @@ def unseeded_choices(source):
     return found
 
 
+@slow
 class ImportTests(SynchronousTestCase):
     def test_no_module_imports_from_a_test_module(self):
         """Shared fixtures belong in support modules. trial runs an imported test class twice."""

@@ -35,7 +35,10 @@ from flip.simulation.faults import KINDS, read
 from tests.support.checkout import ROOT
 from tests.support.documents import EXAMPLE, JSON_BLOCK, completed, documents, printed
 from tests.support.links import LINK, dead_links
+from tests.support.marks import first_tier, slow
 from tests.unit.config.case import unsafe_settings
+
+MARKS = [slow, first_tier]
 
 
 def short_directory(case: SynchronousTestCase) -> Path:

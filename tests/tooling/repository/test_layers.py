@@ -19,7 +19,10 @@ from hamcrest import assert_that, empty, equal_to, greater_than, has_item, insta
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier, slow
 from tests.support.matchers import has_items
+
+MARKS = [slow, first_tier]
 
 FLIP = ROOT / "flip"
 MAX_LINES = 700  # a module this long probably has more than one job

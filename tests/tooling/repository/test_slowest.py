@@ -7,8 +7,11 @@ from pathlib import Path
 from hamcrest import assert_that, contains_string, equal_to, greater_than_or_equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from tests.suites.slowest import Cost, ranked
 from tests.support.checkout import ROOT
+from tests.support.marks import slow
+from tests.tooling.slowest import Cost, ranked
+
+MARKS = [slow]
 
 EXAMPLE = """
 import subprocess, sys, time, unittest
@@ -28,7 +31,7 @@ class SlowestTests(SynchronousTestCase):
         directory = Path(self.mktemp())
         directory.mkdir()
         (directory / "example.py").write_text(EXAMPLE)
-        command = [sys.executable, "-m", "tests.suites.slowest", *args]
+        command = [sys.executable, "-m", "tests.tooling.slowest", *args]
         environ = {"PYTHONPATH": str(ROOT)}
         return subprocess.run(command, cwd=directory, env=environ, capture_output=True, text=True)
 

@@ -2,8 +2,8 @@
 
 import os
 import re
+from collections import defaultdict
 from functools import cache
-from itertools import chain
 from unittest import TestSuite
 from unittest.mock import patch
 
@@ -13,23 +13,22 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.config.settings import ping_timeout
 from tests.simulated.mutations.directed import DIRECTED
-from tests.suites import (
-    MAKE_TEST,
-    SUITES,
-    TIER_VARIABLE,
-    TIERS,
-    flatten,
-    is_listed,
-    select,
-    suite_of,
-)
-from tests.suites.first_tier import FIRST_TIER
-from tests.suites.lists import LAN
+from tests.suites import MAKE_TEST, SUITES, TIER_VARIABLE, TIERS, flatten, select, suite_of
+from tests.support import marks
 from tests.support.checkout import ROOT
 from tests.support.samples import has_sample
 
+MARKS = [marks.slow, marks.first_tier]
+
 PING_TIMEOUT = re.compile(r'ping_timeout(?:=|": |"\] = )(\d[\d_]*)')
-SLOW_SUITES = SUITES.keys() - {*MAKE_TEST}
+SLOW_SUITES = {*SUITES} - {*MAKE_TEST}
+WITH_REAL_NODES = (
+    "tests.real.cloud.test_faults",
+    "tests.real.differential",
+    "tests.real.end_to_end",
+    "tests.real.interop",
+    "tests.real.network",
+)
 
 
 @cache
@@ -44,6 +43,11 @@ def ids(name, tier=""):
 
 def ids_in(suites, tier=""):
     return [name for suite in suites for name in ids(f"tests.suites.{suite}", tier)]
+
+
+def is_within(test_id, names):
+    """Return whether `names` has this test, or its class, module or package."""
+    return f"{test_id}.".startswith(tuple(f"{name}." for name in names))
 
 
 class SuiteTests(SynchronousTestCase):
@@ -72,15 +76,9 @@ class SuiteTests(SynchronousTestCase):
         assert_that(quick, has_item(starts_with("tests.real.end_to_end.test_daemon.FailoverTests")))
         assert_that(slow, has_item(self.id()))
 
-    def test_every_listed_name_selects_a_test(self):
-        found = ids("tests")
-        names = chain(*SUITES.values(), FIRST_TIER)
-        stale = [name for name in names if not any(is_listed(test, [name]) for test in found)]
-        assert_that(stale, empty())
-
     def test_no_real_node_runs_beside_the_workers_that_keep_the_cpus_busy(self):
-        real = ("tests.real.end_to_end", *LAN)
-        assert_that([name for name in ids_in(["quick", "slow"]) if is_listed(name, real)], empty())
+        busy = ids_in(["quick", "slow"])
+        assert_that([name for name in busy if is_within(name, WITH_REAL_NODES)], empty())
 
     def test_quick_suite_has_tests_of_every_package(self):
         packages = {path.parent.name for path in ROOT.glob("flip/*/[a-z]*.py")}
@@ -96,12 +94,15 @@ class SuiteTests(SynchronousTestCase):
         assert_that(list(select("quick")), equal_to([broken]))
 
     def test_only_the_timing_suite_shortens_the_ping_timeout_of_real_nodes(self):
-        for package in ("tests.real.end_to_end", *LAN):
+        suites = defaultdict(set)
+        for test in flatten(load("tests.real")):
+            suites[type(test).__module__].add(suite_of(test))
+        for package in WITH_REAL_NODES:
             for path in (ROOT / package.replace(".", "/")).glob("*.py"):
                 module = f"{package}.{path.stem}"
                 timeouts = map(int, PING_TIMEOUT.findall(path.read_text()))
                 if any(timeout < ping_timeout({}) for timeout in timeouts):
-                    assert_that(suite_of(module), equal_to("timing"), module)
+                    assert_that(suites[module], equal_to({"timing"}), module)
 
     def test_package_tests_are_not_discovered(self):
         """The tests that need the Debian package run only through their own make targets."""
@@ -128,7 +129,7 @@ class TierTests(SynchronousTestCase):
     def test_first_tier_has_every_test_that_the_guarantees_cite(self):
         page = (ROOT / "docs" / "internals" / "guarantee-tests.md").read_text()
         cited = re.findall(r"`(tests\.\w+\.\w+\.[^`]+)`", page)
-        wanted = {name for name in ids("tests") if is_listed(name, cited)}
+        wanted = {name for name in ids("tests") if is_within(name, cited)}
         assert_that(wanted, has_item(starts_with("tests.simulated.scenarios.test_guarantees.")))
         assert_that(wanted - {*ids_in(SUITES, "first")}, empty())
 

@@ -9,7 +9,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.alarms import AlarmCode
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier, slow
 from tests.support.messages import messages, templates
+
+MARKS = [first_tier]
 
 PAGE = ROOT / "docs" / "reference" / "alarms.md"
 TROUBLESHOOTING = ROOT / "docs" / "operations" / "troubleshooting.md"
@@ -57,6 +60,7 @@ class TroubleshootingTests(SynchronousTestCase):
         text = " ".join(alarm_section().lower().split())
         assert_that(re.findall(position, text), empty())
 
+    @slow
     def test_quoted_messages_exist_in_the_source(self) -> None:
         """Every quotation in the first column of a message table is part of a source string.
 

@@ -16,6 +16,7 @@ from twisted.trial.unittest import SynchronousTestCase
 import flip
 from flip.base.version import NEXT, find
 from tests.support.checkout import ROOT
+from tests.support.marks import slow
 from tests.support.required import require
 from tests.support.versions import state_version
 
@@ -118,6 +119,7 @@ class FindTests(DirectoryCase):
         assert_that(find(self.root), equal_to(f"{NEXT}.dev0"))
 
 
+@slow
 class BuildTests(SynchronousTestCase):
     """Builds with setup.py."""
 

@@ -22,8 +22,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.cli import COMMANDS
 from tests.support.checkout import ROOT
 from tests.support.heavy_imports import HEAVY
+from tests.support.marks import first_tier, slow
 from tests.unit.cli.statuses import STATUS
 from tests.unit.config.case import GOOD
+
+MARKS = [slow, first_tier]
 
 READING = {"inspect", "msgspec"}  # what it takes to validate a status
 PROGRAM = """

@@ -15,6 +15,7 @@ from flip.cli import COMMANDS
 from flip.cli.installation import keygen
 from flip.errors import HookFailed
 from tests.support.checkout import ROOT
+from tests.support.marks import slow
 from tests.support.matchers import has_item
 from tests.unit.cli.case import CommandCase
 
@@ -133,6 +134,7 @@ class ProcessTests(CommandCase):
         self.addCleanup(os.close, writing)
         assert_that(self.run_flip("--help", stdout=writing), equal_to((141, "")))
 
+    @slow
     def test_simulated_alarms_stay_off_stderr(self) -> None:
         faults = ("--kill", "flip1,flip2@5", "--confirm-down", "flip1,flip2@15")
         words = ("simulate", "-c", str(ROOT / "etc" / "flip.json"), *faults)

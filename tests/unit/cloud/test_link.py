@@ -13,8 +13,11 @@ from twisted.trial.unittest import TestCase
 from flip.cloud import link
 from flip.cloud.link import WorkerLink
 from tests.support.checkout import ROOT
+from tests.support.marks import needs_processes
 from tests.support.waiting import wait_in_reactor
 from tests.unit.cloud.worker.case import ACCESS, is_running
+
+MARKS = [needs_processes]
 
 VIP = "198.51.100.7"
 PROGRAM = f"""#!/bin/sh

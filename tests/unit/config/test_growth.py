@@ -8,7 +8,10 @@ from itertools import count
 
 from hamcrest import assert_that, less_than
 
+from tests.support.marks import slow
 from tests.unit.config.case import ConfigurationCase
+
+MARKS = [slow]
 
 FEW = 150
 

@@ -37,8 +37,11 @@ from flip.guard.messages import (
 from flip.guard.running import PASSED
 from flip.process.programs.call import Hook, HookCall
 from tests.support import phrases
+from tests.support.marks import needs_processes
 from tests.support.waiting import LIMIT, wait_until
 from tests.unit.process.programs.protection import protect
+
+MARKS = [needs_processes]
 
 PROGRAM = str(Path(flip.guard.__file__).parent)
 CLOCK = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)

@@ -8,6 +8,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.process import heap
 from flip.process.heap import MOST, YOUNG_OBJECTS, collector_paused, size_collector
+from tests.support.marks import slow
+
+MARKS = [slow]
 
 
 class Cycle:

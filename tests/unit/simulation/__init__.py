@@ -1,0 +1,5 @@
+"""Tests of the simulator itself."""
+
+from tests.support.marks import slow
+
+MARKS = [slow]

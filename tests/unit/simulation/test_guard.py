@@ -13,6 +13,7 @@ from flip.guard.takeover import EVICTION
 from flip.simulation.hooks import NARROWLY
 from flip.simulation.machine import Machine
 from tests.simulated.scenarios.case import ClusterTestCase
+from tests.support.marks import first_tier
 from tests.unit.simulation.guarded import DESCRIPTION
 
 HOOK_TIMEOUT = 1.0
@@ -118,6 +119,7 @@ class GuardTests(ClusterTestCase):
         self.world.cut(["one"], self.world.others("one"))
         return self.world.run_until(lambda: not self.one.held(), 10)
 
+    @first_tier  # rule E11-turn
     def test_daemon_releases_in_time_when_the_guard_is_starved(self) -> None:
         self.one.starve_guards()
         assert_that(self.isolate(), less_than(LEASE - MARGIN + RESOLUTION))

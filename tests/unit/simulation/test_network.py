@@ -9,8 +9,11 @@ from twisted.internet.error import CannotListenError
 
 from flip.simulation.distributions import Uniform
 from flip.simulation.reactor import BACKLOG
+from tests.support.marks import quick
 from tests.unit.simulation.hosts import PORT, HostsTestCase, Receiver, RecordingFactory
 from tests.unit.simulation.log_normal import LogNormal
+
+MARKS = [quick]
 
 
 class DatagramTests(HostsTestCase):

@@ -16,8 +16,11 @@ from flip.units import crashes
 from flip.units.bus import SYSTEM_SOCKET, system_socket
 from flip.units.crashes import CrashListener
 from flip.units.endings import PROBATION
+from tests.support.marks import needs_processes
 from tests.support.required import require
 from tests.support.waiting import wait_in_reactor
+
+MARKS = [needs_processes]
 
 SERVICE = "w@a_1.service"
 PATH = "/org/freedesktop/systemd1/unit/w_40a_5f1_2eservice"

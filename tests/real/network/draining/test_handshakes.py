@@ -13,7 +13,10 @@ from tests.real.network.draining.case import (
     Pair,
     family,
 )
+from tests.support.marks import first_tier
 from tests.support.waiting import wait_until
+
+MARKS = [first_tier]  # guarantees
 
 SNAT = f"""table inet nat {{ chain out {{
     type nat hook postrouting priority 100

@@ -15,6 +15,9 @@ from tests.real.network.draining.case import (
     DrainingKernelCase,
     single,
 )
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # guarantees
 
 # Like Docker's: containers are masqueraded, and the LAN cannot open connections to them.
 CONTAINER_FIREWALL = """table inet containers {

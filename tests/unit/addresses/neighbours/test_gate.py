@@ -16,6 +16,7 @@ from flip.addresses.vips.view import ViewHolder
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Macvlan
 from tests.support.configuration import config
+from tests.support.marks import slow
 from tests.unit.addresses.case import addresses
 from tests.unit.kernel.fake import ETH0, FakeKernel, on
 
@@ -105,6 +106,7 @@ class ReportTests(GateCase):
         assert_that(levels, equal_to([LogLevel.warn, LogLevel.info]))
 
 
+@slow
 class RuleTests(GateCase):
     """Random histories of quorum, other owners, reception and requests."""
 

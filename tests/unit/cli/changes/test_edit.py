@@ -29,6 +29,7 @@ from flip.config.parsing.document import parse
 from flip.control import client
 from flip.errors import ControlUnavailable, FlipError, RequestRefused
 from tests.simulated.scenarios.case import larger
+from tests.support.marks import slow
 from tests.unit.cli.case import CommandCase
 from tests.unit.node.reconfiguration.case import (
     ReconfigurationCase,
@@ -118,6 +119,7 @@ class EditCase(CommandCase, ReconfigurationCase):
         assert_that(self.drafts(), empty())
 
 
+@slow
 class DialogueTests(EditCase):
     def setUp(self):
         super().setUp()

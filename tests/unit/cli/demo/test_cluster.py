@@ -29,6 +29,9 @@ from flip.cli.demo.workspace import Workspace
 from flip.config import load
 from flip.control.socket_discovery import VARIABLE
 from flip.errors import CannotListen, DemoFailed
+from tests.support.marks import needs_processes
+
+MARKS = [needs_processes]
 
 
 class Process:

@@ -25,8 +25,11 @@ from flip.simulation.playback import RecordedRun, record_run
 from flip.simulation.schedules import Schedule
 from tests.simulated.scenarios.case import CHECK, EXAMPLE_CONFIG, system
 from tests.support.checkout import ROOT
+from tests.support.marks import slow
 from tests.support.matchers import all_of, has_entries, has_item, has_items, is_not
 from tests.unit.cli.case import CommandCase
+
+MARKS = [slow]
 
 CLOUD_FAULTS = ("fail-api", "slow-api", "read-only-api", "slow-assign", "reassign")
 ADDRESS_FAULTS = (

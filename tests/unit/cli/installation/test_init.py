@@ -35,6 +35,7 @@ from flip.guard.fence import Inspection
 from flip.kernel.interface import Assigned
 from tests.support import manual
 from tests.support.lazy_imports import patch_source
+from tests.support.marks import slow
 from tests.support.required import require
 from tests.unit.cli.case import CommandCase
 from tests.unit.cli.init_case import PAIR, THREE, InitCommandCase
@@ -306,6 +307,7 @@ class InitTests(InitCommandCase):
         assert_that(access(self.file.parent, self.file), equal_to([directory, file]))
 
 
+@slow
 class KernelTests(CommandCase):
     """Detection with the real kernel, in a new network namespace."""
 

@@ -20,6 +20,7 @@ from flip.cli.installation.setup import check_loadable, check_usable, write_cach
 from flip.config.settings import PORT
 from flip.errors import SetupFailed
 from flip.units.permissions import POLKIT_RULE
+from tests.support.marks import slow
 from tests.support.required import require
 from tests.unit.cli.case import CommandCase
 from tests.unit.units.case import CURRENT, install_earlier_files
@@ -52,6 +53,7 @@ class RefusalTests(CommandCase):
         check_loadable(home / "bin/python", "root")
 
 
+@slow
 class CacheTests(CommandCase):
     """An installation without bytecode and plugin cache, as some installers leave it."""
 
@@ -71,8 +73,8 @@ class CacheTests(CommandCase):
         start = [python, "-IBv", "-c", script, "flip", "-c", home / "absent.json"]
         trace = subprocess.run(start, capture_output=True, text=True).stderr
         assert_that(trace, contains_string("import 'flip.node.daemon'"))
-        slow = (f"# code object from {site}/flip", "import 'twisted.plugins.cred_file'")
-        assert_that([line for line in trace.splitlines() if line.startswith(slow)], empty())
+        needless = (f"# code object from {site}/flip", "import 'twisted.plugins.cred_file'")
+        assert_that([line for line in trace.splitlines() if line.startswith(needless)], empty())
 
 
 class SetupTests(CommandCase):

@@ -2,8 +2,11 @@
 
 from hamcrest import assert_that, equal_to
 
+from tests.support.marks import needs_processes
 from tests.support.waiting import wait_until
 from tests.unit.cloud.worker.case import WorkerCase, is_running
+
+MARKS = [needs_processes]
 
 VIPS = ["198.51.100.7", "2001:db8::7"]
 

@@ -7,8 +7,11 @@ import random
 from flip.simulation.distributions import Uniform
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import ClusterTestCase, larger
+from tests.support.marks import slow
 from tests.support.required import require
 from tests.unit.control.web.scripts import evaluate, view_of
+
+MARKS = [slow]
 
 VIEWER = "n0"  # the node that serves the page
 CALM = 12.0  # seconds after each step; the truth is sampled when its moves are over

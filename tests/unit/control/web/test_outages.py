@@ -5,8 +5,11 @@ from hamcrest import assert_that, close_to, contains_exactly, empty, has_entries
 from flip.monitoring.movement.handovers import PLANNED
 from tests.simulated.scenarios.case import ADDRESSES
 from tests.simulated.scenarios.outage_case import CHECK, NODES, OutageCase, described
+from tests.support.marks import first_tier, slow
 from tests.support.required import require
 from tests.unit.control.web.scripts import evaluate, view_of
+
+MARKS = [slow, first_tier]
 
 DRAWN = "interruptions(historyStart(status.time), status.time)"
 PEERS = ("n1", "n2")

@@ -14,9 +14,12 @@ from flip.base.alarms import AlarmCode, Severity
 from flip.simulation.faults import read
 from tests.simulated.scenarios.case import CHECK, ClusterTestCase, system
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier, slow
 from tests.support.required import require
 from tests.support.samples import sampled
 from tests.unit.control.web.sites import scrape
+
+MARKS = [first_tier]
 
 FOLDER = ROOT / "etc" / "prometheus"
 NAME = re.compile(r"\bflip_[a-z_]+")
@@ -46,6 +49,7 @@ class PrometheusTests(ClusterTestCase):
         ended = subprocess.run(["promtool", "test", "rules", file], capture_output=True, text=True)
         assert_that(ended.returncode, equal_to(0), ended.stdout + ended.stderr)
 
+    @slow
     @sampled(True, small=False)
     def test_alert_rules_pass_their_promtool_tests(self, hours) -> None:
         file = FOLDER / "flip.test.yml"

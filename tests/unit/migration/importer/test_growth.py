@@ -12,8 +12,11 @@ from flip.migration.importer.keepalived.conversion import convert
 from flip.migration.importer.keepalived.health import MAX_TRACKERS
 from flip.migration.importer.script_review import lost_failovers
 from flip.migration.importer.source import ImportRefused
+from tests.support.marks import slow
 from tests.unit.migration.importer.case import PAIR, instance
 from tests.unit.migration.importer.files import FileTestCase
+
+MARKS = [slow]
 
 SIZE = 100
 FLAGS = ["--node", "a=198.18.0.1", "--node", "b=198.18.0.2", "--witness", "198.18.0.254"]

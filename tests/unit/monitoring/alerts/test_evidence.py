@@ -16,7 +16,10 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.faults.language import read
 from tests.simulated.scenarios.case import CHECK
 from tests.simulated.scenarios.service_case import VIP
+from tests.support.marks import first_tier, slow
 from tests.unit.monitoring.alerts.case import AFTERMATH, AlertCase, systems_with
+
+MARKS = [slow, first_tier]  # guarantees
 
 ALL = "n0,n1,n2"
 FIRST = "192.0.2.10"

@@ -4,7 +4,10 @@ from hamcrest import assert_that, equal_to, less_than_or_equal_to
 
 from tests.simulated.scenarios.case import CHECK
 from tests.simulated.scenarios.service_case import PROVIDER, described
+from tests.support.marks import first_tier, slow
 from tests.unit.monitoring.alerts.case import AlertCase
+
+MARKS = [slow, first_tier]  # guarantees
 
 
 class FlappingTests(AlertCase):

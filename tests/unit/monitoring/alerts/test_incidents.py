@@ -18,6 +18,7 @@ from flip.simulation.faults.language import read
 from tests.simulated.scenarios.case import CHECK, larger
 from tests.simulated.scenarios.log_case import HOOKS
 from tests.simulated.scenarios.service_case import PROVIDER, VIP, described
+from tests.support.marks import first_tier, slow
 from tests.unit.monitoring.alerts.case import AFTERMATH, AlertCase, codes, systems_with
 
 
@@ -258,6 +259,8 @@ class FailureTests(AlertCase):
         self.expect_severities("critical", "ok")
 
 
+@slow
+@first_tier  # guarantees
 class PlannedWorkTests(AlertCase):
     def test_drain_and_pause_are_never_reported(self):
         self.start("pair")

@@ -16,12 +16,15 @@ from flip.monitoring.alerts import repeated_outages
 from flip.monitoring.alerts.findings import LASTING, Finding, outage
 from flip.monitoring.alerts.last_word import MOST_CORRECTIONS, LastWord
 from tests.simulated.scenarios.case import CHECK, larger
+from tests.support.marks import first_tier, slow
 from tests.unit.monitoring.alerts.case import AlertCase, systems_with
 
 ALL = "n0,n1,n2"
 FIRST, SECOND = "192.0.2.10", "192.0.2.11"
 
 
+@slow
+@first_tier  # guarantees
 class LatestReportTests(AlertCase):
     def setUp(self):
         super().setUp()

@@ -16,7 +16,10 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.faults.language import read
 from tests.simulated.scenarios.case import CHECK, larger
 from tests.simulated.scenarios.service_case import PROVIDER, VIP, described
+from tests.support.marks import first_tier, slow
 from tests.unit.monitoring.alerts.case import AFTERMATH, MAIL, AlertCase, codes, systems_with
+
+MARKS = [slow, first_tier]  # guarantees
 
 OTHER_KEY = "jFUEHHT1l4aefNMrQuTSWpDcODF2QEwivrTxRHJ48Dk="
 

@@ -18,8 +18,11 @@ from flip.monitoring.assessment.status_types import NodeStatus, WhereAnswer, rea
 from flip.monitoring.reports.ownership import where
 from tests.simulated.scenarios.case import ADDRESSES, CHECK, TWO, system
 from tests.simulated.scenarios.draining_case import DrainingCase
+from tests.support.marks import first_tier, slow
 from tests.support.matchers import all_of
 from tests.unit.monitoring.statuses import ODD_VALUES, ask, full_status, places
+
+MARKS = [slow, first_tier]
 
 
 class AnswerTests(SynchronousTestCase):

@@ -8,7 +8,10 @@ from flip.errors import CheckFailed
 from flip.node.reconfiguration import forecast
 from flip.simulation.health import SimulatedProber
 from tests.simulated.scenarios.case import holdings, larger
+from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import ReconfigurationCase, renamed, with_system
+
+MARKS = [first_tier]
 
 WORKING = {"name": "web", "tcp": "127.0.0.1:80"}
 MISTYPED = WORKING | {"tcp": "127.0.0.1:8"}

@@ -9,8 +9,11 @@ from hamcrest import all_of, assert_that, contains_string, equal_to, has_length
 from flip.simulation.health import SimulatedProber
 from tests.simulated.scenarios.case import holdings, larger
 from tests.support.lazy_imports import replaced_module
+from tests.support.marks import slow
 from tests.support.samples import sampled
 from tests.unit.node.reconfiguration.case import ReconfigurationCase, with_data, with_system
+
+MARKS = [slow]
 
 DATA = ["d0", "d1", "d2", "d3"]
 INTERRUPTIONS = list(product((False, True), ("hold_down", "reconciler", "health", "state_hooks")))

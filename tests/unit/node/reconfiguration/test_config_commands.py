@@ -24,6 +24,7 @@ from flip.simulation.health import SimulatedProber
 from flip.simulation.host import SimulatedHost
 from tests.simulated.scenarios.case import confirm, holdings, larger
 from tests.support import phrases
+from tests.support.marks import slow
 from tests.unit.node.reconfiguration.case import (
     ReconfigurationCase,
     addresses,
@@ -157,6 +158,7 @@ class RequestTests(ReconfigurationCase):
             patch.restore()
 
 
+@slow
 class EffectTests(ReconfigurationCase):
     def assert_refused(self, file, reason):
         """Assert that the diff shows the reason, and that neither apply nor reload commits."""
@@ -228,6 +230,7 @@ class UnsafeSettingTests(ReconfigurationCase):
             assert_that(warnings, has_item(contains_string(place)))
 
 
+@slow
 class KeyTests(ReconfigurationCase):
     def rotate(self, key="the second key", **options):
         return self.result(

@@ -16,9 +16,12 @@ from hamcrest import (
 
 from tests.simulated.scenarios.role_case import ROLE
 from tests.simulated.scenarios.service_case import PROVIDER, VIP, described
+from tests.support.marks import slow
 from tests.unit.node.reconfiguration.case import renamed as as_web
 from tests.unit.node.reconfiguration.case import with_data, with_system
 from tests.unit.node.reconfiguration.disable_case import DisableCase
+
+MARKS = [slow]
 
 KEPT = contains_string("stays disabled")
 

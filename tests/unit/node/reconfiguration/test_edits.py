@@ -19,7 +19,10 @@ from flip.cluster.consensus.revision import file_digest
 from flip.monitoring.reports.status import status
 from tests.simulated.scenarios.case import holdings, larger
 from tests.support import phrases
+from tests.support.marks import first_tier, slow
 from tests.unit.node.reconfiguration.case import ReconfigurationCase, data_of, with_data
+
+MARKS = [slow, first_tier]
 
 IDS = ("n0", "n1", "n2")
 MORE = ["d0", "d1", "d2", "new"]

@@ -9,6 +9,7 @@ from flip.cluster.leases.lease import kept
 from flip.simulation.distributions import Uniform
 from flip.simulation.observer import WorldObserver
 from tests.simulated.scenarios.case import larger
+from tests.support.marks import first_tier, slow
 from tests.support.samples import sampled
 from tests.unit.node.reconfiguration.case import (
     ReconfigurationCase,
@@ -16,6 +17,8 @@ from tests.unit.node.reconfiguration.case import (
     with_data,
     with_system,
 )
+
+MARKS = [slow, first_tier]  # safety
 
 RESOURCES = ("d0", "d1", "d2")
 FILE = with_system(larger(3, 3), exclusive=True, lease=10_000)

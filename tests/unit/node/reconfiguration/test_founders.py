@@ -19,12 +19,15 @@ from flip.simulation.faults import read, schedule_faults
 from flip.simulation.host import SimulatedHost
 from tests.simulated.scenarios.case import confirm, holdings, larger
 from tests.support import phrases
+from tests.support.marks import first_tier, slow
 from tests.unit.node.reconfiguration.case import (
     ReconfigurationCase,
     with_data,
     with_servers,
     with_system,
 )
+
+MARKS = [slow, first_tier]  # safety
 
 IDS = ("n0", "n1", "n2")
 

@@ -10,12 +10,15 @@ from flip.monitoring.reports.status import status
 from flip.node.reconfiguration.restart_command import served_systems
 from flip.simulation.machine import Machine
 from tests.simulated.scenarios.case import holdings, larger
+from tests.support.marks import slow
 from tests.unit.node.reconfiguration.case import (
     ReconfigurationCase,
     renamed,
     with_data,
     with_system,
 )
+
+MARKS = [slow]
 
 IDS = ("n0", "n1", "n2")
 DATA = ["d0", "d1", "d2"]

@@ -15,8 +15,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.errors import EditConflict, FlipError
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import larger
+from tests.support.marks import slow
 from tests.support.samples import sampled
 from tests.unit.node.reconfiguration.case import Operator, data_of, with_data
+
+MARKS = [slow]
 
 IDS = ("n0", "n1", "n2")
 VALUES = {

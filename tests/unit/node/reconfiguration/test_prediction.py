@@ -30,6 +30,7 @@ from flip.simulation.faults import read
 from flip.simulation.kernel import SimulatedKernel
 from tests.simulated.scenarios.case import confirm, holdings, larger
 from tests.support import phrases
+from tests.support.marks import slow
 from tests.unit.node.reconfiguration.case import (
     ReconfigurationCase,
     addresses,
@@ -38,6 +39,8 @@ from tests.unit.node.reconfiguration.case import (
     with_servers,
     with_system,
 )
+
+MARKS = [slow]
 
 ONE, TWO = "192.0.2.10", "192.0.2.11"
 SIX = "fd00::10"
@@ -162,8 +165,10 @@ class PlacementTests(PredictionCase):
     def test_hanging_check_is_reported_before_the_review_times_out(self):
         world = self.running()
         world["n1"].check_faults.hangs.add("ip")
-        slow = with_system(self.file, check=CHECK | {"interval": 30_000, "timeout": 20_000})
-        assert_that(self.preview(slow)["doubts"], has_item(contains_string("no result within 7")))
+        slow_check = with_system(self.file, check=CHECK | {"interval": 30_000, "timeout": 20_000})
+        assert_that(
+            self.preview(slow_check)["doubts"], has_item(contains_string("no result within 7"))
+        )
 
     def test_timeout_penalty_decides_whether_a_hanging_check_moves_anything(self):
         self.running()["n1"].check_faults.hangs.add("ip")

@@ -13,8 +13,11 @@ from hamcrest import (
 
 from flip.cluster.consensus.revision import file_digest
 from flip.simulation.host import SimulatedHost
+from tests.support.marks import slow
 from tests.unit.node.reconfiguration.case import data_of, with_data, with_servers
 from tests.unit.node.reconfiguration.disable_case import DisableCase
+
+MARKS = [slow]
 
 NEW_KEY = {"key": "q3Zr8LwT1vXk5NbYc0HsJd7GmPa2UeRf9OiVt4KxWn8="}
 

@@ -43,6 +43,7 @@ from flip.process.programs.output import LINES
 from flip.process.programs.runner import HookRunner
 from flip.process.programs.running_hooks import RunningHooks
 from tests.support.checkout import ROOT
+from tests.support.marks import needs_processes
 from tests.support.matchers import all_of, has_entries, has_item, is_not, not_
 from tests.support.waiting import wait_in_reactor, wait_until
 from tests.unit.process.programs.protection import protect
@@ -83,6 +84,7 @@ def open_descriptors() -> int:
 OWN_GROUP = """timeout 600 sh -c 'trap "" TERM; echo $$ > pid; exec sleep 600' &"""
 
 
+@needs_processes
 class ProcessTests(TestCase):
     """`HookRunner.run` with the real reactor and shell scripts."""
 

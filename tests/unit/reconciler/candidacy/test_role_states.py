@@ -18,6 +18,7 @@ from flip.reconciler.candidacy.role_states import (
     role_of,
     step,
 )
+from tests.support.marks import slow
 
 UNKNOWN, STANDBY, PRIMARY, STALE, BARRED = ServiceRole
 IDS = "abc"  # in order of priority
@@ -107,6 +108,7 @@ class Model:
         return id
 
 
+@slow
 class HistoryTests(SynchronousTestCase):
     def test_only_the_rightful_primary_holds(self):
         for seed in range(150):

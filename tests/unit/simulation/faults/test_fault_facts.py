@@ -9,6 +9,9 @@ from flip.simulation.observer import WorldObserver
 from flip.simulation.schedules.play import clear_faults
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import EXAMPLE_CONFIG, ClusterTestCase
+from tests.support.marks import first_tier
+
+MARKS = [first_tier]  # the invariants notice planted faults
 
 
 class Recorder(WorldObserver):

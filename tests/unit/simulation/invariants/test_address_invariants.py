@@ -38,8 +38,11 @@ from tests.simulated.scenarios.case import (
     is_converged,
     system,
 )
+from tests.support.marks import first_tier
 from tests.unit.simulation.planted_faults import address, vip_config
 from tests.unit.simulation.violations import violation_of
+
+MARKS = [first_tier]  # the invariants notice planted faults
 
 LEASE = 3
 CHECK = {"tcp": "127.0.0.1:80", "interval": 500, "timeout": 200, "rise": 1, "fall": 2}

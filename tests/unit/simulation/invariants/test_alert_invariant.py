@@ -22,9 +22,12 @@ from flip.simulation.schedules import play
 from flip.simulation.world import World
 from tests.simulated.campaign.generator import ALERTS, generate
 from tests.simulated.scenarios.case import CHECK, system
+from tests.support.marks import first_tier
 from tests.unit.monitoring.alerts.case import systems_with
 from tests.unit.simulation.planted_faults import PlantedFaultCase
 from tests.unit.simulation.violations import violation_of
+
+MARKS = [first_tier]  # the invariants notice planted faults
 
 MAIL = "ops@example.org"
 CHECKED = system(check={"tcp": "127.0.0.1:5432"})

@@ -17,6 +17,7 @@ from tests.simulated.mutations.rule import false, nothing
 from tests.simulated.scenarios.case import ClusterTestCase
 from tests.simulated.scenarios.cloud_case import in_cloud, pair_in_cloud
 from tests.simulated.scenarios.service_case import VIP
+from tests.support.marks import first_tier
 from tests.support.samples import sampled
 
 FREQUENT = {"api": "hetzner", "interval": 1000}
@@ -31,6 +32,7 @@ def _after_start(due):
     return due if due < 5 else due + 15
 
 
+@first_tier  # the invariants notice planted faults
 class CloudInvariantTests(ClusterTestCase):
     def expect(self, invariant, text, *faults, cluster=in_cloud, duration=25, **settings):
         file = cluster(cloud=FREQUENT, **settings)

@@ -46,8 +46,11 @@ from tests.simulated.scenarios.case import (
     system,
 )
 from tests.support.checkout import ROOT
+from tests.support.marks import first_tier
 from tests.unit.reconciler.exclusions import exclude
 from tests.unit.simulation.violations import violation_of
+
+MARKS = [first_tier]  # the invariants notice planted faults
 
 
 class InvariantTests(ClusterTestCase):

@@ -23,7 +23,10 @@ from tests.simulated.scenarios.service_case import (
     ServiceCase,
     described,
 )
+from tests.support.marks import first_tier
 from tests.unit.simulation.violations import violation_of
+
+MARKS = [first_tier]  # the invariants notice planted faults
 
 
 class PlantedFaultTests(ServiceCase):

@@ -13,8 +13,11 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from flip.base.unit_names import escape
 from flip.units.mount_guard import disks, guard_files
+from tests.support.marks import needs_processes
 from tests.support.required import require
 from tests.unit.units.mount_guard.namespaces import IN_DISK, SLEEP, NamespaceCase
+
+MARKS = [needs_processes]
 
 DISK_SIZE = 128 * 2**20  # bytes; the least that Btrfs accepts
 OPEN_EXCLUSIVELY = "import os; os.open('/mnt/link', os.O_RDONLY | os.O_EXCL)"

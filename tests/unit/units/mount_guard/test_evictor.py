@@ -20,8 +20,11 @@ from flip.units import permissions
 from flip.units.mount_guard import evictor, processes
 from flip.units.mount_guard.processes import MountEntry, Process
 from flip.units.permissions import STOP, Permissions
+from tests.support.marks import needs_processes
 from tests.support.waiting import wait_until
 from tests.unit.units.mount_guard.namespaces import IN_DISK, MOUNT, SLEEP, NamespaceCase
+
+MARKS = [needs_processes]
 
 WARN = (
     "from pathlib import Path; from flip.cli import main;"

@@ -80,7 +80,7 @@ def print_table(title, costs):
 
 def main():
     """Run the tests and print the tables; return 1 if a test failed."""
-    parser = argparse.ArgumentParser(prog="python -m tests.suites.slowest", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m tests.tooling.slowest", description=__doc__)
     parser.add_argument("names", nargs="+", help="suites, packages, modules, classes or tests")
     parser.add_argument("--top", type=int, default=20, help="rows per table (default: 20)")
     args = parser.parse_args()

@@ -1,8 +1,0 @@
-"""The tests of `make test-slow` that keep the CPUs busy."""
-
-from tests.suites import select
-
-
-def testSuite():
-    """Return the tests that trial runs for this module."""
-    return select("slow")
