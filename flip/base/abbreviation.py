@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 LISTED = 20  # items to list individually; the rest are only counted
+NAMED = 5  # the same within one sentence, such as the message of an alarm
 
 
 def few(items: Sequence[object], most: int = LISTED, omitted: int = 0) -> str:

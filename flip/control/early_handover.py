@@ -15,12 +15,11 @@ from __future__ import annotations
 from collections.abc import Set
 from typing import Literal, NamedTuple
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.unit_names import instance
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause, state_without_setting
 from flip.config import System
-from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.draining_status import awaited_connections, describe_resets
 

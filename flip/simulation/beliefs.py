@@ -30,7 +30,7 @@ from flip.cluster.wire.eligibility import (
 )
 from flip.cluster.wire.messages import Record
 from flip.cluster.wire.roles import RoleReport, Term, role_report
-from flip.monitoring.assessment.problems import failing_data, unknown_routes
+from flip.monitoring.assessment.status_queries import failing_data, unknown_routes
 from flip.monitoring.reports.status import status
 from flip.node.node import Node
 from flip.reconciler.local.holding import Holding

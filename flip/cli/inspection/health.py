@@ -14,13 +14,9 @@ from flip.cli.inspection.installed_version import failed_upgrade
 from flip.cli.local_nodes import belongs_to_other_user, explained, service_outage
 from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
-lazy from flip.monitoring.assessment.problems import (
-    failing_data,
-    find_problems,
-    headline,
-    online_count,
-    severity,
-)
+lazy from flip.monitoring.assessment.headline import headline
+lazy from flip.monitoring.assessment.problems import find_problems, severity
+lazy from flip.monitoring.assessment.status_queries import failing_data, online_count
 lazy from flip.monitoring.assessment.status_types import read
 
 WARNING, CRITICAL = 1, 2  # exit statuses, by the monitoring plugin convention

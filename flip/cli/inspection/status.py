@@ -39,12 +39,9 @@ from flip.errors import ControlUnavailable
 from flip.monitoring.assessment.check_status import demotion, title
 from flip.monitoring.history.wording import countdown
 lazy from flip.base.alarms import Severity
-lazy from flip.monitoring.assessment.problems import (
-    check_reminder,
-    find_problems,
-    headline,
-    unreached,
-)
+lazy from flip.monitoring.assessment.headline import check_reminder, headline
+lazy from flip.monitoring.assessment.problems import find_problems
+lazy from flip.monitoring.assessment.status_queries import unreached
 lazy from flip.monitoring.assessment.status_types import NodeStatus, read
 
 STYLES = {"alive": "green", "probably_down": "yellow", "down": "red", "left": "dim"}

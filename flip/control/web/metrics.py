@@ -29,7 +29,7 @@ from flip.control.web.draining_metrics import draining_metrics
 from flip.control.web.owner_metrics import owner_metrics
 from flip.control.web.response import Response, Steps
 from flip.errors import WireError
-from flip.monitoring.assessment.problems import failing_data
+from flip.monitoring.assessment.status_queries import failing_data
 from flip.monitoring.assessment.status_types import MemberStatus, NodeStatus
 from flip.monitoring.history.events import EventSubscriber
 from flip.monitoring.movement.handovers import PLANNED

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Container, Iterable, Iterator
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import AlarmCode
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
 from flip.cluster.wire.messages import Status
@@ -12,7 +12,6 @@ from flip.config import System
 from flip.monitoring.alerts.findings import Finding, outage
 from flip.monitoring.alerts.ledger import AlertLedger
 from flip.monitoring.alerts.peers import AlertPeers
-from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.parts import NodeParts
 
 

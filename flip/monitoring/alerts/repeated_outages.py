@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import AlarmCode
 from flip.cluster.journal.store import Event
 from flip.cluster.membership.member import Change
@@ -22,7 +22,6 @@ from flip.cluster.wire.messages import Record, Status
 from flip.config import System
 from flip.monitoring.alerts.findings import Finding, repeated_outage
 from flip.monitoring.assessment.evidence import fails_checks
-from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.parts import NodeParts
 
 TOO_MANY = 3  # outages within `WINDOW`

@@ -40,7 +40,8 @@ from flip.monitoring.assessment.status_types import NodeStatus
 from flip.monitoring.assessment.verdict_cache import VerdictCache
 from flip.monitoring.history.events import PAGE
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import is_removed_node, status
+from flip.monitoring.reports.availability import is_removed_node
+from flip.monitoring.reports.status import status
 
 QUIET = 2.0  # seconds without a change before a review
 LONGEST_DELAY = 4.0  # seconds from a change to its review, even if further changes follow

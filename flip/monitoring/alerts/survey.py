@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.alarm_traits import Category, News
 from flip.base.alarms import Alarm, AlarmCode, traits_of
 from flip.base.durations import PLANNED_WORK
@@ -26,10 +26,11 @@ from flip.monitoring.alerts.findings import (
 )
 from flip.monitoring.alerts.peers import AlertPeers
 from flip.monitoring.alerts.repeated_outages import QUIET
-from flip.monitoring.assessment.problems import NAMED, describe_doubt, doubtful_data, failing_data
+from flip.monitoring.assessment.data_problems import describe_doubt
+from flip.monitoring.assessment.status_queries import doubtful_data, failing_data
 from flip.monitoring.assessment.status_types import NodeStatus, TroubleFields
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import is_removed_node
+from flip.monitoring.reports.availability import is_removed_node
 
 REDISCOVERY = 30.0  # seconds for a new run to find the problems of the previous one again
 

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Set
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import Alarm, AlarmCode
 from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
-from flip.monitoring.assessment.outlook import NAMED, ServerView, data_in
+from flip.monitoring.assessment.cluster_model import ServerView, data_in
 
 Hosts = Mapping[str, ServerView]
 

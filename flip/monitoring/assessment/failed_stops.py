@@ -16,7 +16,7 @@ from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import is_drained
 from flip.cluster.wire.messages import Record, Status
 from flip.config import System
-from flip.monitoring.assessment.outlook import ServerView, data_in
+from flip.monitoring.assessment.cluster_model import ServerView, data_in
 
 _MOUNT = ".mount"
 _EVICTOR_LOG = re.compile(r"journalctl -u 'flip-unmount@[^']+'")  # in an error of the units hook

@@ -6,8 +6,9 @@ from collections.abc import Mapping
 
 from flip.config import Config
 from flip.config.build import Layout
-from flip.monitoring.assessment.outlook import ServerView
-from flip.monitoring.assessment.verdict import Assessment, Transitions, verdict
+from flip.monitoring.assessment.cluster_model import ServerView
+from flip.monitoring.assessment.transitions import Transitions
+from flip.monitoring.assessment.verdict import Assessment, verdict
 
 
 class VerdictCache:

@@ -8,15 +8,15 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import Alarm, AlarmCode
 from flip.cluster.membership.member import NO_CLAIMS, Member, State
 from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
+from flip.monitoring.assessment.cluster_model import ServerView, data_in
 from flip.monitoring.assessment.failed_stops import stop_remedy
-from flip.monitoring.assessment.outlook import NAMED, ServerView, data_in
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import server_view
+from flip.monitoring.reports.availability import server_view
 
 
 def is_suspended(config: Config, alarm: Alarm) -> bool:

@@ -7,11 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import Alarm, AlarmCode
 from flip.base.durations import PLANNED_WORK
 from flip.cluster.wire.claims import Phase
-from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.parts import NodeParts
 
 

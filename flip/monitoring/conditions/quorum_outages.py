@@ -8,12 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import Alarm, AlarmCode
 from flip.cluster.wire.messages import Status
-from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import data_status
+from flip.monitoring.reports.availability import data_status
 
 PATIENCE = 10.0  # seconds for which a peer must have been silent
 

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import Alarm, AlarmCode
 from flip.base.points import Point
 from flip.cluster.membership.member import Member
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state, has_failing_check
 from flip.config.declarations import ONE_OWNER
-from flip.monitoring.assessment.outlook import ServerView
-from flip.monitoring.assessment.problems import NAMED, failing_data, with_shortages
+from flip.monitoring.assessment.cluster_model import ServerView
+from flip.monitoring.assessment.data_problems import with_shortages
+from flip.monitoring.assessment.status_queries import failing_data
 from flip.monitoring.assessment.status_types import DataStatus
 from flip.monitoring.conditions import paused_outages
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import data_status, server_view
+from flip.monitoring.reports.availability import data_status, server_view
 
 FAILOVER = 0.9  # seconds that a healthy standby gets to take over before the alarm is raised
 

@@ -24,7 +24,7 @@ from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.draining import decode_draining
 from flip.config import Config
 from flip.config.resources import resource_of
-from flip.monitoring.assessment.problems import with_shortages
+from flip.monitoring.assessment.data_problems import with_shortages
 from flip.monitoring.assessment.status_types import DataStatus
 from flip.monitoring.movement.move_causes import (
     DISABLED,

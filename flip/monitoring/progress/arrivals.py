@@ -6,15 +6,14 @@ import math
 from collections.abc import Iterable, Sequence
 from typing import NamedTuple
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.points import Point
 from flip.cluster.wire import impairments
 from flip.cluster.wire.claims import Phase
 from flip.config import System
-from flip.monitoring.assessment.problems import NAMED
 from flip.monitoring.movement.handovers import allowance
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import server_view
+from flip.monitoring.reports.availability import server_view
 
 
 class Arrivals(NamedTuple):

@@ -13,14 +13,14 @@ from collections.abc import Iterator, Sequence
 from itertools import starmap
 from typing import Literal, NamedTuple
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.alarm_traits import Category
 from flip.base.points import Point
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause, is_drained
 from flip.config.declarations import ONE_OWNER
 from flip.monitoring.assessment.failed_stops import stop_remedy
-from flip.monitoring.assessment.problems import NAMED, describe_drained
+from flip.monitoring.assessment.headline import describe_drained
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import step_allowance
 from flip.monitoring.progress.handover_progress import (
@@ -29,9 +29,9 @@ from flip.monitoring.progress.handover_progress import (
     data_of,
     judge_handover,
 )
+from flip.monitoring.reports.availability import data_status, pause_caveat, server_view
 from flip.monitoring.reports.draining_status import awaited_connections, describe_resets
 from flip.monitoring.reports.lease_status import why_kept
-from flip.monitoring.reports.status import data_status, pause_caveat, server_view
 
 
 class DrainProgress(NamedTuple):

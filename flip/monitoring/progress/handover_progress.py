@@ -14,7 +14,7 @@ from flip.base.points import Point
 from flip.cluster.wire.claims import Phase
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import Arrivals, arrivals
-from flip.monitoring.reports.status import server_view
+from flip.monitoring.reports.availability import server_view
 
 PointsByNode = dict[str, list[Point]]  # without empty lists
 

@@ -8,8 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection
 
-from flip.base.abbreviation import few
-from flip.monitoring.assessment.problems import NAMED
+from flip.base.abbreviation import NAMED, few
 from flip.monitoring.assessment.status_types import ConnectionDrainingStatus
 from flip.monitoring.history.wording import countdown
 from flip.monitoring.parts import NodeParts

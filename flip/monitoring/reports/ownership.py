@@ -9,11 +9,12 @@ from flip.allocation.topology import TOPOLOGIES
 from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
 from flip.config.declarations import ONE_OWNER
-from flip.monitoring.assessment.problems import failing_data
+from flip.monitoring.assessment.status_queries import failing_data
 from flip.monitoring.assessment.status_types import ArrivalFields, OwnershipFields, WhereAnswer
 from flip.monitoring.movement.move_messages import is_takeover
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import data_status, outlook_without, why_waiting
+from flip.monitoring.reports.availability import cluster_without, data_status
+from flip.monitoring.reports.system_status import why_waiting
 
 MOST = 10_000  # data points per response
 RECENT = 2000  # events to search; more would stall the event loop
@@ -104,12 +105,12 @@ def _add_details(node: NodeParts, system: System, point: OwnershipFields) -> Non
         reason = reconciler.failures().get(datum) or why_waiting(node, reconciler, datum)
     point["since"] = _arrival(node, system, datum, holder) if holder else None
     next_owner = _next_owner(node, system, datum, holder)
-    obstacle = None
+    risk = None
     if next_owner is not None:
-        obstacle = outlook_without(node, holder).takeover_obstacle(system, next_owner)
-    point["next"] = next_owner if obstacle is None else None
+        risk = cluster_without(node, holder).takeover_risk(system, next_owner)
+    point["next"] = next_owner if risk is None else None
     # The message is about the failure of the holder.
-    point["next_obstacle"] = obstacle.message if obstacle and holder else None
+    point["next_obstacle"] = risk.message if risk and holder else None
     point["why"] = reason
 
 

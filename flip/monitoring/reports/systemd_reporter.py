@@ -13,7 +13,7 @@ from flip.base.plurals import portion, quantity
 from flip.base.timers import Timers
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import Record, Status
-from flip.monitoring.assessment.problems import describe_disabled
+from flip.monitoring.assessment.headline import describe_disabled
 from flip.monitoring.parts import NodeParts
 from flip.process.systemd import SystemdLink
 from flip.reconciler.cluster.cluster_view import ClusterView

@@ -24,7 +24,7 @@ from flip.monitoring.progress.handover_progress import (
     data_of,
     judge_handover,
 )
-from flip.monitoring.reports.status import data_status, pause_caveat, server_view
+from flip.monitoring.reports.availability import data_status, pause_caveat, server_view
 from flip.node.reconfiguration.disabled_review import describe_strays
 from flip.node.reconfiguration.move_command import FAILED, MOVING, SERVED, UNKNOWN, obstacle
 from flip.reconciler.cluster.mismatch import ROLLOUT

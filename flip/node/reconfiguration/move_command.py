@@ -39,7 +39,7 @@ from flip.monitoring.progress.handover_progress import (
     data_of,
     judge_handover,
 )
-from flip.monitoring.reports.status import pause_caveat, server_view
+from flip.monitoring.reports.availability import pause_caveat, server_view
 from flip.node.reconfiguration.config_commands import (
     IN_FORCE,
     NOT_ASKED,

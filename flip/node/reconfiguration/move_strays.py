@@ -12,7 +12,7 @@ from flip.base.abbreviation import few
 from flip.base.unit_names import instance
 from flip.cluster.consensus.service import ConsensusService
 from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.status import server_view
+from flip.monitoring.reports.availability import server_view
 from flip.node.reconfiguration.disabled_review import ask_activity, describe_strays
 from flip.node.reconfiguration.move_edit import Selection
 

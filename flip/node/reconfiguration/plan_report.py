@@ -16,7 +16,7 @@ from flip.cluster.wire.messages import ConsensusResponse
 from flip.errors import CannotAgree
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status
-from flip.monitoring.reports.status import server_view
+from flip.monitoring.reports.availability import server_view
 from flip.node.reconfiguration import effects
 from flip.node.reconfiguration.failure_preview import preview_failures
 from flip.node.reconfiguration.peer_state import claims_of, records_of

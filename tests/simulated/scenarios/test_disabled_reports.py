@@ -19,7 +19,8 @@ from twisted.internet.task import deferLater
 from flip.base.alarms import AlarmCode
 from flip.cli.inspection.status import show, show_owners
 from flip.cli.page import Page
-from flip.monitoring.assessment.problems import find_problems, headline
+from flip.monitoring.assessment.headline import headline
+from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.movement import handovers
 from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import status

@@ -17,7 +17,7 @@ from hamcrest import (
 )
 from twisted.logger import LogLevel, capturedLogs
 
-from flip.monitoring.assessment.problems import headline
+from flip.monitoring.assessment.headline import headline
 from flip.monitoring.movement.outage_starts import OutageStarts
 from flip.monitoring.progress.drain_progress import drain_progress
 from flip.monitoring.reports.ownership import where

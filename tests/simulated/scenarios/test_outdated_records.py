@@ -7,7 +7,7 @@ from flip.cluster.membership import service
 from flip.cluster.wire.claims import claims_hash
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.cluster.wire.messages import Update
-from flip.monitoring.reports.status import server_view
+from flip.monitoring.reports.availability import server_view
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import SETTLING, ClusterTestCase, larger
 

@@ -2,7 +2,7 @@
 
 from hamcrest import assert_that, contains_string, ends_with, equal_to, has_entries, not_
 
-from flip.monitoring.assessment.problems import headline
+from flip.monitoring.assessment.headline import headline
 from tests.simulated.scenarios.case import CHECK, larger
 from tests.simulated.scenarios.command_line_case import CommandLineCase
 from tests.simulated.scenarios.log_case import FILES, LogCase

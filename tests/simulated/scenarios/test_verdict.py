@@ -6,9 +6,10 @@ import itertools
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, matches_regexp
 
 from flip.kernel.interface import Address
-from flip.monitoring.assessment.outlook import ADD_VOTE
+from flip.monitoring.assessment.cluster_model import ADD_VOTE
+from flip.monitoring.reports.availability import availability
 from flip.monitoring.reports.ownership import where
-from flip.monitoring.reports.status import availability, status
+from flip.monitoring.reports.status import status
 from flip.simulation.distributions import Uniform
 from flip.simulation.method import Method
 from tests.simulated.scenarios import stable_states

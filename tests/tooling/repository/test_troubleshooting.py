@@ -19,7 +19,14 @@ TROUBLESHOOTING = ROOT / "docs" / "operations" / "troubleshooting.md"
 # These modules judge a status on request. Every other module raises its alarms, with an event.
 VERDICT = {
     ROOT / "flip" / "monitoring" / "assessment" / f"{name}.py"
-    for name in ("outlook", "problems", "verdict")
+    for name in (
+        "cluster_model",
+        "data_problems",
+        "membership_problems",
+        "problems",
+        "reported_failures",
+        "status_queries",
+    )
 }
 
 

@@ -18,7 +18,8 @@ from twisted.logger import capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.alarms import Alarm, AlarmCode, Severity
-from flip.monitoring.assessment.problems import find_problems, headline, severity
+from flip.monitoring.assessment.headline import headline
+from flip.monitoring.assessment.problems import find_problems, severity
 from tests.simulated.scenarios.case import ONE, TWO, ClusterTestCase
 from tests.support.matchers import all_of, contains_exactly, is_not
 from tests.unit.cli.statuses import MEMBER, STATUS, alarm_fields, failing_check, served

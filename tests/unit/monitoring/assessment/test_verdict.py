@@ -8,9 +8,10 @@ from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.cluster.wire.impairments import Impairments
 from flip.cluster.wire.messages import Record, Status
 from flip.config.build import Layout
-from flip.monitoring.assessment.outlook import ServerView
-from flip.monitoring.assessment.problems import _unserved
-from flip.monitoring.assessment.verdict import Transitions, verdict
+from flip.monitoring.assessment.cluster_model import ServerView
+from flip.monitoring.assessment.data_problems import _unserved
+from flip.monitoring.assessment.transitions import Transitions
+from flip.monitoring.assessment.verdict import verdict
 from flip.simulation.host import validated
 from tests.simulated.scenarios.case import larger
 

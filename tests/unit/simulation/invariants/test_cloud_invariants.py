@@ -8,7 +8,7 @@ from flip.cloud.peers import CloudPeers
 from flip.cloud.route import CloudRoute
 from flip.cloud.session import CloudSession
 from flip.cloud.system import CloudSystem, Withheld
-from flip.monitoring.assessment import verdict
+from flip.monitoring.assessment import data_service
 from flip.node.cloud_part import OnDemandCloud
 from flip.simulation.schedules import Schedule, play
 from flip.simulation.world import Violation
@@ -63,7 +63,7 @@ class CloudInvariantTests(ClusterTestCase):
         self.expect("RoutedIfServed", "as served", DRIFT)
 
     def test_move_that_never_ends(self):
-        self.patch(verdict, "switching", lambda hosts, system, gaps, *_, **__: set(gaps))
+        self.patch(data_service, "switching", lambda hosts, system, gaps, *_, **__: set(gaps))
         self.expect("RoutedIfServed", "as moving", "pause n0@7", DRIFT, duration=45)
 
     def test_failure_that_is_not_reported(self):

@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import Alarm, AlarmCode
 from flip.base.identity_cache import identity_cache
 from flip.base.plurals import portion
@@ -34,7 +34,6 @@ from flip.config.build import Layout
 from flip.reconciler.cluster.cluster_view import by_system
 from flip.reconciler.outdated.config_ranks import outdated_among
 
-NAMED = 5  # causes that a message lists
 ADD_VOTE = "Add an arbiter or a witness, or lower 'quorum'"
 # The causes that do not keep a starting node from serving for long, if no other node can.
 HARMLESS = (
@@ -90,7 +89,7 @@ def _quorum_remedy(config: Config) -> str:
     return "Add an arbiter"
 
 
-class ClusterOutlook:
+class ClusterModel:
     """The cluster as it is, or as it would be without the host `lost`.
 
     Only direct links count, because lease requests and the initial sync take no detour.
@@ -213,7 +212,7 @@ class ClusterOutlook:
             )
         ]
 
-    def obstacle(self, system: System) -> Alarm | None:
+    def risk(self, system: System) -> Alarm | None:
         """Return what is missing to serve a system: an eligible node, quorum or lease voters.
 
         The message names the lost host. Without one, only whether the result is None matters.
@@ -226,15 +225,15 @@ class ClusterOutlook:
             return Alarm(AlarmCode.NO_STANDBY, _because(text, causes), name, name)
         if self._needs_no_failover(system, chosen):
             return None
-        return self._vote_obstacle(system, self._next_owners(system, chosen))
+        return self._vote_risk(system, self._next_owners(system, chosen))
 
-    def takeover_obstacle(self, system: System, owner: str) -> Alarm | None:
+    def takeover_risk(self, system: System, owner: str) -> Alarm | None:
         """Return the lack of quorum or lease voters that keeps a server from taking over."""
         # The links of a server that is starting or restarting are unknown, so its peers stand in.
         owners = {owner} if owner in self.running else self._quorate
-        return self._vote_obstacle(system, owners) if owners else self._quorum_risk
+        return self._vote_risk(system, owners) if owners else self._quorum_risk
 
-    def _vote_obstacle(self, system: System, owners: set[str]) -> Alarm | None:
+    def _vote_risk(self, system: System, owners: set[str]) -> Alarm | None:
         if not (owners <= self._quorate and self._detects_loss):
             return self._quorum_risk
         return self._voter_risk(system, owners) if system.exclusive else None

@@ -1,0 +1,102 @@
+"""The alarms for the failures that nodes report in their records, and that no claim shows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from flip.base.abbreviation import NAMED, few
+from flip.base.alarms import Alarm, AlarmCode
+from flip.base.points import Point
+from flip.cluster.wire import impairments
+from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.impairments import Impairments
+from flip.config import Config
+from flip.monitoring.assessment.cluster_model import ServerView, data_in
+from flip.monitoring.assessment.failed_stops import peer_remedy
+from flip.monitoring.assessment.transitions import Transitions
+
+
+def overdue_starts(config: Config, hosts: Mapping[str, ServerView]) -> Iterator[Alarm]:
+    """Yield an alarm for each node with a service that is still starting, or has died at once."""
+    for id, host in hosts.items():
+        overdue = host.impairments.defects.overdue
+        if data := sorted(datum for name, datum in overdue if not config.is_disabled(name)):
+            text = f"{id} has started {few(data, NAMED)}, but no verification has passed yet"
+            yield Alarm(AlarmCode.START_UNCONFIRMED, text, id)
+
+
+def peer_failures(
+    config: Config, hosts: Mapping[str, ServerView], transitions: Mapping[str, Transitions]
+) -> Iterator[Alarm]:
+    """Yield the failures of peers that their claims do not show."""
+    for id, host in hosts.items():
+        if id == config.id:
+            continue  # it has more detailed alarms of its own
+        yield from _reported_failures(config, id, host.impairments)
+        yield from _stuck_releases(config, id, host, transitions)
+
+
+def _reported_failures(config: Config, id: str, reported: Impairments) -> Iterator[Alarm]:
+    """Yield an alarm for each failure that a peer reports in its record."""
+    defects = reported.defects
+    action = f"See 'flip status' on {id}"
+    if contested := _sorted_data(defects.contested):
+        text = f"a different host also answers for an address of {few(contested, NAMED)} on {id}"
+        yield Alarm(AlarmCode.ADDRESS_CONFLICT, text, id, action=action)
+    if stray := _sorted_data(defects.stray):
+        text = f"{id} has an address of {few(stray, NAMED)} that flip did not add"
+        yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
+    if stray := _sorted_data(defects.stray_units):
+        systems = {name for name, _ in defects.stray_units}
+        text = f"{id} runs a unit of {few(stray, NAMED)}, but is not its owner"
+        if all(map(config.is_disabled, systems)):
+            text = f"{id} runs a unit of {few(stray, NAMED)}, whose system is disabled"
+        yield Alarm(AlarmCode.UNIT_STRAY, text, id, action=action)
+    if dead := _sorted_data(defects.unanswered):
+        more = " and perhaps more" if len(dead) >= impairments.NAMED else ""
+        text = f"{id} holds {few(dead, NAMED)}{more}, but peers get no ARP or neighbour reply"
+        yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, id, action=action)
+    if defects.unreachable:
+        yield _unreachable(config, id, min(defects.unreachable))
+    if reported.paused:
+        text = f"{id} is paused, and does not react to a failure of its service"
+        yield Alarm(AlarmCode.PAUSED, text, id)
+    if reported.failed_program:
+        text = f"a unit, hook or notify script has failed on {id}"
+        yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)
+
+
+def _sorted_data(points: Iterable[Point]) -> list[str]:
+    return sorted(datum for _, datum in points)
+
+
+def _stuck_releases(
+    config: Config, id: str, host: ServerView, transitions: Mapping[str, Transitions]
+) -> Iterator[Alarm]:
+    """Yield an alarm for each system in which a peer's release is late, or its cleanup fails."""
+    defects = host.impairments.defects
+    failing_cleanups = defects.failing & defects.leftover
+    for name, changes in transitions.items():
+        claims = host.claims.get(name, {})
+        late = changes.overdue.union(data_in(config.systems[name], failing_cleanups))
+        if stuck := sorted(datum for datum in late if claims.get(datum) is Phase.RELEASING):
+            text = f"{name}: {id} has not managed to release {few(stuck, NAMED)}"
+            action = f"See 'flip status' on {id}"
+            if (name, stuck[0]) in defects.failing:  # otherwise it is only slow
+                action = peer_remedy(config.systems[name], id, stuck[0], host.record)
+            yield Alarm(AlarmCode.RELEASE_FAILED, text, f"{name}/{id}", name, action)
+
+
+def _unreachable(config: Config, owner: str, point: Point) -> Alarm:
+    """Return the alarm about a peer's lost link; its record names only the data point."""
+    name, datum = point
+    peers = [id for id in config.servers_of(name) if id != owner]
+    prober = peers[0] if len(peers) == 1 else "a peer"
+    listed = owner in config.servers_of(name) and datum in config.systems[name].points
+    interface = config.config_on(owner, name, datum).get("interface") if listed else None
+    text = (
+        f"{name}: {prober} no longer reaches {owner} or its VIP {datum} on"
+        f" {interface or 'that link'}, so clients may be cut off too"
+    )
+    action = f"See 'flip status' on {owner}"
+    return Alarm(AlarmCode.ADDRESS_UNREACHABLE, text, owner, action=action)
