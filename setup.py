@@ -34,8 +34,13 @@ TEST = [
     "pyOpenSSL==26.5.1",
     "setuptools>=64",  # tests run setup.py; not in a new venv since Python 3.12
 ]
-# mypy-zope accepts no later mypy.
-CHECKERS = ["mypy==2.4.1", "mypy-zope==1.0.19", "ruff==0.17.9", "types-jsonschema==4.26.0.20270108"]
+CHECKERS = [
+    "import-linter==2.18",
+    "mypy==2.4.1",  # mypy-zope accepts no later one
+    "mypy-zope==1.0.19",
+    "ruff==0.17.9",
+    "types-jsonschema==4.26.0.20270108",
+]
 
 
 class BuildWithManual(build_py):

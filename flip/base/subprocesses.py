@@ -39,7 +39,7 @@ def run_command(
     """
     shown = shlex.join(command)
     try:
-        process = subprocess.Popen(
+        process = subprocess.Popen(  # noqa: TID251
             command,
             stdin=subprocess.DEVNULL if input is None else subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -64,7 +64,7 @@ def run_command(
     return subprocess.CompletedProcess(command, process.returncode, output, errors or "")
 
 
-def _kill(process: subprocess.Popen[str], own_session: bool) -> None:
+def _kill(process: subprocess.Popen[str], own_session: bool) -> None:  # noqa: TID251
     """Kill and reap a process. Do not drain its pipes, which a descendant may keep open."""
     with suppress(OSError):  # it has exited, or runs as a different user
         if own_session:

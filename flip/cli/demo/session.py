@@ -62,7 +62,7 @@ def perform(display: DemoDisplay, *, keep: bool) -> DemoOutcome:
 
     This runs the reactor, which a process can do only once.
     """
-    from twisted.internet import reactor
+    from twisted.internet import reactor  # noqa: TID251 (this module owns the process)
 
     return _Session(reactor, display, keep).run()
 

@@ -126,7 +126,7 @@ class LinuxHost:
         # A daemon would inherit a pipe and keep it open, and Ctrl-C must not reach the command.
         with TemporaryFile() as output:
             try:
-                process = subprocess.Popen(
+                process = subprocess.Popen(  # noqa: TID251
                     command,
                     stdin=subprocess.DEVNULL,
                     stdout=output,

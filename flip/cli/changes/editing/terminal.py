@@ -59,7 +59,8 @@ def run_editor(editor: Sequence[str], path: Path) -> None:
     with _handling((signal.SIGINT, signal.SIGQUIT), lambda number, frame: None):
         try:
             # The umask also protects the backups that an editor keeps in other directories.
-            process = subprocess.Popen([*editor, path], umask=0o077)
+            # Unlike `run_command`, this leaves the terminal to the editor, with no time limit.
+            process = subprocess.Popen([*editor, path], umask=0o077)  # noqa: TID251
         except OSError as error:
             raise _unavailable(f"{editor[0]} cannot be started: {error.strerror}") from None
         try:
