@@ -21,7 +21,7 @@ from flip.cluster.journal.grant_store import GroupCommit, InThread
 
 
 class StoredReaction(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A plain TCP check whose service has reacted; see `flip.reconciler.checks.check`."""
+    """A plain TCP check whose service has reacted; see `flip.reconciler.checks.states.tcp`."""
 
     system: str
     check: str

@@ -17,6 +17,7 @@ from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status, lease_status
 from flip.monitoring.reports.member_status import held_data
 from flip.reconciler.checks.results import CheckResults
+from flip.reconciler.checks.states.common import CheckOutcome
 from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.per_system.system import SystemReconciler
@@ -65,8 +66,8 @@ def system_status(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus
                 "penalty": check.penalty,
                 "timeout_penalty": _timeout_penalty(node, name, check, results),
                 "role": check.role,
-                "silent": results.silent,
-                "changes_in": _time_until(node, results.changes_at(check)),
+                "silent": results.outcome is CheckOutcome.SILENT,
+                "changes_in": _time_until(node, results.changes_at),
             }
             for check, results in node.health.results(name)
         ],
@@ -88,9 +89,9 @@ def _timeout_penalty(
     node: NodeParts, system: str, check: values.Check, results: CheckResults
 ) -> int | None:
     """Return the penalty that applies now because a check times out, or None."""
-    if results.hung:
+    if results.outcome is CheckOutcome.HUNG:
         return node.health.silence_penalty(system)
-    return check.timeout_penalty if results.timed_out else None
+    return check.timeout_penalty if results.outcome is CheckOutcome.TIMED_OUT else None
 
 
 def _time_until(node: NodeParts, due: float | None) -> float | None:

@@ -24,8 +24,10 @@ from flip.config.resources import system_origins
 from flip.errors import CheckFailed, CheckTimedOut, NoReaction
 from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration.inspection import DOWN, MISSING
-from flip.reconciler.checks.prober import Prober, by_probe, is_unanswered
+from flip.reconciler.checks.prober import Prober, by_probe
 from flip.reconciler.checks.results import CheckResults
+from flip.reconciler.checks.states.common import CheckOutcome
+from flip.reconciler.checks.states.role import is_unanswered
 
 
 class FailingCheck(NamedTuple):
@@ -64,9 +66,12 @@ async def failing_checks(
     for name in after.me.systems:
         for check, result in _present_results(parts, after.systems[name], origins[name]):
             if result is not None and result.fit is not None:  # `fit` is None until a first result
-                if _fails_now_or_soon(result) and not result.hung:  # see `silence_penalty`
+                is_hung = result.outcome is CheckOutcome.HUNG  # see `silence_penalty`
+                if _fails_now_or_soon(result) and not is_hung:
                     failed[name, check] = FailingCheck(
-                        result.reason, result.silent, result.timed_out
+                        result.reason,
+                        result.outcome is CheckOutcome.SILENT,
+                        result.outcome is CheckOutcome.TIMED_OUT,
                     )
             elif check.kind == "link" and links is not None:
                 problem = links.get(check.target, MISSING)
@@ -140,7 +145,7 @@ async def _probe_once(
 
 def _fails_now_or_soon(result: CheckResults) -> bool:
     """Return whether a check fails, or passes only until `fall_after` has run out for its link."""
-    return not result.fit or result.differs_since is not None
+    return not result.fit or result.changes_at is not None
 
 
 def _present_results(
@@ -162,7 +167,7 @@ def _present_results(
     for check in system.checks:
         kept = inherited.get(check)
         is_frozen = paused and check.pausable
-        if kept is not None and (is_frozen or kept.reactions_for(check).has_stopped_reacting):
+        if kept is not None and (is_frozen or kept.has_stopped_reacting(check)):
             yield check, kept
         else:
             yield check, results.get(_result_key(system, check))

@@ -1,7 +1,7 @@
 """The health checks of all systems of a node, across configuration changes and restarts.
 
 A `Check` is the configuration of a check, and a `HealthCheck` is the object that runs it;
-`flip.reconciler.checks.check` has the rules.
+`flip.reconciler.checks.states` has the rules.
 """
 
 from __future__ import annotations
@@ -26,10 +26,12 @@ from flip.process.memories import Memory
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.checks.check import HealthCheck
 from flip.reconciler.checks.link import LinkStates
+from flip.reconciler.checks.memory import CheckMemory
 from flip.reconciler.checks.prober import DeadPortSource, DeadPortSourceFactory, Prober
-from flip.reconciler.checks.results import CheckMemory, CheckResults
+from flip.reconciler.checks.results import CheckResults
 from flip.reconciler.checks.schedule import Batch, ProbeSchedules
 from flip.reconciler.checks.silence import SilenceRanking
+from flip.reconciler.checks.states.common import CheckOutcome
 
 PERIOD = 0.25  # seconds between checks for an event loop stall
 STORE_DELAY = 0.5  # seconds for which new reactions are collected for one write
@@ -109,7 +111,7 @@ class HealthChecks:
                 other_check for other_check in self._checks[system] if other_check is not asking
             )
             return all(
-                other.condition.fit or other.demotion is not None or other.check.role
+                other.state.outcome.fit or other.demotion is not None or other.check.role
                 for other in others
             )
 
@@ -147,7 +149,7 @@ class HealthChecks:
         if self._ranking is None:
             return
         silences: dict[str, list[tuple[Check, Silence]]] = {
-            name: [(runner.check, runner.condition.silence) for runner in runners]
+            name: [(runner.check, runner.silence) for runner in runners]
             for name, runners in self._checks.items()
         }
         self._ranking.update(silences)
@@ -216,9 +218,7 @@ class HealthChecks:
         # Each source overrides the one before: the presumed pass, the origins, the kept checks.
         states = {}
         if system.name in self._checks:
-            passing = CheckResults(
-                fit=True, since=self._clock.seconds(), successes=0, failures=0, reason=""
-            )
+            passing = CheckResults(CheckOutcome.PASSING, since=self._clock.seconds())
             states = dict.fromkeys(system.checks, passing)
         for origin in reversed([*origins]):  # the first origin wins, as in `switch`
             states |= dict(self.results(origin))
@@ -235,7 +235,7 @@ class HealthChecks:
             runner.last_pass
             for runner in self._checks.get(system, ())
             if runner.demotion is None
-            and (runner.condition.fit is False or runner.condition.failures)
+            and (runner.state.outcome.fit is False or runner.state.failures)
         ]
         known = [time for time in passes if time is not None]
         if not known or len(known) < len(passes):
@@ -391,8 +391,8 @@ def _severity(runner: HealthCheck) -> tuple[bool, bool, int, bool]:
     It compares whether the check excludes the node, whether it has no result, its present penalty,
     and whether its last probe has failed.
     """
-    fails = runner.condition.fit is False
-    undecided = runner.condition.fit is None
+    fails = runner.state.outcome.fit is False
+    undecided = runner.state.outcome.fit is None
     penalty = runner.demotion
     if runner.check.role:  # a standby is healthy
         excludes = has_recent_failure = False
@@ -400,5 +400,5 @@ def _severity(runner: HealthCheck) -> tuple[bool, bool, int, bool]:
     else:
         excludes = fails and penalty is None
         demotion = (penalty or 0) if fails else 0
-        has_recent_failure = bool(runner.condition.reason)
+        has_recent_failure = bool(runner.state.reason)
     return excludes, undecided, demotion, has_recent_failure

@@ -9,18 +9,7 @@ from twisted.internet.defer import Deferred
 
 from flip.config import Check
 from flip.config.sections.checks import Port
-from flip.errors import CheckFailed, NoAnswer, StandbyAnswer
 from flip.kernel.interface import AddressObserver, Link
-
-
-def is_unanswered(check: Check, error: CheckFailed) -> bool:
-    """Return whether the failure of a role check says nothing about the role.
-
-    Without `standby`, a closed port or an exit status may be how the service says "standby".
-    """
-    if check.standby is None:
-        return isinstance(error, NoAnswer)
-    return not isinstance(error, StandbyAnswer)
 
 
 def by_probe(checks: Iterable[tuple[str, Check]]) -> list[list[tuple[str, Check]]]:

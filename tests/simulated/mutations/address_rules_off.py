@@ -17,6 +17,7 @@ from flip.cluster.wire.eligibility import EligibilityState
 from flip.process.programs.groups import GroupCall
 from flip.reconciler.candidacy.failback import Failback
 from flip.reconciler.checks.check import HealthCheck
+from flip.reconciler.checks.schedule import ProbeResult
 from flip.reconciler.cluster import cluster_view
 from tests.simulated.mutations.rule import Rule, Settings, false, nothing
 
@@ -67,11 +68,11 @@ def _permanent(self: Lifetimes, point: Point, now: float) -> None:
     return None
 
 
-_judge = HealthCheck._judge
+_count = HealthCheck._count
 
 
-def _always_healthy(self: HealthCheck, reason: str | None, *, stalled: bool) -> None:
-    _judge(self, None)
+def _always_healthy(self: HealthCheck, result: ProbeResult, **circumstances: bool) -> None:
+    _count(self, result._replace(error=None), **circumstances)
 
 
 def _all_are_eligible(states: Mapping[str, EligibilityState], all_unfit: str) -> Candidates:
@@ -154,7 +155,7 @@ ADDRESS_RULES: Mapping[str, Rule] = {
     ),
     "H-check": Rule(
         "A failing health check makes a node unhealthy.",
-        [(HealthCheck, "_judge", _always_healthy)],
+        [(HealthCheck, "_count", _always_healthy)],
         _checked,
     ),
     "H-unfit": Rule(

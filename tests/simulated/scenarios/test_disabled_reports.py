@@ -26,7 +26,7 @@ from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import status
 from flip.monitoring.reports.systemd_reporter import StartupProgress, status_line
 from flip.node.node import Node
-from flip.reconciler.checks import check
+from flip.reconciler.checks.states import routine
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.services import UnitState
@@ -125,7 +125,7 @@ class QuietDisablingTests(DisabledReportCase):
             self.inject(f"link {ALL}", 5, then=3)
             self.inject(f"fail-check {ALL}", 25, then=4)
 
-        self.patch(check, "PLANNED_WORK", 10)
+        self.patch(routine, "PLANNED_WORK", 10)
         self.cycle(with_system(FILES["vip"], check=CHECK, failback="manual"), fail)
         assert_that([self.events(id, "returned") for id in IDS], equal_to([[], [], []]))
 

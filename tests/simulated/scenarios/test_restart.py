@@ -444,9 +444,9 @@ class CarriedStateTests(RestartTestCase):
         world = self.begin(check={"tcp": "127.0.0.1:80", "interval": 2000, "fall": 5})
         schedule_faults(world, [read(f"fail-check flip1/ip@{world.now + 0.1:.1f}")])
         world.run(4.5)
-        before = world["flip1"].running_node.parts.health.condition("ip")
-        assert before is not None
-        assert_that(self.restart("flip1").health.condition("ip"), equal_to(before))
+        before = world["flip1"].running_node.parts.health.memory()
+        assert before.checks
+        assert_that(self.restart("flip1").health.memory(), equal_to(before))
 
     def test_release_backoff_and_its_alarm_survive_a_restart(self):
         world = self.begin()

@@ -192,7 +192,7 @@ class StallTests(HealthCase):
         self.end(True)
         self.clock.advance(8)
         self.prober.pending.pop().errback(CheckFailed("no response within 0.5 s"))
-        assert_that(self.health.condition("ip").recent_failures, equal_to(0))
+        assert_that(self.health.memory().checks[0].recent_failures, equal_to(0))
 
     def test_constant_stalls_do_not_excuse_failures_forever(self) -> None:
         self.end(True)

@@ -16,7 +16,7 @@ from flip.config import Check
 from flip.errors import CheckFailed, CheckTimedOut, NoReaction
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.checks.check import HealthCheck
-from flip.reconciler.checks.results import CheckMemory
+from flip.reconciler.checks.memory import CheckMemory
 from flip.reconciler.local.hook_queue import PassScheduler
 from tests.support.configuration import config, system
 from tests.unit.reconciler.checks.case import check
