@@ -120,7 +120,8 @@ def outcomes_of(tree: Path, seeds: int) -> list[Outcome]:
 
 def compare(seeds: int) -> bool:
     """Print both versions' outcomes; return whether the longest outage is no longer than before."""
-    from tests.real.end_to_end.releases import LAST_RELEASE, ROOT, VERSIONS, installed_release
+    from tests.real.end_to_end.releases import LAST_RELEASE, VERSIONS, installed_release
+    from tests.support.checkout import ROOT
 
     old = outcomes_of(installed_release(LAST_RELEASE), seeds)
     new = outcomes_of(ROOT, seeds)

@@ -55,7 +55,7 @@ from flip.cluster.wire.eligibility import ExclusionCause
 from flip.cluster.wire.impairments import Defects
 from flip.config import Config, System
 from flip.kernel.interface import Address
-from flip.process.memories import Parts
+from flip.process.memories import RememberingObjects
 from flip.reconciler.outdated.whole_systems import SERVING
 from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import MutedVips
@@ -293,7 +293,7 @@ class AddressService:
         self._left_muted = muted
         self.anchors.update({name: anchors[name] for name in self.anchors.keys() & anchors.keys()})
 
-    def remembering(self) -> Parts:
+    def remembering(self) -> RememberingObjects:
         """Return the parts whose state survives a restart; they resume after `start`."""
         return {
             "conflicts": self._conflicts,

@@ -1,8 +1,8 @@
-"""The components of a running node that monitoring and the control socket access."""
+"""The parts of a running node that its status and its commands read."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass, field
+from collections.abc import Mapping
 from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
@@ -35,15 +35,12 @@ lazy from flip.addresses.service import AddressService
 lazy from flip.cloud.service import CloudRouting
 
 
-@dataclass
-class NodeParts:
-    """The components of one running node. A reload updates this object in place.
+class NodeParts(Protocol):
+    """The parts of one running node. Other code gets only those that it uses.
 
     :ivar started: the start time, on `clock`.
     :ivar moves: records move events in `events`.
     :ivar hold_down: this node's hold-down period as a lease voter.
-    :ivar guard: the lease watchdog; None if no system needs one.
-    :ivar addresses: manages addresses without hooks; None if no system uses that provider.
     :ivar health: the health checks of this node's systems.
     :ivar consensus: agrees on configuration revisions; None if this node does not participate.
     :ivar adopted: whether this run adopted the resources of the previous one (R9).
@@ -57,12 +54,10 @@ class NodeParts:
     :ivar witness_routes: in a daemon, finds the witnesses that are behind a VIP or a peer.
     :ivar incidents: marks the events that a lasting failure repeats.
     :ivar invited: whether this run began with only the file of an invitation.
-    :ivar cloud: has a cloud route this node's VIPs; None until a system needs that.
     :ivar paused_outages: the systems whose `service-down` is due to a pause on this node.
     :ivar failovers: by system, since when `service-down` has waited for a standby to take over.
     """
 
-    config: Config
     clock: IReactorTime
     started: float
     journal: Journal
@@ -76,8 +71,6 @@ class NodeParts:
     lease_client: LeaseClient
     lease_server: LeaseServer
     hold_down: VoterHoldDown
-    guard: Guard | None
-    addresses: AddressService | None
     health: HealthChecks
     consensus: ConsensusService | None
     shutdown: Shutdown
@@ -89,11 +82,26 @@ class NodeParts:
     witness_routes: WitnessRoutes | None
     adopted: bool
     invited: bool
-    notifiers: list[ProgramControl] = field(default_factory=list)
-    hooked_addresses: list[HookedAddresses] = field(default_factory=list)
-    cloud: CloudRouting | None = None
+    notifiers: list[ProgramControl]
+    hooked_addresses: list[HookedAddresses]
     paused_outages: frozenset[str] = frozenset()
-    failovers: dict[str, float] = field(default_factory=dict)
+    failovers: Mapping[str, float] = frozendict()
+
+    @property
+    def config(self) -> Config:
+        """The active configuration."""
+
+    @property
+    def guard(self) -> Guard | None:
+        """The lease watchdog; None if no system needs one."""
+
+    @property
+    def addresses(self) -> AddressService | None:
+        """The provider of VIPs; None until a system needs it."""
+
+    @property
+    def cloud(self) -> CloudRouting | None:
+        """What has a cloud route this node's VIPs; None until a system needs that."""
 
 
 class RunningNode(Protocol):
@@ -101,4 +109,4 @@ class RunningNode(Protocol):
 
     @property
     def parts(self) -> NodeParts:
-        """The node's components, from its start on."""
+        """The node's parts, from its start on."""

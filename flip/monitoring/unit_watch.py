@@ -19,10 +19,11 @@ from flip.base.timers import Timers
 from flip.base.unit_names import instance
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import ExclusionCause
-from flip.config import ConfigSource, System
+from flip.config import Config, ConfigSource, System
 from flip.monitoring.unit_restarts import RestartHistory, UnitRestarts
 from flip.monitoring.unit_strays import DependentsQuery, UnitStrays
-from flip.process.memories import Memory
+from flip.process.memories import Memory, RememberingObjects
+from flip.process.part import Part
 from flip.reconciler.reconciler import Reconciler
 from flip.units.findings import CrashSourceFactory, Survey, UnitFault
 
@@ -67,7 +68,7 @@ def excludes(survey: Survey, system: System, reconciler: Reconciler) -> bool:
     return not stays_owner
 
 
-class UnitWatch:
+class UnitWatch(Part):
     """Keeps a node out of the systems whose units it cannot run, and has strays stopped.
 
     :param is_local: returns whether this host has an IP address.
@@ -113,7 +114,7 @@ class UnitWatch:
         if self._systems:
             self._run()
 
-    def switch(self) -> None:
+    def switch(self, config: Config) -> None:
         """Survey the units of a new configuration."""
         if (systems := self._configured()) != self._systems:
             self._systems = systems
@@ -125,6 +126,10 @@ class UnitWatch:
         self._timers.stop()
         self._restarts.stop()
         self._strays.stop()
+
+    def remembering(self) -> RememberingObjects:
+        """Return this part, under the name of its memory."""
+        return {"units": self}
 
     def memory(self) -> UnitsMemory:
         """Return the state for the next run."""

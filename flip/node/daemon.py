@@ -22,7 +22,8 @@ from collections import ChainMap
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache, partial
-from typing import TYPE_CHECKING, Any
+from importlib import import_module
+from typing import Any
 
 from msgspec.structs import replace
 from twisted.application.service import MultiService
@@ -57,6 +58,7 @@ from flip.monitoring.reports.systemd_reporter import SystemdReporter
 from flip.node import host_parts
 from flip.node.environment import NodeEnvironment
 from flip.node.node import Node
+from flip.node.reconfiguration.early_imports import optional_modules
 from flip.node.reconfiguration.file_watch import summary
 from flip.node.reconfiguration.restart_command import ProcessRestart, encode_ticket, leave_state
 from flip.node.url_trial import tried_url_problem
@@ -75,9 +77,6 @@ from flip.process.write_threads import WriteThreads
 from flip.reconciler.checks.probes import Probes
 from flip.reconciler.exits.shutdown import RetryPolicy
 from flip.reconciler.restart_ticket import RestartTicket
-
-if TYPE_CHECKING:
-    pass
 
 # Seconds for `notify` programs after the node has left. They only report, and no peer waits for
 # them, so a hung mail server must not hold up a reboot.
@@ -140,7 +139,9 @@ class Daemon(MultiService):
         self._alert_runner = HookRunner(reactor, os.environ, running_hooks=running_hooks)
         disk = StateDirectory(config.state_dir)
         history = RevisionHistory(config.state_dir / REVISIONS, self._in_thread)
-        host_parts.import_unit_parts(config)
+        for name in sorted(optional_modules(config)):
+            with suppress(Exception):  # the part that needs the module reports the error
+                import_module(name)
         query = cache(partial(host_parts.make_unit_query, reactor))
         environment = NodeEnvironment(
             reactor=reactor,
@@ -178,7 +179,7 @@ class Daemon(MultiService):
         self.control = ControlService(
             reactor,
             config.control,
-            commands(node, lambda: node.file_watch.reload(), extra_commands),
+            commands(node, lambda: node.parts.file_watch.reload(), extra_commands),
             registry,
             self._in_thread,
         )
@@ -202,27 +203,27 @@ class Daemon(MultiService):
         node = self.node
         restart = ProcessRestart(
             node,
-            prepare=lambda check: node.restart.prepare(check),
+            prepare=lambda check: node.parts.restart.prepare(check),
             replace=self._restart_process,
             in_thread=self._in_thread,
             unsupported=no_restart,
             disk=disk,
             acceptor_store=node.acceptor_store,
-            awaited=lambda: node.restart.awaited,
+            awaited=lambda: node.parts.restart.awaited,
         )
         return {
-            "apply": lambda request: node.config_commands.apply(request),
-            "config": lambda request: node.config_commands.config(request),
-            "plan": lambda request: node.config_commands.plan(request),
-            "first-revision": lambda request: node.config_commands.first_revision(request),
+            "apply": lambda request: node.parts.config_commands.apply(request),
+            "config": lambda request: node.parts.config_commands.config(request),
+            "plan": lambda request: node.parts.config_commands.plan(request),
+            "first-revision": lambda request: node.parts.config_commands.first_revision(request),
             "revisions": history.answer,
-            "drop-key": lambda request: node.config_commands.drop_key(request),
-            "move": lambda request: node.move_command.commit(request),
-            "move-progress": lambda request: node.move_command.progress(request),
-            "set-disabled": lambda request: node.disable_command.commit(request),
-            "disabled-progress": lambda request: node.disable_command.progress(request),
-            "prepare-save": lambda request: node.save_command.prepare(request),
-            "accept-save": lambda request: node.save_command.accept(request),
+            "drop-key": lambda request: node.parts.config_commands.drop_key(request),
+            "move": lambda request: node.parts.move_command.commit(request),
+            "move-progress": lambda request: node.parts.move_command.progress(request),
+            "set-disabled": lambda request: node.parts.disable_command.commit(request),
+            "disabled-progress": lambda request: node.parts.disable_command.progress(request),
+            "prepare-save": lambda request: node.parts.save_command.prepare(request),
+            "accept-save": lambda request: node.parts.save_command.accept(request),
             "restart": restart,
             "test-notify": lambda request: Deferred.fromCoroutine(self._send_tests()),
         }
@@ -232,7 +233,7 @@ class Daemon(MultiService):
 
         :raises NotifyTestFailed: there are none, or one has failed.
         """
-        outcomes = await self.node.alerts.send_test()
+        outcomes = await self.node.parts.alerts.send_test()
         reached = [name for name, error in outcomes.items() if error is None]
         errors = [f"{name}: {error}" for name, error in outcomes.items() if error is not None]
         if self.notifier.has_programs or not outcomes:
@@ -282,7 +283,7 @@ class Daemon(MultiService):
         self.node.parts.hooked_addresses.append(self._hooked)
         self._hooked.start(self.node.parts.reconciler)
         self._reporter.start(self.node.parts)
-        log.set_limit(self.node.log_limit.admits)
+        log.set_limit(self.node.parts.log_limit.admits)
         self._started()
         sys.dont_write_bytecode = True  # a late import must not wait for a frozen disk
         # The objects created so far are permanent. Scanning them takes 20 ms, and a burst of
@@ -336,7 +337,7 @@ class Daemon(MultiService):
         self._signalled_reload = Postponement(
             self._reactor, lambda text: _log.info("the reload is {text}", text=text)
         )
-        reloading = self._signalled_reload.run(self.node.file_watch.reload)
+        reloading = self._signalled_reload.run(self.node.parts.file_watch.reload)
         reloading.addErrback(refused).addErrback(
             lambda failure: _log.failure("unexpected error while reloading", failure)
         )
@@ -363,7 +364,6 @@ class Daemon(MultiService):
             self._credentials.switch(self.node.config)
         self.notifier.switch(loaded.notified, ResourceListing.of(config))
         self._hooked.switch(config)
-        host_parts.import_unit_parts(config)
         size_collector(_data_points(config))
         log.set_level(config.log_level)
         self._output.json = config.log_format == "json"
@@ -398,7 +398,7 @@ class Daemon(MultiService):
             self.node.next_ticket = replace(ticket, muted_hooked=gate.leave_muted())
         self._hooked.stop()
         if not keeps_resources:  # a graceful restart cannot wait for slow programs
-            await self.node.shutdown.finish([self.notifier], NOTIFY_LIMIT)
+            await self.node.parts.shutdown.finish([self.notifier], NOTIFY_LIMIT)
         await self.notifier.stopService()
         await self.control.stopService()
         await self.web.stopService()
@@ -409,7 +409,7 @@ class Daemon(MultiService):
     def _host_stopping(self) -> None:
         """Limit the retries of failing releases, so that they do not hold up the host."""
         _log.info("the host is shutting down; a failing down hook is retried only for its timeout")
-        self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
+        self.node.parts.shutdown.policy = RetryPolicy.HOST_STOPPING
         if self.node.guard is not None:
             self.node.guard.host_stopping()
 
@@ -417,7 +417,7 @@ class Daemon(MultiService):
         """Stop the reactor, and then execute the installed version."""
         self._signals.leaving()
         if self._signals.stop_signalled:
-            self.node.restart.cancel()
+            self.node.parts.restart.cancel()
             return
         self._restarting = True
         reexec.replace_at_exit(self._systemd.original_environment, self._state_for_next_run)

@@ -1,18 +1,18 @@
 """What a node's active configuration requires: keys, hooks, and the parts that it makes on demand.
 
-The *on-demand* parts, such as the lease watchdog, are imported only if a configuration needs them.
+Such a part, for example the lease watchdog, is imported only if a configuration needs it.
 """
 
 from __future__ import annotations
 
-from importlib import import_module
+from collections.abc import Mapping
 
-from flip.addresses.on_demand import import_provider
 from flip.addresses.vips.managed import with_addresses
 from flip.cluster.consensus.active_config import ActiveConfig
 from flip.config import Config, ConfigHolder
-from flip.config.sections.cloud import uses_cloud
 from flip.node.environment import NodeEnvironment
+from flip.node.reconfiguration.early_imports import import_modules, optional_modules
+from flip.process.programs.call import Hook
 from flip.reconciler.checks.prober import Prober
 lazy from flip.guard.remote import RemoteGuard, longest_hook
 
@@ -20,6 +20,7 @@ lazy from flip.guard.remote import RemoteGuard, longest_hook
 class Equipment:
     """The active configuration, with its keys, hooks and on-demand parts.
 
+    :ivar loaded: the active configuration, with its keys and programs.
     :ivar source: gives the parts the active configuration.
     :ivar previous: the configuration before the last switch.
     :ivar guard: the lease watchdog, once a configuration has needed one.
@@ -38,46 +39,40 @@ class Equipment:
         """The active configuration."""
         return self.source.current
 
+    @property
+    def hooks(self) -> Mapping[str, Mapping[str, Hook]]:
+        """The programs of this node's systems, by system and setting."""
+        return self.loaded.hooks
+
     def switch(self, loaded: ActiveConfig) -> None:
         """Make a configuration the active one, and provide what it needs."""
         config = loaded.config
         self._provide_guard(config)
         self.prober = self._env.prober(loaded)
         self.echo = self._env.echo() if config.witness else None
-        self.keys = loaded.keys
-        self.hooks = loaded.hooks
+        self.loaded = loaded
         self.previous = self.config
         self.source.current = config
 
-    def try_out(self, loaded: ActiveConfig, *, has_provider: bool) -> Prober:
+    def try_out(self, loaded: ActiveConfig) -> Prober:
         """Build the on-demand parts of a configuration without starting them; return its prober.
 
         Their imports can fail, which must happen in a review, and before a switch changes anything.
         All other parts are therefore built only to be discarded.
-
-        :param has_provider: whether the node has loaded the address provider already.
         """
         env = self._env
         config = loaded.config
         systems = [config.systems[name] for name in config.me.systems]
+        import_modules(optional_modules(config) - optional_modules(self.config))
         prober = env.prober(loaded)
         if any(check.kind == "link" for system in systems for check in system.checks):
             prober.links()
-        if _checks_use_tls(config) and not _checks_use_tls(self.config):
-            import_module("flip.reconciler.checks.tls")
-        if not has_provider and with_addresses(config, config.me.systems):
-            import_provider()
+        if _has_vips(config) and not _has_vips(self.config):
             env.kernel()
         if self.guard is None and any(system.exclusive for system in systems):
             env.guard(config, 0.0)  # discarded, so its hook timeout does not matter
         if config.witness:
             env.echo()
-        if uses_cloud(config):
-            import_module("flip.cloud.link")
-            import_module("flip.cloud.service")
-        if config.alert is not None:
-            import_module("flip.monitoring.alerts.destinations.addresses")
-            import_module("flip.monitoring.alerts.service")
         return prober
 
     def watch_expiry(self, begin: float | None, end: float) -> None:
@@ -103,7 +98,5 @@ class Equipment:
         self.guard.use_device(config.watchdog_device, config.fenced_leases)
 
 
-def _checks_use_tls(config: Config) -> bool:
-    return any(
-        check.uses_tls for name in config.me.systems for check in config.systems[name].probed
-    )
+def _has_vips(config: Config) -> bool:
+    return bool(with_addresses(config, config.me.systems))

@@ -5,9 +5,7 @@ from __future__ import annotations
 import os
 import random
 from collections.abc import Callable
-from contextlib import suppress
 from functools import partial
-from importlib import import_module
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -103,17 +101,6 @@ def make_cloud_link(reactor: Any, credentials: WithheldCredentials, access: Acce
 def make_echo(reactor: Any) -> Echo:
     """Return a pinger for the witnesses, imported lazily."""
     return Pinger(reactor, random.SystemRandom())
-
-
-def import_unit_parts(config: Config) -> None:
-    """Import what a node with units would otherwise first need after a failover.
-
-    pip may have replaced the files by then. An import that fails is reported at its use.
-    """
-    if any(config.systems[name].units for name in config.me.systems):
-        with suppress(ImportError):
-            import_module("flip.units.crashes")
-            import_module("flip.units.query")
 
 
 def make_crash_source(reactor: Any, state: str, crashed: CrashObserver) -> CrashSource:

@@ -6,22 +6,28 @@ from collections.abc import Awaitable, Callable, Sequence
 
 from msgspec import Raw
 from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IReactorTime
 
-from flip.base.alarms import AlarmCode
-from flip.monitoring.parts import NodeParts
+from flip.addresses.on_demand import OnDemandAddresses
+from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.cluster.leases.voter import Voter
+from flip.cluster.membership.service import Membership
+from flip.process.part import Part
 from flip.process.programs.queue import ProgramControl
+from flip.process.programs.runner import HookProcesses
 from flip.reconciler.candidacy.lifecycle import Departure
 from flip.reconciler.exits.restart import GracefulRestart
 from flip.reconciler.exits.shutdown import RetryPolicy, Shutdown
 from flip.reconciler.exits.voter_exit import VoterExit
+from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import RestartTicket
 
 
 class NodeExit:
     """Releases or keeps a node's resources at the end of its run.
 
-    :param scripts: the notify scripts, which must finish before the node leaves.
-    :param memories: returns what the node's components remember, for the next run.
+    :param programs: the state hooks and notify scripts, which must finish before the node leaves.
+    :param memories: returns what the node's parts remember, for the next run.
     :param failed: called when this node must exit, after it has released its resources.
     :param report_exit: sends the last alerts, given the systems that the node has released.
     :param in_cutover: returns whether `flip cutover` runs on this host.
@@ -29,20 +35,30 @@ class NodeExit:
 
     def __init__(
         self,
-        parts: NodeParts,
+        clock: IReactorTime,
+        membership: Membership,
+        reconciler: Reconciler,
+        addresses: OnDemandAddresses,
+        voter: Voter,
         shutdown: Shutdown,
         restart: GracefulRestart,
         *,
-        scripts: ProgramControl,
+        programs: Sequence[ProgramControl],
+        alarm: ReportAlarm,
         memories: Callable[[], dict[str, Raw]],
         failed: Callable[[], None],
         report_exit: Callable[[Sequence[str]], Awaitable[None]],
         in_cutover: Callable[[], bool],
     ) -> None:
-        self._parts = parts
+        self._clock = clock
+        self._membership = membership
+        self._reconciler = reconciler
+        self._addresses = addresses
+        self._voter = voter
         self._shutdown = shutdown
         self._restart = restart
-        self._scripts = scripts
+        self._programs = programs
+        self._alarm = alarm
         self._memories = memories
         self._failed = failed
         self._report_exit = report_exit
@@ -60,13 +76,12 @@ class NodeExit:
 
     async def _hand_over(self) -> RestartTicket | None:
         """Release everything and leave. If the process restarts, keep only the memories."""
-        parts = self._parts
         held = self._held_until_stop()
         voter_exit = None
         if not self._restart.stage.replaces:  # the process exits
             self._restart.cancel()
-            voter_exit = VoterExit(parts.clock, parts.membership, parts.lease_server.voter)
-        await self._shutdown.leave((parts.state_hooks, self._scripts), voter_exit)
+            voter_exit = VoterExit(self._clock, self._membership, self._voter)
+        await self._shutdown.leave(self._programs, voter_exit)
         if self._restart.stage.replaces:  # the process executes the installed version
             return RestartTicket(deadline=0.0, memories=self._memories())
         # A cutover keeps the VIPs served, until keepalived has them or flip has started again.
@@ -76,13 +91,13 @@ class NodeExit:
 
     def _held_until_stop(self) -> list[str]:
         """Return the systems with claims, and those that an early handover may have released."""
-        reconciler = self._parts.reconciler
+        reconciler = self._reconciler
         handed_over = filter(reconciler.eligibility.is_about_to_stop, reconciler.systems)
         return [*reconciler.claims(), *handed_over]
 
     async def _keep_resources(self, deadline: float) -> RestartTicket:
         """Return the ticket with which the next run adopts the resources until `deadline`."""
-        addresses = self._parts.addresses
+        addresses = self._addresses.service
         if addresses is not None:
             await addresses.extend(deadline)
         return self._restart.ticket(
@@ -94,14 +109,26 @@ class NodeExit:
 
     def duplicate_found(self, younger: bool) -> None:
         """Report a second process with this node's ID; exit if this one is the younger."""
-        alarms = self._parts.alarms
-        prefix = f"duplicate node ID {self._parts.config.id}"
+        prefix = f"duplicate node ID {self._membership.roster.me}"
         if not younger:
             message = f"{prefix}: the other process started later and must exit"
-            alarms.set(AlarmCode.DUPLICATE_ID, message)
+            self._alarm(AlarmCode.DUPLICATE_ID, message)
             return
         message = f"{prefix}: this process started later, so it releases its resources and exits"
-        alarms.set(AlarmCode.DUPLICATE_ID, message)
+        self._alarm(AlarmCode.DUPLICATE_ID, message)
         self._shutdown.policy = RetryPolicy.BOUNDED  # it is mute, so its claims protect nothing
         released = self._shutdown.release(Departure.DUPLICATE)
         Deferred.fromCoroutine(released).addBoth(lambda _: self._failed())
+
+
+class UnfinishedHooks(Part):
+    """Keeps the hooks of this run from undoing the work of the next one."""
+
+    def __init__(self, runner: HookProcesses, shutdown: Shutdown) -> None:
+        self._runner = runner
+        self._shutdown = shutdown
+
+    async def stop(self) -> None:
+        """Kill the hooks that still run, unless the node has left the cluster in order."""
+        if not self._shutdown.left:
+            await self._runner.end_all()

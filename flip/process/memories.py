@@ -44,15 +44,15 @@ class Remembering[M: Memory](Protocol):
         """
 
 
-Parts = Mapping[str, Remembering[Any]]
+RememberingObjects = Mapping[str, Remembering[Any]]
 
 
-def save(parts: Parts) -> dict[str, msgspec.Raw]:
+def save(parts: RememberingObjects) -> dict[str, msgspec.Raw]:
     """Return the encoded memories of the parts, by name."""
     return {name: msgspec.Raw(msgspec.json.encode(part.memory())) for name, part in parts.items()}
 
 
-def resume(parts: Parts, memories: Memories, *, graceful: bool) -> None:
+def resume(parts: RememberingObjects, memories: Memories, *, graceful: bool) -> None:
     """Give each part its memory. A part whose memory is missing or unreadable starts afresh.
 
     :param graceful: whether the peers have waited for this run; see `Memory.lasting`.

@@ -31,7 +31,7 @@ from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import Record, Status
 from flip.config import Config, System
 from flip.errors import CannotRelease
-from flip.process.memories import Parts
+from flip.process.memories import RememberingObjects
 from flip.process.programs.call import Hook
 from flip.process.programs.runner import Runner
 from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
@@ -319,7 +319,7 @@ class Reconciler:
         self.readiness.update()  # the quorum may have been reached before the subscription
         self.relay_watch.quorum_changed()
 
-    def remembering(self) -> Parts:
+    def remembering(self) -> RememberingObjects:
         """Return the parts whose state survives a restart; they resume before `start`."""
         return {
             "eligibility": self.failback.damping,  # the name under which releases store it

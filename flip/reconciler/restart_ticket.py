@@ -71,3 +71,9 @@ class RestartTicket(msgspec.Struct, frozen=True):
     def valid(self, now: float) -> bool:
         """Return whether the peers still wait for this node, and its addresses have not expired."""
         return now < self.deadline - MARGIN
+
+    def as_of(self, now: float) -> RestartTicket:
+        """Return this ticket or, if it has expired, one with only what outlasts the deadline."""
+        if self.valid(now):
+            return self
+        return RestartTicket(deadline=0.0, muted=self.muted, memories=self.memories)

@@ -145,7 +145,9 @@ class Administrator:
         while not (running := self._usable_members()):
             yield
         machine = self._rng.choice(running)
-        result = yield from self._command(machine, lambda node: node.move_command.commit(request))
+        result = yield from self._command(
+            machine, lambda node: node.parts.move_command.commit(request)
+        )
         if isinstance(result, CannotMove):
             return
         cluster_wide = None
@@ -172,7 +174,9 @@ class Administrator:
         revision = yield from self._commit_flag(name, disabled=True)
         request = {"system": name, "disabled": True, "revision": revision}
         while revision is not None and len(self._tasks) == 1:
-            progress = yield from self._ask(lambda node: node.disable_command.progress(request))
+            progress = yield from self._ask(
+                lambda node: node.parts.disable_command.progress(request)
+            )
             if isinstance(progress, dict) and progress["state"] == STOPPED:
                 self._world.note(f"flip disable reports that {name} has stopped")
                 self.stopped.add(name)
@@ -191,7 +195,7 @@ class Administrator:
         self._refusals.clear()
         request = {"system": name, "disabled": disabled}
         while True:
-            result = yield from self._ask(lambda node: node.disable_command.commit(request))
+            result = yield from self._ask(lambda node: node.parts.disable_command.commit(request))
             if _is_committed(result):
                 break
             if not self._any_committed():
@@ -226,7 +230,7 @@ class Administrator:
         """Retry `flip apply` on random nodes until the file is committed."""
         request = {"file": dict(file), "force": self._force}
         while True:
-            result = yield from self._ask(lambda node: node.config_commands.apply(request))
+            result = yield from self._ask(lambda node: node.parts.config_commands.apply(request))
             if _is_committed(result):
                 return
             if not self._any_committed():
@@ -242,13 +246,13 @@ class Administrator:
         """Before the first revision, make all nodes run the deployed file."""
         for machine in self._members():
             if (node := _node(machine)) is not None and node.fingerprint != self._fingerprint:
-                yield from self._command(machine, lambda node: node.file_watch.reload())
+                yield from self._command(machine, lambda node: node.parts.file_watch.reload())
 
     def _drop_key(self) -> Task:
         """Retry `flip key --drop` until it is committed; give up if there is no revision yet."""
         request = {"force": False}
         while True:
-            result = yield from self._ask(lambda node: node.config_commands.drop_key(request))
+            result = yield from self._ask(lambda node: node.parts.config_commands.drop_key(request))
             if _is_committed(result) or not self._any_committed():
                 return
 
@@ -259,7 +263,7 @@ class Administrator:
         while waiting:
             machine = waiting.pop(0)
             machine.file = self._file
-            result = yield from self._command(machine, lambda node: node.file_watch.reload())
+            result = yield from self._command(machine, lambda node: node.parts.file_watch.reload())
             # A reload proposes the differences from the file that the node accepted last. A node
             # that skipped the previous file therefore misses edits that revert that file.
             missed_edits = machine.id in self._lagging and _file_is_behind(machine)
@@ -474,8 +478,8 @@ def _confirmed_file(node: SimulatedNode) -> Deferred[File | None]:
     """Return the cluster's latest file, or None if too few nodes respond."""
 
     async def confirmed() -> File | None:
-        decision = await node.config_commands.consensus.confirm()
-        file: File = node.config_commands.config({})["file"]
+        decision = await node.parts.config_commands.consensus.confirm()
+        file: File = node.parts.config_commands.config({})["file"]
         return file if decision.outcome is Outcome.DECIDED else None
 
     return Deferred.fromCoroutine(confirmed())

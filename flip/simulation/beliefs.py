@@ -329,7 +329,7 @@ class Beliefs:
     @property
     def stays_as_voter(self) -> bool:
         """True while the node's shutdown waits for a peer that needs its grants (E17)."""
-        return any("lease voter" in awaited for awaited in self._node.shutdown.awaited)
+        return any("lease voter" in awaited for awaited in self._node.parts.shutdown.awaited)
 
     @property
     def can_grant(self) -> bool:

@@ -117,7 +117,7 @@ class SimulatedNode(Node):
     @property
     def fingerprint(self) -> str:
         """The fingerprint of the cluster-wide settings that this node runs."""
-        return self._reload.fingerprint
+        return self.parts.reload.fingerprint
 
     def startService(self) -> None:
         """Start the node, and report its address changes to observers as hook calls."""
@@ -133,8 +133,8 @@ class SimulatedNode(Node):
         :raises ConfigError: the configuration was rejected; nothing has changed.
         """
         failures: list[Failure] = []
-        self._reload.loaded = _loaded(self.config)
-        admitted = Deferred.fromCoroutine(self._reload.admit(_loaded(config)))
+        self.parts.reload.loaded = _loaded(self.config)
+        admitted = Deferred.fromCoroutine(self.parts.reload.admit(_loaded(config)))
         admitted.addErrback(failures.append)  # completes synchronously in the simulation
         if failures:
             failures[0].raiseException()

@@ -45,6 +45,7 @@ from flip.cluster.journal.disk import DirectoryLock
 from flip.cluster.wire.seal import stretch
 from flip.config import load
 from flip.errors import BAD_CONFIGURATION, CannotListen, StateDirectoryInUse
+from flip.monitoring.history.log_limit import LogLimit
 from flip.node.daemon import Daemon
 from flip.process import realtime
 from flip.process.programs.call import Hook
@@ -306,7 +307,12 @@ class DaemonTests(TapTestCase):
         self.patch(daemon.control, "startService", lambda: None)
         self.patch(daemon._reporter, "start", lambda parts: None)
         self.patch(daemon._hooked, "start", lambda reconciler: None)
-        daemon.node.parts = SimpleNamespace(reconciler=None, notifiers=[], hooked_addresses=[])
+        daemon.node.parts = SimpleNamespace(
+            reconciler=None,
+            notifiers=[],
+            hooked_addresses=[],
+            log_limit=LogLimit(self.reactor.seconds),
+        )
         self.addCleanup(gc.unfreeze)
         self.patch(gc, "collect", lambda: 0)  # it would take seconds in a process with all tests
         daemon.startService()
@@ -335,7 +341,7 @@ class DaemonTests(TapTestCase):
 
         self.patch(daemon.node, "stopService", lambda: left)
         self.patch(daemon.control, "stopService", end_control)
-        daemon.node.shutdown = Shutdown(self.reactor, None, None)
+        daemon.node.parts = SimpleNamespace(shutdown=Shutdown(self.reactor, None, None))
         stopped = daemon.stopService()
         self.assertNoResult(stopped)
         assert_that(ends, empty())

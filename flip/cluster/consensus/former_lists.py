@@ -7,8 +7,6 @@ it (R2). If blocked TCP has kept it from fetching a revision, it cannot be asked
 
 from __future__ import annotations
 
-from collections.abc import Callable
-
 from twisted.internet.defer import Deferred
 
 from flip.base.log import Logger
@@ -16,42 +14,41 @@ from flip.cluster.consensus.history import RevisionHistory
 from flip.cluster.membership.member import Change
 from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.messages import active_revision
+from flip.config import ConfigSource
+from flip.process.part import Part
 
 _log = Logger()
 
 
-class FormerLists:
-    """Reads a revision when the claims of a peer that still runs it need its lists.
+class FormerLists(Part):
+    """Reads a revision when the claims of a peer that still runs it need its lists."""
 
-    :param active: returns the number of the revision that this node runs.
-    """
-
-    def __init__(self, history: RevisionHistory, active: Callable[[], int]) -> None:
+    def __init__(self, history: RevisionHistory, config: ConfigSource, roster: Roster) -> None:
         self._history = history
-        self._active = active
-        self._roster: Roster | None = None  # while running
+        self._config = config
+        self._roster = roster
+        self._is_running = False
         self._tried: set[int] = set()  # revisions that are being read, or did not help
 
-    def start(self, roster: Roster) -> None:
+    def start(self) -> None:
         """Begin watching the peers' claims."""
-        self._roster = roster
-        roster.subscribe(self._changed)
+        self._is_running = True
+        self._roster.subscribe(self._changed)
 
     def stop(self) -> None:
         """Ignore further changes, and the results of pending reads."""
-        self._roster = None
+        self._is_running = False
 
     def _changed(self, change: Change) -> None:
-        roster = self._roster
         record = change.record
-        if roster is None or record is None:
+        if not self._is_running or record is None:
             return
-        lacks_lists = roster[change.member].missing
+        lacks_lists = self._roster[change.member].missing
         if not lacks_lists:
             return
         # The first revision has the file that all nodes ran.
         number = active_revision(record) or 1
-        if number < self._active() and number not in self._tried:
+        if number < self._config.current.revision and number not in self._tried:
             self._tried.add(number)
             Deferred.fromCoroutine(self._supply(number)).addErrback(
                 lambda failure: _log.failure("cannot read an earlier revision", failure)
@@ -60,6 +57,6 @@ class FormerLists:
     async def _supply(self, number: int) -> None:
         """Give the roster a revision's lists, and have it decode the claims that needed them."""
         lists = await self._history.data_lists(number)
-        if self._roster is not None and (waiting := self._roster.take_lists(lists)):
+        if self._is_running and (waiting := self._roster.take_lists(lists)):
             self._roster.read_claims(waiting)
             self._tried.remove(number)  # the roster forgets lists that are not in use

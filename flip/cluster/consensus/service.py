@@ -81,6 +81,7 @@ from flip.cluster.wire.messages import (
     encode_revision,
 )
 from flip.errors import CannotAgree, ConfigError, LeasesPending, NoFirstRevision
+from flip.process.part import Part
 
 TICK = 1.0  # seconds between checks for outstanding steps
 FETCH_DELAY = 0.1  # seconds; the longest random delay before fetching a later revision
@@ -154,7 +155,7 @@ def _members_may_leave(now: Revision, acceptor_set: AcceptorSet) -> bool:
     return 2 * len(away) < len(now.wanted)
 
 
-class ConsensusService:
+class ConsensusService(Part):
     """Commits, learns and applies configuration revisions on one node; a `PaxosNode`.
 
     :param warn: logs a warning and records it as an event of the given kind.

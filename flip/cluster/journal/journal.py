@@ -32,9 +32,10 @@ from flip.cluster.journal.store import (
     Store,
 )
 from flip.cluster.journal.writer import Background, Writer
+from flip.process.part import Part
 
 
-class Journal:
+class Journal(Part):
     """The persistent state of one node, in storage that no other running node uses.
 
     Reads are served from memory and are always current. A full, read-only, hung or damaged disk is
@@ -100,7 +101,7 @@ class Journal:
         if finished and not (self._writer.writing or self.run_file.writing):
             self._disk.unlock()
 
-    async def finish(self) -> None:
+    async def stop(self) -> None:
         """Wait for the pending writes, unless the disk hangs, and then close the journal."""
         await self.settled()
         self.close()

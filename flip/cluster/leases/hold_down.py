@@ -18,7 +18,8 @@ from flip.base.timers import Timers
 from flip.cluster.journal.journal import Journal
 from flip.cluster.leases.lease import kept
 from flip.config import Config
-from flip.process.memories import Memory
+from flip.process.memories import Memory, RememberingObjects
+from flip.process.part import Part
 
 _log = Logger()
 
@@ -65,7 +66,7 @@ class _StorageHistory:
         return was_known_earlier
 
 
-class VoterHoldDown:
+class VoterHoldDown(Part):
     """The period after startup or a forced reconfiguration during which this node may not vote.
 
     A marker in the journal states that it has every grant that this node has made; a new disk, or
@@ -128,7 +129,7 @@ class VoterHoldDown:
     def _extend(self, until: float) -> None:
         self.until = until
         self._timers.clear()
-        self.begin()
+        self.start()
 
     def _start_forced_hold_down(self, config: Config) -> None:
         """Take the identity of the new era, and count the hold-down from now."""
@@ -136,6 +137,10 @@ class VoterHoldDown:
         self._began = self._clock.seconds()
         self._knows_all_grants = False
         self._forced = True
+
+    def remembering(self) -> RememberingObjects:
+        """Return this part, under the name of its memory."""
+        return {"voter hold-down": self}
 
     def memory(self) -> HoldDownMemory:
         """Return the hold-down; nothing once it has ended, because grants may have followed."""
@@ -170,7 +175,7 @@ class VoterHoldDown:
         left = self.until - self._clock.seconds()
         return self._describe(left) if left > 0 else ""
 
-    def begin(self) -> None:
+    def start(self) -> None:
         """Log the hold-down, if there is one, and schedule its end."""
         left = self.until - self._clock.seconds()
         if left > 0:

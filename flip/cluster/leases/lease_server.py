@@ -17,6 +17,7 @@ from flip.base.points import Point
 from flip.base.throttle import Throttle
 from flip.base.timers import Timers
 from flip.cluster.journal.grant_store import Grant
+from flip.cluster.leases.hold_down import VoterHoldDown
 from flip.cluster.leases.outgoing import OutgoingMemory
 from flip.cluster.leases.transport import LeaseTransport
 from flip.cluster.leases.voter import PendingGrant, Voter
@@ -30,13 +31,16 @@ from flip.cluster.wire.messages import (
     GrantRequest,
     Numbered,
 )
+from flip.config import Config
+from flip.process.memories import RememberingObjects
+from flip.process.part import Part
 
 MISMATCH_LOG_INTERVAL = 60.0  # seconds between log lines about one peer's configuration mismatch
 
 _log = Logger()
 
 
-class LeaseServer:
+class LeaseServer(Part):
     """Handles the lease requests of all claimants, including this node.
 
     :param persist: persists new grants; fires with whether they are durable.
@@ -44,12 +48,16 @@ class LeaseServer:
 
     def __init__(
         self,
+        config: Config,
         clock: IReactorTime,
         transport: LeaseTransport,
         voter: Voter,
+        hold_down: VoterHoldDown,
         persist: Callable[[Mapping[Point, Grant]], Deferred[bool]],
     ) -> None:
         self.voter = voter
+        self._config = config
+        self._hold_down = hold_down
         self._clock = clock
         self._transport = transport
         self._persist = persist
@@ -62,9 +70,22 @@ class LeaseServer:
         transport.answer(GrantRenewal, self._renewed)
         transport.answer(GrantRelease, self._released)
 
+    def start(self) -> None:
+        """Apply the resumed claims and the hold-down, which may have resumed too."""
+        self.switch(self._config)
+
+    def switch(self, config: Config) -> None:
+        """Apply a new configuration, after the hold-down has."""
+        self._config = config
+        self.voter.switch(config, config.ping_timeout, self._hold_down.until)
+
     def stop(self) -> None:
         """Stop the timer that passes expired grants on to waiting claimants."""
         self._timers.stop()
+
+    def remembering(self) -> RememberingObjects:
+        """Return this part, under the name of its memory."""
+        return {"outgoing claims": self}
 
     def memory(self) -> OutgoingMemory:
         """Return what the voter of the next run needs beside the stored grants."""

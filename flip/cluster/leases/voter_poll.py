@@ -27,6 +27,7 @@ from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.impairments import Voters
 from flip.cluster.wire.messages import CanGrant, GrantPoll
 from flip.config import System
+from flip.process.part import Part
 
 RETRY = 0.2  # seconds after which a silent voter is asked again
 VALID = 1.0  # seconds for which a majority's answers allow a release
@@ -64,7 +65,7 @@ class _Poll:
         return len(self.voters) - len(self.silent(now)) >= majority(len(self.voters))
 
 
-class VoterPoll:
+class VoterPoll(Part):
     """The polls of this node's exclusive systems.
 
     `confirm` opens a poll, or replaces one whose voters have changed, together with its timers.

@@ -53,7 +53,7 @@ from flip.cluster.wire.seal import PROTOCOL_VERSION, Seal
 from flip.config import Config
 from flip.config.quorum import OPERATOR
 from flip.config.source import ConfigHolder
-from flip.process.memories import Memory, Parts
+from flip.process.memories import Memory, RememberingObjects
 
 DEPARTURE_POLL = 0.02  # seconds
 
@@ -133,7 +133,7 @@ class SilentPeers:
         roster.merge(memory.updates, PREVIOUS_RUN)
 
 
-def remembering(membership: Membership) -> Parts:
+def remembering(membership: Membership) -> RememberingObjects:
     """Return the parts of the membership whose state survives a restart.
 
     They must resume after every observer of the roster has subscribed.

@@ -9,7 +9,8 @@ from flip.base.durations import PLANNED_WORK
 from flip.config import Config
 from flip.monitoring.movement.handovers import previous_run_crashed
 from flip.monitoring.parts import NodeParts
-from flip.process.memories import Memory
+from flip.process.memories import Memory, RememberingObjects
+from flip.process.part import Part
 lazy from flip.monitoring.alerts.destinations.addresses import AddressBook
 lazy from flip.monitoring.alerts.report import Destination
 lazy from flip.monitoring.alerts.service import AlertService
@@ -30,7 +31,7 @@ class AlertsMemory(Memory, frozen=True):
     recovers_until: float | None = None
 
 
-class OnDemandAlerts:
+class OnDemandAlerts(Part):
     """Stands for an `AlertService` that may not exist.
 
     :param is_restart: whether the previous run ended in ``flip restart``.
@@ -70,11 +71,11 @@ class OnDemandAlerts:
         else:
             service.awaits_quorum_until = node.started + PLANNED_WORK
 
-    def switch(self) -> None:
+    def switch(self, config: Config) -> None:
         """Follow the active configuration."""
         if self._addresses is not None:
             self._addresses.clear()
-        if self._node.config.alert is not None:
+        if config.alert is not None:
             self._load()
         elif self._service is not None:
             self._service.switch(())
@@ -94,6 +95,10 @@ class OnDemandAlerts:
         """See `AlertService.send_last`."""
         if self._service is not None:
             await self._service.send_last(held)
+
+    def remembering(self) -> RememberingObjects:
+        """Return this part, under the name of its memory."""
+        return {"alerts": self}
 
     def memory(self) -> AlertsMemory:
         """Return the current state."""

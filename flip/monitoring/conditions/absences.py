@@ -17,7 +17,8 @@ from flip.base.durations import PLANNED_WORK
 from flip.cluster.wire.messages import Status
 from flip.monitoring.movement.handovers import previous_run_crashed
 from flip.monitoring.parts import NodeParts
-from flip.process.memories import Memory
+from flip.process.memories import Memory, RememberingObjects
+from flip.process.part import Part
 
 AFTER_CRASH = 30.0  # seconds without quorum
 
@@ -39,7 +40,7 @@ class AbsencesMemory(Memory, frozen=True):
     is_recovering: bool = False
 
 
-class Absences:
+class Absences(Part):
     """The peers that this node awaits."""
 
     def __init__(self, node: NodeParts) -> None:
@@ -50,6 +51,10 @@ class Absences:
         self._urgent: set[str] = set()
         # Until this run has quorum.
         self._is_recovering = previous_run_crashed(node.journal, node.config.id)
+
+    def remembering(self) -> RememberingObjects:
+        """Return this part, under the name of its memory."""
+        return {"absences": self}
 
     def memory(self) -> AbsencesMemory:
         """Return the current state."""

@@ -17,7 +17,8 @@ from flip.base.plurals import quantity
 from flip.base.timers import Timers
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import EventDetails
-from flip.process.memories import Memory
+from flip.process.memories import Memory, RememberingObjects
+from flip.process.part import Part
 
 DELAY = 1.0  # seconds from an event to the evaluation that it triggers
 REDISCOVERY = 10.0  # seconds for a new run to find the cause of an alarm of the previous one
@@ -44,7 +45,7 @@ class AlarmsMemory(Memory, frozen=True):
     expected: tuple[tuple[str, str, float], ...] = ()
 
 
-class AlarmRegistry:
+class AlarmRegistry(Part):
     """The alarms that components report, together with those derived from the node's state.
 
     Each alarm is logged once at the level of its severity, so components do not log it themselves.
@@ -190,6 +191,10 @@ class AlarmRegistry:
             return self.is_expected(alarm)
         counted = self._by_code()[alarm.code][LISTED:]
         return all(map(self.is_expected, counted))
+
+    def remembering(self) -> RememberingObjects:
+        """Return this part, under the name of its memory."""
+        return {"alarms": self}
 
     def memory(self) -> AlarmsMemory:
         """Return the alarms that the event history shows as raised."""

@@ -14,6 +14,7 @@ from flip.base.log import Logger
 from flip.base.timers import Timers
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import Event
+from flip.process.part import Part
 
 PAGE = 200  # events per delivery batch; probes are answered between batches
 LARGEST = 2**63 - 1  # the largest possible event ID
@@ -21,7 +22,7 @@ LARGEST = 2**63 - 1  # the largest possible event ID
 _log = Logger()
 
 
-class EventLog:
+class EventLog(Part):
     """The events of one node.
 
     Event IDs increase monotonically, also across restarts of the node. A consumer that remembers

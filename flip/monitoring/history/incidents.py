@@ -35,7 +35,8 @@ from flip.config import Config
 from flip.monitoring.history import event_roles
 from flip.monitoring.history.event_roles import ATTEMPTS, CHECK, FAILED
 from flip.monitoring.history.wording import exit_status
-from flip.process.memories import Memory
+from flip.process.memories import Memory, RememberingObjects
+from flip.process.part import Part
 
 REPEATING: EventKind = "repeating"
 REPEATING_ENDED: EventKind = "repeating-ended"
@@ -188,7 +189,7 @@ class IncidentsMemory(Memory, frozen=True):
     incidents: tuple[_Incident, ...] = ()
 
 
-class Incidents:
+class Incidents(Part):
     """The part of a node that marks each event before it is recorded.
 
     :param on_news: called for each operator's action, and each told failure or recovery.
@@ -240,6 +241,10 @@ class Incidents:
                 incident.conditions.clear()
             elif former is not None and former.checks != system.checks:
                 incident.follow_checks({check.name for check in system.checks})
+
+    def remembering(self) -> RememberingObjects:
+        """Return this part, under the name of its memory."""
+        return {"incidents": self}
 
     def memory(self) -> IncidentsMemory:
         """Return the state for the next run."""

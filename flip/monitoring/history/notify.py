@@ -213,9 +213,9 @@ class Notifier(Service):
     def stopService(self) -> Deferred[None]:
         """Deliver the queued events within `STOP_TIMEOUT`; call this after the node stops."""
         super().stopService()
-        return Deferred.fromCoroutine(self.stop(STOP_TIMEOUT))
+        return Deferred.fromCoroutine(self.finish(STOP_TIMEOUT))
 
-    async def stop(self, limit: float | None = None) -> None:
+    async def finish(self, limit: float | None = None) -> None:
         """Deliver the queued events; see `ProgramQueue.drain`.
 
         The last event about each of this node's own resources is *final*: it is delivered even if
@@ -245,10 +245,6 @@ class Notifier(Service):
                 last[job.topic, identity(member)] = job  # replaces any earlier one
         for job in last.values():
             job.final = True
-
-    def abort(self) -> None:
-        """Stop without delivering anything, and kill the running programs."""
-        self._queue.abort()
 
     def shared_lanes(self, job: _Job) -> Iterable[Hashable]:
         """Return the lanes of the programs of the systems to which a job's resources have moved."""

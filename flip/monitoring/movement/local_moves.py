@@ -22,6 +22,7 @@ from flip.cluster.journal.store import EventDetails
 from flip.cluster.wire.claims import Phase
 from flip.monitoring.movement.move_messages import TAKEN, UNSERVED
 from flip.monitoring.movement.moves import GATHER, MoveTracker
+from flip.process.part import Part
 from flip.process.programs.listing import identity, members_of
 from flip.reconciler.local.local_ownership import Resource
 from flip.reconciler.reconciler import Reconciler
@@ -29,7 +30,7 @@ from flip.reconciler.reconciler import Reconciler
 DELAY = GATHER + 0.5  # seconds within which both nodes report an ordinary move
 
 
-class LocalMoves:
+class LocalMoves(Part):
     """A tracker that makes the last event about each local resource match its actual state."""
 
     def __init__(

@@ -74,6 +74,8 @@ from flip.monitoring.movement.move_causes import (
 from flip.monitoring.movement.move_events import MoveEvents
 from flip.monitoring.movement.move_messages import RELEASED, TAKEN, UNSERVED
 from flip.monitoring.movement.outage_starts import OutageStarts
+from flip.process.memories import RememberingObjects
+from flip.process.part import Part
 from flip.reconciler.cluster.exiting_voters import needed_exiting_voters
 
 GATHER = 1.0  # seconds to wait for similar moves, in total
@@ -85,7 +87,7 @@ Holders = Callable[[str, str], Mapping[str, Phase]]
 _Transition = tuple[str, Phase | None, Phase | None, Sequence[str]]  # system, old, new, data
 
 
-class MoveTracker:
+class MoveTracker(Part):
     """A tracker that derives move events from changes in the members' claims.
 
     :param holders: returns the peers that claim a data point, regardless of their state.
@@ -139,6 +141,10 @@ class MoveTracker:
         self.observers = self._events.observers
         self._gathered = 0.0  # seconds for which the pending events have waited for similar ones
         self._timers = Timers(clock)
+
+    def remembering(self) -> RememberingObjects:
+        """Return the state that survives a restart, under the name of its memory."""
+        return {"handovers": self.handovers}
 
     def start(self) -> None:
         """Start tracking; call this after the node has restored the claims of its previous run."""

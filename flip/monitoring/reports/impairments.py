@@ -15,7 +15,9 @@ from flip.cluster.membership.detector import rotation
 from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.impairments import Defects, Impairments
+from flip.config import Config
 from flip.monitoring.parts import NodeParts
+from flip.process.part import Part
 from flip.reconciler.local.holding import Holding
 from flip.reconciler.per_system.starts import UnconfirmedStart
 
@@ -146,7 +148,7 @@ def _blocked(node: NodeParts) -> Iterator[Point]:
             yield name, datum
 
 
-class ImpairmentReporter:
+class ImpairmentReporter(Part):
     """Keeps the impairments in this node's record up to date."""
 
     def __init__(self, node: NodeParts) -> None:
@@ -158,6 +160,10 @@ class ImpairmentReporter:
         self._node.membership.roster.subscribe(self._changed)
         self._node.reconciler.pauses.on_change(self.soon)
         self._node.voter_watch.lacking_changed = self.update
+        self.run()
+
+    def switch(self, config: Config) -> None:
+        """Publish the impairments under a new configuration."""
         self.run()
 
     def run(self) -> None:

@@ -36,7 +36,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.base.abbreviation import few
-from flip.base.alarms import AlarmCode
+from flip.base.alarms import AlarmCode, ReportAlarm
 from flip.base.log import Logger
 from flip.base.timers import Timers
 from flip.cluster.consensus.active_config import ActiveConfig
@@ -45,6 +45,7 @@ from flip.cluster.consensus.replaced_files import Marks, was_replaced
 from flip.cluster.consensus.revision import Values, encode, fingerprint, local, shared
 from flip.cluster.consensus.service import ConsensusService
 from flip.cluster.leases.lease import majority
+from flip.cluster.membership.service import Membership
 from flip.cluster.wire.files import FileReport, encode_files
 from flip.config.hosts import host
 from flip.config.sections import key_file
@@ -60,11 +61,12 @@ from flip.errors import (
     ReplacedFile,
     StopInProgress,
 )
-from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration.config_commands import ConfigCommands
 from flip.node.reconfiguration.edits import RESOLVE, Comparison, FileEdits, compare
 from flip.node.reconfiguration.peer_files import not_restarted
 from flip.node.reconfiguration.reload import Reload
+from flip.process.part import Part
+from flip.reconciler.local.local_ownership import LocalOwnership
 
 PAUSE = 1.0  # seconds between checks while a requested file is not in effect
 SLOW_PAUSE = 3.0  # while the file merely differs from the committed configuration
@@ -78,7 +80,7 @@ MAY_BE_WAITING = "A reload that is still waiting commits by itself; otherwise ru
 _log = Logger()
 
 
-class FileWatch:
+class FileWatch(Part):
     """The entry point for reloads, and the source of alarms and notes about the file.
 
     It is idle while the file matches the committed configuration, unless a key has been revoked. It
@@ -87,12 +89,20 @@ class FileWatch:
 
     def __init__(
         self,
-        parts: NodeParts,
+        clock: IReactorTime,
         reloader: Reload,
         config_commands: ConfigCommands,
-        clock: IReactorTime,
+        membership: Membership,
+        ownership: LocalOwnership,
+        alarm: ReportAlarm,
+        *,
+        has_consensus: bool,
     ) -> None:
-        self._parts = parts
+        self._clock = clock
+        self._membership = membership
+        self._has_consensus = has_consensus
+        self._ownership = ownership
+        self._set_alarm = alarm
         self._reloader = reloader
         self._config_commands = config_commands
         self._edits = FileEdits(reloader, config_commands)
@@ -117,7 +127,7 @@ class FileWatch:
 
     def start(self) -> None:
         """Compare the file that the node started with against the base, and start watching."""
-        if self._parts.consensus is None:
+        if not self._has_consensus:
             return
         self._reloader.start()
         loaded = self._reloader.loaded
@@ -168,7 +178,7 @@ class FileWatch:
         return self._lock.run(self._reload)
 
     async def _reload(self) -> list[str]:
-        if self._parts.consensus is None:
+        if not self._has_consensus:
             return await self._reloader.reload()
         before = self._reloader.fingerprint
         try:
@@ -181,7 +191,7 @@ class FileWatch:
         applied_locally = not self._consensus.number and self._reloader.fingerprint != before
         if applied_locally:
             self._replaced = before
-            self._unreloaded = [*self._parts.membership.roster.others]
+            self._unreloaded = [*self._membership.roster.others]
         self._settle()
         self._schedule(0)
         if self._consensus.number:
@@ -273,7 +283,7 @@ class FileWatch:
         code = AlarmCode.KEY_OUTDATED
         if alarm:
             alarm = f"{LOCKED_OUT}: {alarm}"
-        self._parts.alarms.set(code, alarm)
+        self._set_alarm(code, alarm)
         if note:
             note = f"{LOCKED_OUT}: {note}. {code.remedy}"
         if note and note != self._consensus.key_note:
@@ -285,7 +295,7 @@ class FileWatch:
         consensus = self._consensus
         loaded = self._reloader.loaded
         # `_compare_with_peers` may have raised it before the first revision.
-        self._parts.alarms.set(AlarmCode.CONFIG_MISMATCH, None, subject="file")
+        self._set_alarm(AlarmCode.CONFIG_MISMATCH, None, subject="file")
         await self._accept_invitation(loaded)
         file = await self._reloader.read()
         self._check_key(file)
@@ -315,7 +325,7 @@ class FileWatch:
     def _report_replaced(self, changes: list[str]) -> None:
         message = f"{self._reloader.host.path} {UNDOES_SAVE} ({few(changes, LISTED)})"
         action = RESOLVE.removesuffix(".")
-        self._parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message, action=action)
+        self._set_alarm(AlarmCode.CONFIG_UNCOMMITTED, message, action=action)
 
     async def _advance_base(self, file: Values, loaded_file: Values) -> None:
         """Make a file the base, because the cluster has committed all of its edits.
@@ -328,7 +338,7 @@ class FileWatch:
         await consensus.accept(shared(file), reloaded=consensus.state.reloaded or last_loaded)
 
     def _knows_latest_revision(self) -> bool:
-        return self._parts.membership.ready and self._consensus.acceptor_set.is_latest()
+        return self._membership.ready and self._consensus.acceptor_set.is_latest()
 
     async def _accept_invitation(self, loaded: ActiveConfig) -> None:
         """Make the file of an invitation the base, because it has no edits."""
@@ -357,7 +367,7 @@ class FileWatch:
                 f"this node now uses {config.me.ip}, but cannot start without {written}, by which"
                 f" it finds its ID in {self._reloader.host.path}"
             )
-        self._parts.alarms.set(AlarmCode.SERVER_ADDRESS_OUTDATED, message)
+        self._set_alarm(AlarmCode.SERVER_ADDRESS_OUTDATED, message)
         return message is not None
 
     async def _compare(self, file: Values) -> Comparison:
@@ -391,7 +401,7 @@ class FileWatch:
         stale = [id for id, answer in answers.items() if answer.running == self._replaced]
         self._unreloaded = [id for id in self._unreloaded if id in stale or id not in answers]
         message = f"{few(stale)} still runs the previous file" if stale else None
-        self._parts.alarms.set(AlarmCode.CONFIG_MISMATCH, message, subject="file")
+        self._set_alarm(AlarmCode.CONFIG_MISMATCH, message, subject="file")
 
     async def _resolve_restart(self) -> None:
         """Apply the startup file, unless a peer that lacks it still runs the previous one.
@@ -400,7 +410,7 @@ class FileWatch:
         is applied to this node only.
         """
         reloader = self._reloader
-        roster = self._parts.membership.roster
+        roster = self._membership.roster
         peers = roster.others
         present = [*filter(self._consensus.acceptor_set.present, peers)]
         # No poll is needed if gossip already shows a peer to wait for.
@@ -432,7 +442,7 @@ class FileWatch:
     def _not_restarted(self) -> list[str]:
         """Return the peers that, according to gossip, have yet to restart with the pending file."""
         reloader = self._reloader
-        return not_restarted(self._parts.membership, reloader.fingerprint, reloader.pending)
+        return not_restarted(self._membership, reloader.fingerprint, reloader.pending)
 
     def _publish(self) -> None:
         """Gossip this node's files until it runs a revision."""
@@ -440,19 +450,18 @@ class FileWatch:
         files = b""
         if not reloader.loaded.config.revision:
             files = encode_files(FileReport(reloader.fingerprint, reloader.pending, self._approved))
-        self._parts.membership.own.amend(files=files)
+        self._membership.own.amend(files=files)
 
     def _is_due(self) -> bool:
         """Return whether the startup file is pending, and may be tried now."""
-        now = self._parts.clock.seconds()
+        now = self._clock.seconds()
         return bool(self._reloader.pending) and now >= self._retry_at
 
     async def _all_restarted(self, file: Values) -> bool:
         """Return whether all members that the file keeps were restarted with this file."""
         consensus = self._consensus
-        parts = self._parts
         revision = consensus.revision
-        if revision is None or not parts.membership.ready:
+        if revision is None or not self._membership.ready:
             return False
         members = [id for id in revision.members if id in file["servers"]]
         if len(members) < majority(len(revision.members)):
@@ -477,7 +486,7 @@ class FileWatch:
             in_effect = committed or await self._apply_locally(file)
         except FlipError as error:
             self._note_failure(error)
-            self._retry_at = self._parts.clock.seconds() + RETRY
+            self._retry_at = self._clock.seconds() + RETRY
             return
         if in_effect:
             self._settle()
@@ -499,8 +508,7 @@ class FileWatch:
 
     async def _apply_locally(self, file: Values) -> bool:
         """Activate the startup file on this node alone; return whether it is now the base."""
-        parts = self._parts
-        may_serve = parts.membership.has_quorum or parts.reconciler.ownership.held
+        may_serve = self._membership.has_quorum or self._ownership.held
         if may_serve:  # otherwise the file can cause no outage here
             await self._edits.review_local(file)
         await self._reloader.take(self._reloader.loaded.file, restarting=True)
@@ -516,7 +524,7 @@ class FileWatch:
         self._remedy = None
         self._reloader.pending = ""
         self._publish()
-        self._parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, None)
+        self._set_alarm(AlarmCode.CONFIG_UNCOMMITTED, None)
 
     def _note_failure(self, error: FlipError) -> None:
         """Remember an error for the alarm. Only the caller knows whether it will try again."""
@@ -532,7 +540,7 @@ class FileWatch:
     def _alarm(self, condition: str) -> None:
         reason = f". Last attempt: {self._last_failure}" if self._last_failure else ""
         message = f"{self._reloader.host.path} {condition}{reason}"
-        self._parts.alarms.set(AlarmCode.CONFIG_UNCOMMITTED, message, action=self._remedy)
+        self._set_alarm(AlarmCode.CONFIG_UNCOMMITTED, message, action=self._remedy)
 
     def _note(self, behind: list[str]) -> None:
         """Set the status note that lists how the file is behind the cluster, or clear it."""

@@ -9,14 +9,11 @@ from __future__ import annotations
 
 import errno
 import os
-from importlib import import_module
 from pathlib import Path
 from typing import Any
 
 from twisted.internet.protocol import DatagramProtocol, Factory
 
-from flip.addresses.on_demand import import_provider
-from flip.addresses.vips.managed import with_addresses
 from flip.base.abbreviation import few
 from flip.cluster.journal.disk import StateDirectory
 from flip.cluster.journal.relocation import is_same, must_move, occupants
@@ -26,6 +23,7 @@ from flip.config.identity import is_local
 from flip.control.server import ControlService
 from flip.control.socket_discovery import directories
 from flip.errors import CannotListen, CannotRestart, StateDirectoryInUse
+from flip.node.reconfiguration.early_imports import import_modules, optional_modules
 from flip.node.reconfiguration.inspection import unreachable_bind
 from flip.process.predecessor import Predecessor
 from flip.process.preflight import UNKNOWN_PID, listener, wait_until_thawed
@@ -58,16 +56,8 @@ def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
 
 def _import_modules(config: Config) -> None:
     """Import the modules that a node needs only when it starts."""
-    checks = (check for name in config.me.systems for check in config.systems[name].checks)
     try:
-        if with_addresses(config, config.me.systems):
-            import_provider()
-            import_module("flip.kernel.linux")
-        if any(check.kind == "link" for check in checks):
-            import_module("flip.kernel.addressing.watch")
-        if any(config.systems[name].units for name in config.me.systems):
-            import_module("flip.units.crashes")
-            import_module("flip.units.query")
+        import_modules(optional_modules(config))
     except Exception as error:
         raise CannotRestart(f"Repair the installation: an import fails with {error!r}.") from error
 

@@ -120,11 +120,8 @@ class ProgramControl(Protocol):
     def abandon(self, system: str, datum: str) -> bool:
         """Give up on a failed call about a release; return whether there was one."""
 
-    async def stop(self, limit: float | None = None) -> None:
+    async def finish(self, limit: float | None = None) -> None:
         """Run the final calls; see `ProgramQueue.drain`."""
-
-    def abort(self) -> None:
-        """Kill the running calls, and start no others."""
 
 
 @dataclass(frozen=True)

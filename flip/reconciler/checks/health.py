@@ -22,7 +22,8 @@ from flip.cluster.wire.silences import Silence
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
 from flip.config.sections.checks import Port, watched_port
-from flip.process.memories import Memory
+from flip.process.memories import Memory, RememberingObjects
+from flip.process.part import Part
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.checks.check import HealthCheck
 from flip.reconciler.checks.link import LinkStates
@@ -43,7 +44,7 @@ class ChecksMemory(Memory, frozen=True):
     checks: tuple[CheckMemory, ...] = ()
 
 
-class HealthChecks:
+class HealthChecks(Part):
     """The health checks of all of this node's systems.
 
     :param prober: runs the probes.
@@ -55,13 +56,16 @@ class HealthChecks:
     :param ranking: receives the state of the plain TCP checks.
     :param run_file: keeps their reactions for later runs.
     :param dead_ports: is called when the first check with a `watched_port` starts.
+    :param prober: returns the prober of the active configuration.
+    :param healthy: the systems that were healthy before a graceful restart, and stay so.
+    :param penalized: by system, the checks that demoted this node then, and continue to.
     """
 
     def __init__(
         self,
         config: Config,
         clock: IReactorTime,
-        prober: Prober,
+        prober: Callable[[], Prober],
         eligibility: Eligibility,
         note: Callable[[EventKind, str, EventDetails], None],
         paused: Callable[[str, float], bool] = lambda system, since: False,
@@ -71,7 +75,11 @@ class HealthChecks:
         ranking: SilenceRanking | None = None,
         run_file: RunFile | None = None,
         dead_ports: DeadPortSourceFactory | None = None,
+        healthy: Collection[str] = (),
+        penalized: Mapping[str, Collection[str]] = frozendict(),
     ) -> None:
+        self._healthy_before = healthy
+        self._penalized_before = penalized
         self._make_dead_ports = dead_ports
         self._dead_ports: DeadPortSource | None = None
         self._ranking = ranking
@@ -82,7 +90,8 @@ class HealthChecks:
         self._config = config
         self._clock = clock
         self._timers = Timers(clock)
-        self._prober = prober
+        self._current_prober = prober
+        self._prober = prober()
         self._eligibility = eligibility
         self._note = note
         self._paused = paused
@@ -158,14 +167,13 @@ class HealthChecks:
         """Return the penalty that this node has because its service does not react."""
         return 0 if self._ranking is None else self._ranking.penalty(system)
 
-    def switch(self, config: Config, prober: Prober, before: Collection[str]) -> None:
+    def switch(self, config: Config) -> None:
         """Apply a new configuration, keeping the state of existing checks, also after a rename.
 
         `rise_on_start` does not apply, because a new check would fail on all nodes at once.
-
-        :param before: this node's systems under the previous configuration.
         """
-        self._prober = prober
+        self._prober = self._current_prober()
+        before = self._config.me.systems
         # For each new system, the old ones from which it takes resources.
         origins = system_origins(self._config.systems, config.systems)
         self._config = config
@@ -247,6 +255,10 @@ class HealthChecks:
         checks = self._checks.get(system)
         return max(checks, key=_severity).condition if checks else None
 
+    def remembering(self) -> RememberingObjects:
+        """Return this part, under the name of its memory."""
+        return {"health checks": self}
+
     def memory(self) -> ChecksMemory:
         """Return the state of all checks."""
         return ChecksMemory(tuple(runner.memory() for runner in self._all()))
@@ -255,16 +267,8 @@ class HealthChecks:
         """Let `start` continue the checks of the previous run."""
         self._resumed = {(state.system, state.name): state for state in memory.checks}
 
-    def start(
-        self,
-        healthy: Collection[str] = (),
-        penalized: Mapping[str, Collection[str]] = frozendict(),
-    ) -> None:
-        """Start all checks; a system is not served until each has its first result.
-
-        :param healthy: the systems that were healthy before a graceful restart, and stay so.
-        :param penalized: by system, the checks that demoted this node then, and continue to.
-        """
+    def start(self) -> None:
+        """Start all checks; a system is not served until each has its first result."""
         self._eligibility.failing_for = self._failing_for
         self._watch_stalls()
         self._recall_reactions()
@@ -273,9 +277,9 @@ class HealthChecks:
                 for runner in checks:
                     if (memory := self._resumed.pop((name, runner.check.name), None)) is not None:
                         runner.resume(memory)
-                    elif name in healthy:
+                    elif name in self._healthy_before:
                         runner.start_assuming(
-                            passing=runner.check.name not in penalized.get(name, ())
+                            passing=runner.check.name not in self._penalized_before.get(name, ())
                         )
                     elif runner.check.rise_on_start:
                         runner.start_failed()

@@ -290,7 +290,7 @@ class Shutdown:
         :param limit: the most seconds to wait for all of them.
         """
         self._programs = programs
-        await gatherResults([Deferred.fromCoroutine(program.stop(limit)) for program in programs])
+        await gatherResults([Deferred.fromCoroutine(program.finish(limit)) for program in programs])
 
     def _announce_exit(self) -> None:
         if self._voter_exit is not None:

@@ -18,13 +18,16 @@ from flip.base.alarms import AlarmCode, ReportAlarm
 from flip.base.points import Point
 from flip.base.timers import Timers
 from flip.cluster.wire.eligibility import ExclusionCause
+from flip.config import Config
 from flip.guard.interface import Guard
+from flip.process.part import Part
+from flip.reconciler.node_equipment import NodeEquipment
 from flip.reconciler.reconciler import Reconciler
 
 POLL = 0.1  # seconds between looks at the leftovers for which the device is armed
 
 
-class FenceSupervisor:
+class FenceSupervisor(Part):
     """Connects the guard's `flip.guard.fencing.Fencing` with the reconciler.
 
     :param is_inherited: returns whether the journal records a device as an inherited fence, with
@@ -33,11 +36,13 @@ class FenceSupervisor:
 
     def __init__(
         self,
+        equipment: NodeEquipment,
         clock: IReactorTime,
         reconciler: Reconciler,
         alarm: ReportAlarm,
         is_inherited: Callable[[str | None, float], bool],
     ) -> None:
+        self._equipment = equipment
         self._is_inherited = is_inherited
         self._reconciler = reconciler
         self._alarm = alarm
@@ -46,18 +51,25 @@ class FenceSupervisor:
         self._problems: dict[str, str] = {}
         self._shortfalls: dict[str, str] = {}
 
-    def follow(self, guard: Guard | None) -> None:
-        """Update the eligibility, after the reconciler has started or applied a configuration."""
+    def start(self) -> None:
+        """Update the eligibility, after the reconciler has started."""
+        self._follow(self._equipment.guard)
+
+    def switch(self, config: Config) -> None:
+        """Update the eligibility, after the reconciler has applied a configuration."""
+        self._follow(self._equipment.guard)
+
+    def stop(self) -> None:
+        """Stop following the guard."""
+        self._timers.stop()
+
+    def _follow(self, guard: Guard | None) -> None:
         if self._guard is None and guard is not None and guard.fencing is not None:
             self._guard = guard  # a node starts at most one guard, and keeps it
             guard.fencing.is_inherited = self._is_inherited
             guard.fencing.on_change(self._update)
             self._watch(frozenset(filter(self._is_claimed, guard.fencing.leftovers)))
         self._update()
-
-    def stop(self) -> None:
-        """Stop following the guard."""
-        self._timers.stop()
 
     def _update(self) -> None:
         if self._guard is None or self._guard.fencing is None or self._timers.stopped:

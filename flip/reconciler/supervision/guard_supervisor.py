@@ -12,29 +12,38 @@ from __future__ import annotations
 
 from flip.base.alarms import AlarmCode, ReportAlarm
 from flip.cluster.wire.eligibility import ExclusionCause
-from flip.config import Config, ConfigSource, System
+from flip.config import Config, System
 from flip.guard.interface import Guard
+from flip.process.part import Part
 from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.node_equipment import NodeEquipment
 from flip.reconciler.supervision.service_guard import ServiceGuard
 
 
-class GuardSupervisor:
+class GuardSupervisor(Part):
     """Follows the guard that a node has from its start, or gets through a reconfiguration."""
 
-    def __init__(self, config: ConfigSource, eligibility: Eligibility, alarm: ReportAlarm) -> None:
-        self._config = config
+    def __init__(
+        self, equipment: NodeEquipment, eligibility: Eligibility, alarm: ReportAlarm
+    ) -> None:
+        self._equipment = equipment
         self._eligibility = eligibility
         self._alarm = alarm
         self._guard: Guard | None = None
         self._absent = False
 
-    def start(self, guard: Guard | None) -> None:
+    def start(self) -> None:
         """Start the guard, unless there is none or it has been started."""
+        guard = self._equipment.guard
         if guard is not None and self._guard is None:
             self._guard = guard
             guard.on_trouble(self._failed)
             guard.on_absence(self._absence_changed)
             guard.start()
+
+    def switch(self, config: Config) -> None:
+        """Start the guard if this is the first configuration that needs it."""
+        self.start()
 
     def refresh(self) -> None:
         """Yield the systems that have become guarded, after the reconciler has created them."""
@@ -56,7 +65,7 @@ class GuardSupervisor:
         self._alarm(AlarmCode.GUARD_UNAVAILABLE, message)
 
     def _guarded_systems(self) -> list[str]:
-        config = self._config.current
+        config = self._equipment.config
         systems = (config.systems[name] for name in config.me.systems)
         return [system.name for system in systems if system.guarded]
 

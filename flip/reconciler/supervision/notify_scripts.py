@@ -39,12 +39,13 @@ from flip.cluster.membership.member import Change
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.config import Config
 from flip.config.sections.keepalived_notify import DEFAULT_PRIORITY, hook_key
+from flip.process.part import Part
 from flip.process.programs.call import EventCall, Hook
 from flip.process.programs.listing import NO_SYSTEMS, ResourceListing, members_of
 from flip.process.programs.queue import DELAY, TIMEOUT, Job, ProgramQueue, QueueRules
 from flip.process.programs.runner import HookProcesses
 from flip.reconciler.cluster.membership import ClusterMembership
-from flip.reconciler.local.replacements import Hooks
+from flip.reconciler.node_equipment import NodeEquipment
 from flip.reconciler.reconciler import Reconciler
 
 MOST_WAITING = 10  # transitions per system; a longer backlog would replay the distant past
@@ -183,21 +184,31 @@ def _failed_job(failure: ProgramFailure) -> _Job:
     return _job(failure.subject, transition, error=failure.error)
 
 
-class NotifyScriptRunner:
+class NotifyScriptRunner(Part):
     """Runs the scripts of one transition together, and the transitions of one system in order.
 
     This is the `ProgramKind` of its queue. The queue keeps a failed job, with an alarm, until it is
     cleared, or a later job of that system succeeds or reports a different role.
+
+    :param journal: keeps the failed transitions from one run to the next.
+    :param reported: the roles before a graceful restart, which are not reported again.
     """
 
     def __init__(
         self,
+        equipment: NodeEquipment,
         clock: IReactorTime,
         runner: HookProcesses,
+        journal: Journal,
         reconciler: Reconciler,
         membership: ClusterMembership,
         alarm: ReportAlarm | None,
+        *,
+        reported: Mapping[str, str],
     ) -> None:
+        self._equipment = equipment
+        self._journal = journal
+        self._reported_before = reported
         self._reconciler = reconciler
         self._node = membership.roster.me
         self._systems: dict[str, _System] = {}
@@ -227,28 +238,17 @@ class NotifyScriptRunner:
         roles = {name: system.reported.value for name, system in self._systems.items()}
         return {name: role for name, role in roles.items() if name not in self._queue.failed}
 
-    def start(
-        self,
-        config: Config,
-        hooks: Hooks,
-        reported: Mapping[str, str],
-        journal: Journal | None = None,
-    ) -> None:
-        """Report the initial roles.
-
-        :param reported: the roles before a graceful restart, which are not reported again.
-        :param journal: keeps the failed transitions from one run to the next.
-        """
-        failures = journal.failures(RULES.alarm) if journal is not None else ()
+    def start(self) -> None:
+        """Report the initial roles."""
+        failures = self._journal.failures(RULES.alarm)
         for failure in failures:
-            if failure.subject not in hooks:
+            if failure.subject not in self._equipment.hooks:
                 self._systems[failure.subject] = _removed_system(failure)
-        self.switch(config, hooks)  # creates the configured systems, which the next steps need
-        self._restore_roles(reported)
-        if journal is not None:
-            unreported = self._systems.keys() - reported.keys()
-            failed = (_failed_job(failure) for failure in failures if failure.subject in unreported)
-            self._queue.resume([*filter(self._owed, failed)], partial(self._save, journal))
+        self.switch(self._equipment.config)  # creates the systems, which the next steps need
+        self._restore_roles(self._reported_before)
+        unreported = self._systems.keys() - self._reported_before.keys()
+        failed = (_failed_job(failure) for failure in failures if failure.subject in unreported)
+        self._queue.resume([*filter(self._owed, failed)], partial(self._save, self._journal))
 
     def _restore_roles(self, roles: Mapping[str, str]) -> None:
         """Take the roles that the previous run has reported as already reported."""
@@ -256,8 +256,9 @@ class NotifyScriptRunner:
             if roles.get(name) in Role.__members__:
                 system.role = system.reported = Role(roles[name])
 
-    def switch(self, config: Config, hooks: Hooks) -> None:
+    def switch(self, config: Config) -> None:
         """Apply a new configuration; only a system's first scripts are told the present role."""
+        hooks = self._equipment.hooks
         for name, system in self._systems.items():
             system.removed = name not in hooks
         listed = {}
@@ -317,9 +318,9 @@ class NotifyScriptRunner:
             return True
         return False
 
-    async def stop(self, limit: float | None = None) -> None:
+    async def finish(self, limit: float | None = None) -> None:
         """Report STOP, or FAULT for a removed system; see `ProgramQueue.drain`."""
-        self._timers.stopped = True  # no new timer starts; `abort` cancels the pending one
+        self._timers.stopped = True  # no new timer starts; `stop` cancels the pending one
         for name, system in self._in_order():
             removal_reported = system.removed and system.role is Role.FAULT
             if not (system.finished or removal_reported):
@@ -329,9 +330,9 @@ class NotifyScriptRunner:
         for job in last_jobs.values():
             job.final = True
         await self._queue.drain(limit)
-        self.abort()
+        self.stop()
 
-    def abort(self) -> None:
+    def stop(self) -> None:
         """Stop without reporting anything, and kill the running scripts."""
         self._timers.stop()
         self._queue.abort()

@@ -27,7 +27,8 @@ from flip.base.points import Point
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import ProgramFailure, ReleaseDuty
 from flip.config import Config
-from flip.process.memories import Memory
+from flip.process.memories import Memory, RememberingObjects
+from flip.process.part import Part
 from flip.process.programs.call import EventCall, Hook
 from flip.process.programs.listing import NO_SYSTEMS, ResourceListing, identity
 from flip.process.programs.queue import TIMEOUT, Job, ProgramQueue, QueueRules
@@ -35,6 +36,7 @@ from flip.process.programs.resources import LONGEST, as_variables, describe
 from flip.process.programs.runner import HookProcesses
 from flip.reconciler.local.local_ownership import LocalOwnership, Resource
 from flip.reconciler.local.replacements import Hooks
+from flip.reconciler.node_equipment import NodeEquipment
 
 ACQUIRE = "on_acquire"
 RELEASE = "on_release"
@@ -50,12 +52,16 @@ _log = Logger()
 
 
 class StateHooksMemory(Memory, frozen=True):
-    """The system, member, due time and failure count of each call that has yet to succeed."""
+    """The system, member, due time and failure count of each call that has yet to succeed.
+
+    :param adopted: the previous run ended in a graceful restart, and this one holds its resources.
+    :param complete: besides that, the previous run has missed no call.
+    """
 
     calls: tuple[tuple[str, str, float, int], ...] = ()
 
 
-class StateHooks:
+class StateHooks(Part):
     """Keeps the state hooks of all systems in step with `ownership`, one process per system.
 
     This is the `ProgramKind` of its queue, which calls `shared_lanes`, `begin`, `ended`, `describe`
@@ -64,14 +70,20 @@ class StateHooks:
 
     def __init__(
         self,
-        node: str,
+        equipment: NodeEquipment,
         clock: IReactorTime,
         runner: HookProcesses,
         journal: Journal,
         ownership: LocalOwnership,
         alarm: ReportAlarm,
+        *,
+        adopted: bool,
+        complete: bool,
     ) -> None:
-        self._node = node
+        self._equipment = equipment
+        self._node = equipment.config.id
+        self._adopted = adopted
+        self._complete = complete
         self._clock = clock
         self._journal = journal
         self._held: Mapping[Resource, str] = ownership.held  # a live view; values are data points
@@ -110,6 +122,10 @@ class StateHooks:
             if (resource := _resource(job)) in self._held and self._program(resource)
         )
 
+    def remembering(self) -> RememberingObjects:
+        """Return this part, under the name of its memory."""
+        return {"state hooks": self}
+
     def memory(self) -> StateHooksMemory:
         """Return the current state."""
         jobs = (*self._queue.running, *self._queue.waiting)
@@ -119,18 +135,13 @@ class StateHooks:
         """Let `start` continue with the previous run's calls."""
         self._resumed = memory
 
-    def start(
-        self, config: Config, hooks: Hooks, *, complete: bool = False, adopted: bool = False
-    ) -> None:
+    def start(self) -> None:
         """Schedule a call for every resource, because the previous run may have missed one.
 
         After a graceful restart that has left its pending calls, or had none, only those are due.
-
-        :param complete: the previous run ended in a graceful restart, and missed none.
-        :param adopted: it ended in a graceful restart, and this run holds the same resources.
         """
-        self._configure(config, hooks)
-        missed_calls_known = complete or (adopted and self._resumed is not None)
+        self._configure(self._equipment.config, self._equipment.hooks)
+        missed_calls_known = self._complete or (self._adopted and self._resumed is not None)
         if missed_calls_known:
             self._resume_calls()
         else:
@@ -167,9 +178,9 @@ class StateHooks:
         }
         self._journal.remember_release_duties(self._duties.values())
 
-    def switch(self, config: Config, hooks: Hooks) -> None:
+    def switch(self, config: Config) -> None:
         """Apply a new configuration; a new or replaced program receives the current state."""
-        changed = self._configure(config, hooks)
+        changed = self._configure(config, self._equipment.hooks)
         resources = self._duties.keys() | self._held.keys()
         affected = (
             (system, member)
@@ -198,7 +209,7 @@ class StateHooks:
         self._discharge(failing)
         return bool(failing)
 
-    async def stop(self, limit: float | None = None) -> None:
+    async def finish(self, limit: float | None = None) -> None:
         """Release everything; the next start completes the rest. See `ProgramQueue.drain`."""
         held = self._held
         self._held = {}  # from now on, nothing counts as held, whatever `ownership` says
@@ -210,9 +221,9 @@ class StateHooks:
                 "stopping although on_release has not succeeded for {left}; the next start retries",
                 left=few([f"{system}: {member}" for system, member in self._duties]),
             )
-        self.abort()
+        self.stop()
 
-    def abort(self) -> None:
+    def stop(self) -> None:
         """Stop without releasing anything, and cancel the running calls."""
         self._queue.abort()
 

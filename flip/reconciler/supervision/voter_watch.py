@@ -33,7 +33,8 @@ from flip.cluster.wire.impairments import Voters, lacks_voters, withholds_grants
 from flip.cluster.wire.messages import Record, Status
 from flip.config import Config, System
 from flip.config.resources import system_origins
-from flip.process.memories import Memory
+from flip.process.memories import Memory, RememberingObjects
+from flip.process.part import Part
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.reconciler import Reconciler
 
@@ -52,7 +53,7 @@ class VoterWatchMemory(Memory, frozen=True):
     excluded: tuple[str, ...] = ()
 
 
-class VoterWatch:
+class VoterWatch(Part):
     """Imposes and lifts `ExclusionCause.NO_VOTERS`.
 
     :ivar lacking: the lists of voters that this node lacks.
@@ -92,6 +93,10 @@ class VoterWatch:
         self._by_voters: dict[Voters, list[System]] = {}
         for system in self._systems.values():
             self._by_voters.setdefault(system.voters, []).append(system)
+
+    def remembering(self) -> RememberingObjects:
+        """Return this part, under the name of its memory."""
+        return {"voter watch": self}
 
     def memory(self) -> VoterWatchMemory:
         """Return the state for the next run."""

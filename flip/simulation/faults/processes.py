@@ -121,7 +121,7 @@ class PowerOff(Leave):
 def _handle_host_shutdown(machine: Machine) -> None:
     # Late, because flip --help imports the faults.
     node = machine.running_node
-    node.shutdown.policy = RetryPolicy.HOST_STOPPING
+    node.parts.shutdown.policy = RetryPolicy.HOST_STOPPING
     if node.guard is not None:
         node.guard.host_stopping()
     if not machine.leaving:
@@ -202,7 +202,7 @@ class Upgrade(NodeFault):
         node = machine.running_node
         world = machine.world
         try:
-            reason = await node.restart.prepare()
+            reason = await node.parts.restart.prepare()
         except CannotRestart:
             return
         world.note(f"{machine.id} restarts" + (f" with a handover: {reason}" if reason else ""))

@@ -22,9 +22,9 @@ class StopLimitTests(ClusterTestCase):
 
         async def finish(programs):
             await deferLater(node.reactor, LEAVING + 1)
-            await Shutdown.finish(node.shutdown, programs)
+            await Shutdown.finish(node.parts.shutdown, programs)
 
-        self.patch(node.shutdown, "finish", finish)
+        self.patch(node.parts.shutdown, "finish", finish)
         self.world[id].leave()
 
     def expect_long_stop(self):

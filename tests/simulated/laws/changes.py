@@ -509,11 +509,11 @@ def outcome(world, deferred):
 
 def apply(world, id, file, **options):
     """Run `flip apply` on one node; the options are `dry` and `force`."""
-    commands = world[id].running_node.config_commands
+    commands = world[id].running_node.parts.config_commands
     return outcome(world, commands.apply({"file": file, **options}))
 
 
 def reload(world, id, file):
     """Deploy a file to one node, and run `flip reload` there."""
     world[id].file = file
-    return outcome(world, world[id].running_node.file_watch.reload())
+    return outcome(world, world[id].running_node.parts.file_watch.reload())

@@ -45,7 +45,9 @@ class Commands(Operator):
     def move(self, variant):
         self.set_disabled(False)
         self.world.run(2)
-        return self.result(self.node().move_command.commit({"name": "d0", "target": f"n{variant}"}))
+        return self.result(
+            self.node().parts.move_command.commit({"name": "d0", "target": f"n{variant}"})
+        )
 
     def data(self, variant):
         data = data_of(self.committed())
@@ -61,7 +63,7 @@ class Commands(Operator):
 
     def set_disabled(self, disabled):
         request = {"system": "ip", "disabled": disabled}
-        return self.result(self.node().disable_command.commit(request))
+        return self.result(self.node().parts.disable_command.commit(request))
 
     def revert(self, variant):
         earlier = self.history[-2 - variant :][0]

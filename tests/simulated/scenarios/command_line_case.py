@@ -41,13 +41,19 @@ class CommandLineCase(ConsensusCase, CommandCase):
         node, results = self.world[str(path)].node, []
         if node is None:
             raise ControlUnavailable("not running")
-        further = {"move": node.move_command.commit, "move-progress": node.move_command.progress}
-        further |= {"apply": node.config_commands.apply, "config": node.config_commands.config}
-        further["drop-key"] = node.config_commands.drop_key
-        further["set-disabled"] = node.disable_command.commit
-        further["disabled-progress"] = node.disable_command.progress
-        further["plan"] = node.config_commands.plan
-        known = commands(node, node.file_watch.reload, further)
+        further = {
+            "move": node.parts.move_command.commit,
+            "move-progress": node.parts.move_command.progress,
+        }
+        further |= {
+            "apply": node.parts.config_commands.apply,
+            "config": node.parts.config_commands.config,
+        }
+        further["drop-key"] = node.parts.config_commands.drop_key
+        further["set-disabled"] = node.parts.disable_command.commit
+        further["disabled-progress"] = node.parts.disable_command.progress
+        further["plan"] = node.parts.config_commands.plan
+        known = commands(node, node.parts.file_watch.reload, further)
         maybeDeferred(known[command], request).addBoth(results.append)
         self.world.run_until(lambda: bool(results), timeout)
         if isinstance(results[0], Failure):

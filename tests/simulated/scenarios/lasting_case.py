@@ -36,7 +36,7 @@ class LastingCase(ReconfigurationCase):
 
     def _admits(self, level, text):
         machine = self._working_machine()
-        return machine is None or machine.node.log_limit.admits(level, text)
+        return machine is None or machine.node.parts.log_limit.admits(level, text)
 
     def _observe(self, event):
         machine = self._working_machine()

@@ -137,13 +137,13 @@ class OrderTests(ShutdownCase):
         )
         self.patch(ClusterView, "needed_exiting_voters", lambda *_: [])
         self.leave("n2", then=1)
-        assert_that(self.world["n2"].running_node.shutdown.awaited, has_length(1))
+        assert_that(self.world["n2"].running_node.parts.shutdown.awaited, has_length(1))
 
     def test_voter_grants_nothing_once_it_has_decided_to_exit(self):
         self.serve()
         node = self.world["n1"].running_node
         self.leave("n1")
-        self.world.run_until(lambda: node.shutdown.left, 1)
+        self.world.run_until(lambda: node.parts.shutdown.left, 1)
         assert_that(node.parts.lease_server.voter.abstains(node.reactor.seconds()))
 
 
@@ -238,7 +238,7 @@ class FaultTests(ShutdownCase):
     def test_owner_that_gives_up_its_stop_is_not_awaited(self):
         self.serve(hook_timeout=1000)
         self.fault(f"fail-stop n0/{DB}")
-        self.world["n0"].running_node.shutdown.policy = RetryPolicy.HOST_STOPPING
+        self.world["n0"].running_node.parts.shutdown.policy = RetryPolicy.HOST_STOPPING
         self.leave("n0", "n1", "n2")
         self.await_exit("n0")
         assert_that(self.await_exit("n1", "n2"), less_than(AT_ONCE))

@@ -91,11 +91,13 @@ class CommandTests(DisableCase):
         self.world.run(1)
 
     def test_move_is_refused(self):
-        moving = self.node().move_command.commit({"name": "ip", "target": "n2"})
+        moving = self.node().parts.move_command.commit({"name": "ip", "target": "n2"})
         assert_that(self.refused(self.result, moving), contains_string("flip enable ip"))
 
     def test_plan_has_no_owner_and_no_outage(self):
-        answer = self.result(self.node().config_commands.plan({"scenarios": [[], ["n1", "n2"]]}))
+        answer = self.result(
+            self.node().parts.config_commands.plan({"scenarios": [[], ["n1", "n2"]]})
+        )
         nothing = has_entries(owners={"ip": {}}, unserved={"ip": {}})
         assert_that(answer["outcomes"], only_contains(nothing))
         assert_that(plan(self.node().config)["ip"].values(), only_contains(has_length(0)))

@@ -116,14 +116,14 @@ class DrainTests(DrainingCase, CommandLineCase):
 
 class RestartTests(DrainingCase):
     def prepare(self, id, *check):
-        return Deferred.fromCoroutine(self.node(id).restart.prepare(*check))
+        return Deferred.fromCoroutine(self.node(id).parts.restart.prepare(*check))
 
     def assert_waits(self, id, prepared, seconds=10):
         """Check that a restart is unannounced until the connections end, and then keeps all."""
         self.world.run(seconds)
         self.assertNoResult(prepared)
-        assert_that(self.node(id).restart.stage, equal_to(Stage.CHECKING))
-        assert_that(self.node(id).restart.awaited, contains_string("connections"))
+        assert_that(self.node(id).parts.restart.stage, equal_to(Stage.CHECKING))
+        assert_that(self.node(id).parts.restart.awaited, contains_string("connections"))
         assert_that(self.hops(), equal_to({"n1": "n0"}))
         self.kernel("n0").connections.clear()
         self.world.run_until(lambda: prepared.called, 5)
@@ -155,7 +155,7 @@ class RestartTests(DrainingCase):
     def test_draining_withdraws_an_announcement(self):
         self.serving()
         prepared = self.prepare("n0")
-        assert_that(self.node("n0").restart.stage, equal_to(Stage.ANNOUNCED))
+        assert_that(self.node("n0").parts.restart.stage, equal_to(Stage.ANNOUNCED))
         progress = DrainingProgress((DrainingVips("ip", (VIP,), 5, SECONDS),))
         self.node("n0").parts.addresses.draining_progress = lambda: progress
         self.world.run(5)
@@ -179,7 +179,7 @@ class RestartTests(DrainingCase):
     def test_stop_ends_the_wait_without_a_check(self):
         self.draining()
         prepared = self.prepare("n0", self.fail)
-        self.node("n0").restart.cancel()
+        self.node("n0").parts.restart.cancel()
         self.failureResultOf(prepared, CannotRestart)
 
     def test_wait_does_not_prolong_the_outage_of_a_released_system(self):
@@ -189,7 +189,7 @@ class RestartTests(DrainingCase):
         self.kernel("n0").connections[VIP] = 5
         self.world["n0"].hook_time = Uniform(2, 2)
         prepared = self.prepare("n0")
-        self.world.run_until(lambda: self.node("n0").restart.stage is Stage.RELEASING, 5)
+        self.world.run_until(lambda: self.node("n0").parts.restart.stage is Stage.RELEASING, 5)
         self.node("n0").parts.reconciler.failback.drain(["ip"])
         self.world.run_until(lambda: prepared.called, 5)
         self.successResultOf(prepared)

@@ -83,7 +83,7 @@ class HungDiskTests(CommandLineCase):
         self.await_owners("n0")
         began = self.world.now
         self.fault("hang-disk n1,n2", 0)
-        prepared = Deferred.fromCoroutine(self.world["n0"].node.restart.prepare())
+        prepared = Deferred.fromCoroutine(self.world["n0"].node.parts.restart.prepare())
         self.world.run(15)
         refusal = self.failureResultOf(prepared, CannotRestart)
         assert_that(str(refusal.value), contains_string("cannot grant a new lease"))

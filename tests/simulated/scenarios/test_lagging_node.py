@@ -137,7 +137,7 @@ class LaggingNodeTests(LaggingCase):
             server["weight"] = weight
         if len(weights) == 2:  # a pair commits only what both nodes have accepted
             self.outdate("n1")
-            self.world["n0"].node.config_commands.apply({"file": file, "force": True})
+            self.world["n0"].node.parts.config_commands.apply({"file": file, "force": True})
             self.world.run_until(lambda: self.consensus(self.world, "n0").number == 3, 30)
             hole = self.black_hole("n1", total=True)
         else:

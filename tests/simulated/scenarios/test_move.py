@@ -208,7 +208,7 @@ class MoveTests(CommandLineCase):
     def test_later_move_ends_the_wait(self):
         self.start(data=1, type="failover")
         self.world["n0"].hook_time = Uniform(5, 5)
-        other = self.world["n1"].running_node.move_command
+        other = self.world["n1"].running_node.parts.move_command
         self.world.schedule(2, lambda: other.commit({"name": "ip", "target": "n2"}))
         assert_that(self.on("n2", "move d0 n1"), equal_to(NOT_SERVED))
         assert_that(self.err.getvalue(), contains_string("later change"))

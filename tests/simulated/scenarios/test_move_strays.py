@@ -72,7 +72,7 @@ class StrayTests(FailedStopCase):
 
     def test_host_that_cannot_be_asked_is_named(self):
         def silence_systemd():
-            self.world["n2"].node._reload.host.units = lambda *_: Survey(running=None)
+            self.world["n2"].node.parts.reload.host.units = lambda *_: Survey(running=None)
 
         def stop_node():
             self.world["n2"].leave()

@@ -119,7 +119,9 @@ class StoppingCase(FenceTestCase):
         node = self.heir.node
         answers = []
         postponement = Postponement(node.parts.clock, lambda text: None)
-        postponement.run(lambda: node.config_commands.apply({"file": file})).addBoth(answers.append)
+        postponement.run(lambda: node.parts.config_commands.apply({"file": file})).addBoth(
+            answers.append
+        )
         self.world.run_until(lambda: answers, 2 * STOP)
         assert_that(answers[0], has_entries(outcome="decided"))
         self.world.agree(file)
@@ -218,7 +220,7 @@ class UnaffectedTests(StoppingCase):
     def test_key_can_be_revoked(self):
         self.begin_stop(rename, remove(ARBITER))
         self.commit(lambda file: file.update(key="a new key that is long enough"))
-        dropping = self.heir.node.config_commands.drop_key({"force": True})
+        dropping = self.heir.node.parts.config_commands.drop_key({"force": True})
         assert_that(changes.outcome(self.world, dropping), has_entries(outcome="decided"))
         assert_that(self.revision.fences, not_(empty()))
 

@@ -29,7 +29,7 @@ class PartitionTests(VerdictCase):
 
     def test_refused_restart_of_an_isolated_owner_blames_the_network(self):
         world = self.isolated(3, exclusive=True, on_isolation="hold", lease=40_000)
-        prepared = Deferred.fromCoroutine(world["n0"].node.restart.prepare())
+        prepared = Deferred.fromCoroutine(world["n0"].node.parts.restart.prepare())
         world.run(15)
         refusal = str(self.failureResultOf(prepared, CannotRestart).value)
         assert_that(refusal, all_of(contains_string("network"), not_(contains_string("disk"))))

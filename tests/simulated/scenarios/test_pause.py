@@ -205,7 +205,7 @@ class ServiceTests(PauseCase):
         self.begin(**JOB, exclusive=True)
         self.pause()
         self.fault("vanish n0", 0)
-        prepared = Deferred.fromCoroutine(self.owner.node.restart.prepare())
+        prepared = Deferred.fromCoroutine(self.owner.node.parts.restart.prepare())
         self.world.run(3)
         assert_that(str(self.failureResultOf(prepared, CannotRestart)), contains_string("resume"))
         assert_that(self.started(), empty())

@@ -251,7 +251,9 @@ class LimitTests(RefusalCase):
 
     def revoke(self):
         self.begin(self.unchecked(PAIR), PAIR)
-        self.result(self.node().config_commands.apply({"file": PAIR | {"key": "the second key"}}))
+        self.result(
+            self.node().parts.config_commands.apply({"file": PAIR | {"key": "the second key"}})
+        )
         self.drop_key()
         self.world.run(1)
 
@@ -277,7 +279,7 @@ class LimitTests(RefusalCase):
         self.begin(self.unchecked(PAIR), PAIR)
         world, alone = self.world, copy.deepcopy(PAIR)
         del alone["servers"]["n1"]
-        self.node().config_commands.apply({"file": alone})
+        self.node().parts.config_commands.apply({"file": alone})
         world.run_until(lambda: self.node().committed and self.node().committed.leaving, LONG)
         world["n1"].reboot()
         world.run(1)

@@ -80,7 +80,7 @@ class RestartTestCase(ClusterTestCase):
         return {event.kind for event in journal.events_after(self.events[id], 1000)}
 
     def prepare(self, id, *check):
-        return Deferred.fromCoroutine(self.world[id].running_node.restart.prepare(*check))
+        return Deferred.fromCoroutine(self.world[id].running_node.parts.restart.prepare(*check))
 
 
 @quick
@@ -495,7 +495,7 @@ class SingleNodeTests(RestartTestCase):
 
 class ProgressTests(RestartTestCase):
     def await_report(self, words):
-        restart = self.world["flip1"].running_node.restart
+        restart = self.world["flip1"].running_node.parts.restart
         self.prepare("flip1").addErrback(lambda failure: failure.trap(CannotRestart))
         self.world.run_until(lambda: restart.awaited == words, 3)
 

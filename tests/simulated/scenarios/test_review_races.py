@@ -14,7 +14,7 @@ class RemovalTests(CommandLineCase):
     def remove_twice(self, step):
         """Remove n3 through n1 while n0 is in a step of the same change; return n0's results."""
         self.launch(larger(4, 6))
-        commands, steps = self.world["n0"].running_node.config_commands, count()
+        commands, steps = self.world["n0"].running_node.parts.config_commands, count()
         real, gate, results = commands._reloader.in_thread, Deferred(), []
 
         def in_thread(*call):

@@ -65,7 +65,7 @@ class SlowHookTests(ShutdownTestCase):
         owner.leave()
         took = self.run_until_exit(200)
         assert_that(took, greater_than(seconds * points * members))
-        assert_that((owner.held(), self.node.shutdown.left), equal_to((set(), True)))
+        assert_that((owner.held(), self.node.parts.shutdown.left), equal_to((set(), True)))
         self.world.await_served(NEXT_OWNER, held, 1)
 
     def test_slow_system_delays_no_other_system_or_its_scripts(self):
@@ -134,7 +134,7 @@ class SlowHookTests(ShutdownTestCase):
 
     def test_restart_waits_for_a_slow_exclusive_release(self):
         self.begin(system(exclusive=True, hook_timeout=35000)).slow.add(("down", TWO))
-        prepared = Deferred.fromCoroutine(self.node.restart.prepare())
+        prepared = Deferred.fromCoroutine(self.node.parts.restart.prepare())
         self.world.run_until(lambda: prepared.called, 40)
         assert_that(self.successResultOf(prepared), equal_to(None))
 
@@ -159,14 +159,14 @@ class FailingHookTests(ShutdownTestCase):
     def test_stop_gives_up_on_a_hanging_hook_after_one_timeout(self):
         owner = self.leave("hanging", hook_timeout=20000)
         assert_that(self.seconds_until_exit(owner), close_to(20, 0.5))
-        assert_that(self.node.shutdown.left, equal_to(False))
+        assert_that(self.node.parts.shutdown.left, equal_to(False))
 
     def test_failing_hook_is_retried_within_its_timeout(self):
         owner = self.leave("failing", hook_timeout=20000)
         self.world.run(12)
         owner.failing.clear()
         self.run_until_exit(6)
-        assert_that(self.node.shutdown.left, equal_to(True))
+        assert_that(self.node.parts.shutdown.left, equal_to(True))
 
     def test_stop_retries_an_already_failing_hook_at_once(self):
         owner = self.begin(system())
@@ -198,7 +198,7 @@ class FailingHookTests(ShutdownTestCase):
     def test_host_shutdown_waits_only_for_the_hook_timeout(self):
         for fault in ("hanging", "failing"):
             owner = self.leave(fault, exclusive=True, hook_timeout=4000)
-            self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
+            self.node.parts.shutdown.policy = RetryPolicy.HOST_STOPPING
             assert_that(self.seconds_until_exit(owner), close_to(4, 0.5))
 
     def test_failed_release_is_critical_once_the_host_is_shutting_down(self):
@@ -209,5 +209,5 @@ class FailingHookTests(ShutdownTestCase):
         self.leave("failing", exclusive=True, hook_timeout=4000)
         self.world.run(1)
         assert_that(critical(), equal_to([]))
-        self.node.shutdown.policy = RetryPolicy.HOST_STOPPING
+        self.node.parts.shutdown.policy = RetryPolicy.HOST_STOPPING
         assert_that(critical(), equal_to(["shutdown-unclean"]))

@@ -352,7 +352,7 @@ class NewlyExclusiveTests(VerdictCase):
         world = self.healthy(cluster([["x"]], servers=3), changed=changed)
         world.cut(["n2"], world.others("n2"))
         world.run(5)
-        world["n0"].running_node.config_commands.apply({"file": changed, "force": True})
+        world["n0"].running_node.parts.config_commands.apply({"file": changed, "force": True})
         world.run(40)
         assert_that((world["n0"].exclusive("ip"), hosts(world)), equal_to((True, ["n0"])))
         world["n0"].reboot()

@@ -138,14 +138,14 @@ class StatusWorkTests(ManySystemsCase):
             parts = world["n0"].node.parts
             systems = parts.config.systems.items()
             disabled = {name: replace(system, disabled=True) for name, system in systems}
-            parts.config = replace(parts.config, systems=disabled)
+            parts._applied.current = replace(parts.config, systems=disabled)
 
         self.expect_linear(prepare)
 
     def test_quorum_has_no_spare_vote(self):
         def prepare(world):
             parts = world["n0"].node.parts
-            parts.config = replace(parts.config, quorum=3)
+            parts._applied.current = replace(parts.config, quorum=3)
 
         self.expect_linear(prepare)
 

@@ -7,7 +7,7 @@ from itertools import product
 from hamcrest import assert_that, contains_string, equal_to, greater_than, is_in
 from twisted.internet.defer import fail
 
-from flip.addresses import on_demand
+from flip.addresses import dispatcher
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.errors import HookFailed
@@ -113,7 +113,7 @@ class OrderTests(ServiceCase):
 
             return services.run_with_service(call, start, lambda _: fail(HookFailed("no")))
 
-        self.patch(on_demand, "run_with_service", run_with_service)
+        self.patch(dispatcher, "run_with_service", run_with_service)
         self.world["n0"].node.parts.reconciler.systems["ip"].crashed(VIP, "crashed")
         self.world.run(2)
         assert_that(self.world["n0"].beliefs.holding(POINT).hook.failure_count, greater_than(1))

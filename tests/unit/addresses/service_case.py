@@ -10,8 +10,8 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.addresses.dispatcher import HookDispatcher
 from flip.addresses.host_addresses import HostAddresses
-from flip.addresses.on_demand import HookDispatcher
 from flip.addresses.service import AddressService
 from flip.base.alarms import AlarmCode
 from flip.cluster.journal.store import Held

@@ -4,17 +4,59 @@ from __future__ import annotations
 
 import time
 
-from hamcrest import assert_that, calling, empty, equal_to, greater_than, has_item
+from hamcrest import (
+    assert_that,
+    calling,
+    contains_inanyorder,
+    empty,
+    equal_to,
+    greater_than,
+    has_item,
+)
 from twisted.internet.interfaces import IListeningPort
 
 from flip.cluster.journal.journal import Journal
 from flip.cluster.wire.messages import Status
 from flip.errors import CannotListen, StateDirectoryInUse
+from flip.node.node import in_order
+from flip.process.part import Part
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.machine import START, Machine
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import ALL_ACTIVE, FLIP1_DOWN, ClusterTestCase, holdings
 from tests.support.matchers import raises
+
+MEMORY_NAMES = (
+    "absences",
+    "alarms",
+    "alerts",
+    "cloud",
+    "configuration mismatch",
+    "confirmations",
+    "eligibility",
+    "failback",
+    "former holders",
+    "handovers",
+    "health checks",
+    "hook retries",
+    "incidents",
+    "no healthy node",
+    "orphaned resources",
+    "outgoing claims",
+    "pauses",
+    "quarantine ip",
+    "readiness",
+    "relay watch",
+    "roles",
+    "shared services",
+    "silent peers",
+    "starts ip",
+    "state hooks",
+    "units",
+    "unsafe set-ups",
+    "voter hold-down",
+    "voter watch",
+)
 
 
 class NodeTestCase(ClusterTestCase):
@@ -31,6 +73,25 @@ class NodeTestCase(ClusterTestCase):
         """Return the machine's open ports."""
         network = world.network
         return [at for at in (*network._udp, *network._tcp) if at[0] == machine.address]
+
+
+class PartTests(NodeTestCase):
+    """The list of a node's parts."""
+
+    def setUp(self):
+        self.world = self.cluster()
+        self.world.agree(self.world.file())
+        self.world.start()
+        self.node = self.world["flip1"].running_node
+
+    def test_every_part_is_listed_once(self):
+        parts = self.node.parts
+        built = [part for part in vars(parts).values() if isinstance(part, Part)]
+        assert_that(in_order(parts), contains_inanyorder(*built))
+
+    def test_memories_keep_the_names_under_which_releases_pass_them_on(self):
+        names = [name for part in in_order(self.node.parts) for name in part.remembering()]
+        assert_that(names, contains_inanyorder(*MEMORY_NAMES))
 
 
 class StartTests(NodeTestCase):

@@ -5,8 +5,9 @@ from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.node.reconfiguration.restart_command import decode_ticket, encode_ticket
-from flip.process.lifecycle import Component, OrderedService
+from flip.process.lifecycle import OrderedService
 from flip.process.memories import Memory
+from flip.process.part import Part
 from flip.reconciler.restart_ticket import RestartTicket
 
 
@@ -32,15 +33,17 @@ class Counter:
         self.at_start = self.value
 
 
+class Named(Part):
+    def __init__(self, name, counter):
+        self.remembering = {name: counter}.copy
+        self.start = counter.start
+
+
 def run(parts, memories, graceful=True):
-    """Start a service that has one component per part."""
+    """Start a service that has one part per counter."""
     service = OrderedService()
-    components = [
-        Component(name, start=part.start, remembers={name: part}.copy)
-        for name, part in parts.items()
-    ]
-    service.add(components, memories, graceful=graceful)
-    service.startService()
+    named = [Named(name, counter) for name, counter in parts.items()]
+    service.start_parts(named, memories, graceful=graceful)
     return service
 
 

@@ -80,7 +80,7 @@ class EditCase(CommandCase, ReconfigurationCase):
 
     def request(self, path, command, timeout=None, on_progress=None, **request):
         try:
-            run = getattr(self.node().config_commands, command)
+            run = getattr(self.node().parts.config_commands, command)
             return self.result(maybeDeferred(run, request))
         except FlipError as error:
             raise RequestRefused(str(error)) from None

@@ -53,7 +53,7 @@ class OlderNodeTests(ReconfigurationCase):
 
     def test_restart_keeps_no_resources(self):
         self.begin_mixed()
-        refusal = self.result(Deferred.fromCoroutine(self.node().restart.prepare()))
+        refusal = self.result(Deferred.fromCoroutine(self.node().parts.restart.prepare()))
         assert_that(refusal, contains_string("n2 is too old"))
 
     def test_record_without_features_counts_only_if_no_relay_can_have_dropped_them(self):

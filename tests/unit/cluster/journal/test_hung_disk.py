@@ -109,7 +109,7 @@ class HungDiskTests(JournalTestCase):
     def test_finish_waits_for_a_slow_disk(self):
         self.subject.note_event("earlier", "")
         self.subject.hold(TWO)
-        finished = Deferred.fromCoroutine(self.subject.finish())
+        finished = Deferred.fromCoroutine(self.subject.stop())
         self.clock.advance(OVERDUE)
         self.resume()
         self.successResultOf(finished)
@@ -117,7 +117,7 @@ class HungDiskTests(JournalTestCase):
         assert_that([reopened.clean, reopened.held()], equal_to([True, [ONE, TWO]]))
 
     def test_finish_leaves_a_hung_disk_locked(self):
-        finished = Deferred.fromCoroutine(self.subject.finish())
+        finished = Deferred.fromCoroutine(self.subject.stop())
         self.clock.pump([OVERDUE, HUNG])
         self.successResultOf(finished)
         assert_that(self.disk.locked)

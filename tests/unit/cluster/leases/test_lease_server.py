@@ -53,7 +53,10 @@ class LeaseServerTestCase(SynchronousTestCase):
         voter = Voter(
             self.config, self.journal, timeout=1.5, now=self.clock.seconds(), hold_down_until=0.0
         )
-        self.lease_server = LeaseServer(self.clock, self.wire.post(), voter, self.keep)
+        hold_down = VoterHoldDown(self.config, self.clock, self.journal)
+        self.lease_server = LeaseServer(
+            self.config, self.clock, self.wire.post(), voter, hold_down, self.keep
+        )
         self.addCleanup(self.lease_server.stop)
 
     def keep(self, grants: Mapping[Point, Grant]) -> Deferred[bool]:
@@ -203,7 +206,7 @@ class HoldDownTests(LeaseServerTestCase):
 
     def hold_down(self) -> VoterHoldDown:
         hold_down = VoterHoldDown(self.config, self.clock, self.journal)
-        hold_down.begin()
+        hold_down.start()
         self.addCleanup(hold_down.stop)
         return hold_down
 
@@ -246,7 +249,7 @@ class HoldDownTestCase(LeaseServerTestCase):
         hold_down = VoterHoldDown(config, self.clock, self.journal, known)
         if memory is not None:
             hold_down.resume(memory)
-        hold_down.begin()
+        hold_down.start()
         self.addCleanup(hold_down.stop)
         return hold_down
 

@@ -46,7 +46,7 @@ class DeliveryTests(AlertCase):
 
     def test_neither_news_nor_new_settings_bypass_retry_after(self):
         refused = self.ask_for_a_pause(60)
-        self.node("n0").alerts.switch()
+        self.node("n0").parts.alerts.switch()
         self.inject("fail-check n0,n1,n2", then=70)
         assert_that(self.first_own_report().time - refused, close_to(60, 1))
         assert_that(self.delay(), less_than(30))  # a peer has stepped in
@@ -175,7 +175,7 @@ class DeliveryTests(AlertCase):
     def test_each_destination_is_tested_and_no_alarm_is_raised(self):
         self.start(webhook=WEBHOOK)
         self.inbox.hanging.add("webhook")
-        test = Deferred.fromCoroutine(self.node("n0").alerts.send_test())
+        test = Deferred.fromCoroutine(self.node("n0").parts.alerts.send_test())
         self.world.run(31)
         outcomes = {MAIL: None, "webhook": "no answer within 25 s"}
         assert_that(self.successResultOf(test), equal_to(outcomes))

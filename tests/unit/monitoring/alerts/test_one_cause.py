@@ -116,7 +116,7 @@ class IncidentKeyTests(AlertCase):
     def test_test_is_neither_a_recovery_nor_part_of_the_incident(self):
         self.start()
         self.inject("fail-check n0,n1,n2", then=20)
-        Deferred.fromCoroutine(self.node("n1").alerts.send_test())
+        Deferred.fromCoroutine(self.node("n1").parts.alerts.send_test())
         self.world.run(1)
         _, test = self.expect_severities("critical", "test")
         assert_that(test, has_properties(is_test=True, subject=starts_with("TEST")))

@@ -319,7 +319,7 @@ class NotifierTests(SynchronousTestCase):
         self.note("a", "b")
         self.journal.note_event("released", "mine", EventDetails("ip", ("x",), "flip1"))
         self.delivered()
-        stopped = Deferred.fromCoroutine(self.notifier.stop())
+        stopped = Deferred.fromCoroutine(self.notifier.finish())
         expected = ["notify: mail for kind", "notify: mail for kind, released"]
         assert_that(self.notifier.pending, equal_to(expected))
         self.clock.advance(20)

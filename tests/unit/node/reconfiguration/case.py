@@ -56,16 +56,16 @@ class Operator:
         return results[0]
 
     def committed(self, id="n0"):
-        return self.node(id).config_commands.config({})["file"]
+        return self.node(id).parts.config_commands.config({})["file"]
 
     def apply(self, file, id="n0", **options):
-        answer = self.result(self.node(id).config_commands.apply({"file": file, **options}))
+        answer = self.result(self.node(id).parts.config_commands.apply({"file": file, **options}))
         self.world.run(1)
         return answer
 
     def reload(self, id, file=None):
         self.world[id].file = file or self.world[id].file
-        report = self.result(self.node(id).file_watch.reload())
+        report = self.result(self.node(id).parts.file_watch.reload())
         self.world.run(1)
         return "\n".join(report)
 
@@ -81,14 +81,14 @@ class Operator:
         self.world.run(5)
 
     def prepare_save(self, id):
-        return self.result(self.node(id).save_command.prepare({}))
+        return self.result(self.node(id).parts.save_command.prepare({}))
 
     def finish_save(self, id, plan):
         machine = self.world[id]
         content = json.dumps(machine.file).encode()
         saved = rewrite(content, saved_settings(machine.file, plan["file"]))
         machine.file = json.loads(saved.content)
-        self.result(self.node(id).save_command.accept(plan))
+        self.result(self.node(id).parts.save_command.accept(plan))
 
     def save(self, id):
         """Do what `flip config --save --force` does, and return the node's plan."""
@@ -97,7 +97,7 @@ class Operator:
         return plan
 
     def drop_key(self, id="n0", *, force=False):
-        return self.result(self.node(id).config_commands.drop_key({"force": force}))
+        return self.result(self.node(id).parts.config_commands.drop_key({"force": force}))
 
     def alarms(self, id):
         return {one.code.value: one.message for one in self.node(id).parts.alarms.active()}

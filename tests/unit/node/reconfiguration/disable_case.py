@@ -27,18 +27,18 @@ class DisableCase(ReconfigurationCase):
             raise BadRequest("unknown setting")
 
         self.world.fault(f"outdated {id}")
-        self.node(id)._reload.follow = follow
+        self.node(id).parts.reload.follow = follow
 
     def commit(self, disabled, system="ip", **options):
         request = {"system": system, "disabled": disabled, **options}
-        return request | self.result(self.node("n1").disable_command.commit(request))
+        return request | self.result(self.node("n1").parts.disable_command.commit(request))
 
     def follow(self, request, limit=60):
         """Return the first progress that is not "moving", or that after `limit` seconds."""
         began = self.world.now
         while True:
             waited = self.world.now - began
-            command = self.node("n1").disable_command
+            command = self.node("n1").parts.disable_command
             progress = self.result(command.progress(request | {"waited": waited}))
             if progress["state"] != "moving" or waited >= limit:
                 return progress

@@ -54,7 +54,7 @@ class AlertSettingTests(ReconfigurationCase):
                 self.refused(self.reload, "n1", self.with_alert(webhook=f"{URL}3")),
                 self.apply(self.file),
             ]
-        node = commands(self.node("n1"), self.node("n1").file_watch.reload)
+        node = commands(self.node("n1"), self.node("n1").parts.file_watch.reload)
         output.append(node["status"]({}))
         output.append(self.result(node["events"]({"last": 1000})))
         output += map(eventAsText, events)

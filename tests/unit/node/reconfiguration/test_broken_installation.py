@@ -79,6 +79,7 @@ class BrokenInstallationTests(ReconfigurationCase):
         for module, change in {
             "flip.addresses.service": with_vip,
             "flip.reconciler.checks.tls": lambda file: with_second(file, **https),
+            "flip.units.crashes": lambda file: with_second(file, units=["web.service"]),
         }.items():
             self.running()
             with replaced_module(module):

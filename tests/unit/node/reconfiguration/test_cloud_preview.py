@@ -65,7 +65,9 @@ class CloudPreviewTests(ReconfigurationCase):
 
     def test_vip_of_a_disabled_system_is_tried_too(self):
         self.running_without().route(OTHER, STRANGER)
-        self.result(self.node("n0").disable_command.commit({"system": "ip", "disabled": True}))
+        self.result(
+            self.node("n0").parts.disable_command.commit({"system": "ip", "disabled": True})
+        )
         self.world.run(5)
         refusal = self.refused(self.apply, with_data(self.file, VIP, OTHER))
         assert_that(refusal, contains_string(f"{OTHER} belongs to a different server"))
@@ -89,7 +91,9 @@ class CloudPreviewTests(ReconfigurationCase):
         answer = cloud.answer
         denial = CloudReply(error="unauthorized", is_lasting=True)
         cloud.answer = lambda access, call: denial if call.node == "n1" else answer(access, call)
-        self.result(self.node("n0").disable_command.commit({"system": "ip", "disabled": False}))
+        self.result(
+            self.node("n0").parts.disable_command.commit({"system": "ip", "disabled": False})
+        )
         self.world.run_until(lambda: cloud.routes[VIP] == "n0", 20)
 
     def test_former_vip_that_the_cloud_has_lost_blocks_no_change(self):

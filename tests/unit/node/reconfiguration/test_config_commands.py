@@ -90,7 +90,7 @@ class RequestTests(ReconfigurationCase):
 
     def test_change_based_on_an_outdated_revision_is_overtaken(self):
         self.running()
-        seen = self.node().config_commands.config({})["seen"]
+        seen = self.node().parts.config_commands.config({})["seen"]
         self.apply(self.file | {"ping_timeout": 1400}, "n1")
         answer = self.apply(self.file | {"max_packet": 1000}, seen=seen)
         assert_that(answer["outcome"], equal_to("overtaken"))
@@ -99,10 +99,10 @@ class RequestTests(ReconfigurationCase):
         """`flip config` never labels the previous settings with the new revision's number."""
         world = self.running()
         node, changed = self.node("n1"), self.file | {"ping_timeout": 1400}
-        number = node.config_commands.config({})["revision"]
-        self.patch(node._reload, "follow", lambda revision: Deferred())
-        self.node().config_commands.apply({"file": changed})
-        world.run_until(lambda: node.config_commands.config({})["revision"] > number, 30)
+        number = node.parts.config_commands.config({})["revision"]
+        self.patch(node.parts.reload, "follow", lambda revision: Deferred())
+        self.node().parts.config_commands.apply({"file": changed})
+        world.run_until(lambda: node.parts.config_commands.config({})["revision"] > number, 30)
         assert_that(self.committed("n1"), equal_to(changed))
 
     def test_changing_several_voters_at_once_is_refused(self):
@@ -234,7 +234,9 @@ class UnsafeSettingTests(ReconfigurationCase):
 class KeyTests(ReconfigurationCase):
     def rotate(self, key="the second key", **options):
         return self.result(
-            self.node().config_commands.apply({"file": self.committed() | {"key": key}, **options})
+            self.node().parts.config_commands.apply(
+                {"file": self.committed() | {"key": key}, **options}
+            )
         )
 
     def notes(self, id):

@@ -119,7 +119,7 @@ class DisableTests(DisableCase):
 
     def test_silent_systemd(self):
         self.service()
-        self.node("n2")._reload.host.units = lambda *_: Survey(running=None)
+        self.node("n2").parts.reload.host.units = lambda *_: Survey(running=None)
         assert_that(self.disable(), names("n2", "unknown", "systemd"))
         assert_that(self.refused(self.enable), contains_string("systemd does not answer on n2"))
 

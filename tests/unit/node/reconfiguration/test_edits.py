@@ -367,7 +367,7 @@ class RestartTests(ReconfigurationCase):
     def test_one_restart_commits_nothing_if_no_peer_reports_its_file(self):
         self.running(founded=False)
         for id in IDS[1:]:
-            self.patch(self.node(id)._reload, "annotate", lambda answer: answer)
+            self.patch(self.node(id).parts.reload, "annotate", lambda answer: answer)
         self.restart("n0", with_data(self.file, *MORE))
         assert_that(self.node("n1").committed, none())
 

@@ -80,7 +80,7 @@ class FenceTests(ReconfigurationCase):
     def test_owner_that_misses_the_revision_does_not_overlap(self):
         """The voters are reachable, but renew no lease for a data point that has lost a member."""
         world = self.prepare(with_data(FILE, "d0", "d1", ["x", "d2"]))
-        self.patch(self.node("n2")._reload, "follow", lambda revision: Deferred())
+        self.patch(self.node("n2").parts.reload, "follow", lambda revision: Deferred())
         self.apply(with_data(self.file, ["d0", "d2"], "d1", "x"))
         world.run(40)
         assert_that(self.owners.twice, empty())

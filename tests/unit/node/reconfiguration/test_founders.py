@@ -67,7 +67,7 @@ class MajorityTests(FoundersCase):
         world["n2"].reboot()
         world.run(8)
         before = holdings(world)
-        assert_that(self.result(self.node().config_commands.first_revision({})), equal_to(1))
+        assert_that(self.result(self.node().parts.config_commands.first_revision({})), equal_to(1))
         world.run(3)
         assert_that(holdings(world), equal_to(before))
         self.restart("n2")

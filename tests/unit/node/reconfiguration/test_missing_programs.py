@@ -128,7 +128,7 @@ class MissingProgramTests(ReconfigurationCase):
         self.restart("n2")
         node = self.node("n2")
         assert_that(served_systems(node.parts.reconciler.claims()), empty())
-        assert_that(self.result(Deferred.fromCoroutine(node.restart.prepare())), is_(None))
+        assert_that(self.result(Deferred.fromCoroutine(node.parts.restart.prepare())), is_(None))
 
     def test_leftover_blocks_no_handover_and_is_cleaned_up_later(self):
         for exclusive in (False, True):

@@ -75,7 +75,7 @@ class PredictionCase(ReconfigurationCase):
             return {put.address: "no IPv6" for put in puts if put.address.version == 6}
 
         for id in ids:
-            self.patch(self.node(id)._reload.host, "obstacles", obstacles)
+            self.patch(self.node(id).parts.reload.host, "obstacles", obstacles)
             self.world[id].stack.refuses = adds_ipv6
 
     def without_forecast(self, *ids):
@@ -265,7 +265,9 @@ class PlacementTests(PredictionCase):
     def test_provider_without_cap_net_admin_is_refused(self):
         world = self.running(with_data(larger(3, 0), ONE, TWO))
         for id in world.machines:
-            self.patch(self.node(id)._reload.host, "address_error", lambda: "CAP_NET_ADMIN missing")
+            self.patch(
+                self.node(id).parts.reload.host, "address_error", lambda: "CAP_NET_ADMIN missing"
+            )
         self.assert_refused(addresses(), "CAP_NET_ADMIN missing")
 
     def test_group_needs_a_host_that_accepts_all_its_addresses(self):
@@ -307,7 +309,7 @@ class PlacementTests(PredictionCase):
         self.assert_refused(routed("blackhole 10.0.0.0/8"), N1_CUT_OFF)
         for id, machine in self.world.machines.items():
             subnets = Subnets([Address("eth0", machine.address, 24)])
-            self.patch(self.node(id)._reload.host, "subnets", lambda *vips, one=subnets: one)
+            self.patch(self.node(id).parts.reload.host, "subnets", lambda *vips, one=subnets: one)
         self.assert_refused(routed("blackhole 10.0.0.0/24"), N1_CUT_OFF)
         for length in (24, 25):
             diverted = routed(f"10.0.0.0/{length} via 10.0.0.254")

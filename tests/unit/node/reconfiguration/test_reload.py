@@ -53,7 +53,7 @@ class ReloadTests(ClusterTestCase):
         self.world.run(10)
         self.reload = Reload(
             read(str(self.path), "flip1"),
-            lambda: self.world["flip1"].running_node.parts,
+            self.world["flip1"].running_node.parts,
             maybeDeferred,
             self.switch,
         )

@@ -56,7 +56,7 @@ class HealthCase(SynchronousTestCase):
         self.health = HealthChecks(
             one,
             self.clock,
-            self.prober,
+            lambda: self.prober,
             self.eligibility,
             lambda kind, text, about: self.events.append((kind, text)),
         )

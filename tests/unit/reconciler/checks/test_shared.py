@@ -55,16 +55,15 @@ class SharedCheckTests(SynchronousTestCase):
         self.membership = FakeMembership(self.config)
         eligibility = Eligibility(self.clock, passes, self.membership, tuple("abc"))
         self.health = HealthChecks(
-            self.config, self.clock, self, eligibility, self.note, self.is_paused
+            self.config, self.clock, lambda: self, eligibility, self.note, self.is_paused
         )
         if memory:
             self.health.resume(memory)
         self.health.start()
 
     def switch(self, **checks):
-        before = self.config.me.systems
         self.config = configured(**checks)
-        self.health.switch(self.config, self, before)
+        self.health.switch(self.config)
 
     def wait(self, seconds=1):
         self.clock.pump([0.125] * round(seconds * 8))

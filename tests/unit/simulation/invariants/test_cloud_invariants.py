@@ -4,12 +4,12 @@ from hamcrest import assert_that, contains_string, has_items, has_property
 
 from flip.cloud import old_owner, route, session
 from flip.cloud.old_owner import CloudHandover
+from flip.cloud.on_demand import OnDemandCloud
 from flip.cloud.peers import CloudPeers
 from flip.cloud.route import CloudRoute
 from flip.cloud.session import CloudSession
 from flip.cloud.system import CloudSystem, Withheld
 from flip.monitoring.assessment import data_service
-from flip.node.cloud_part import OnDemandCloud
 from flip.simulation.schedules import Schedule, play
 from flip.simulation.world import Violation
 from tests.simulated.campaign.generator import CLOUDS, generate
