@@ -214,10 +214,10 @@ class Daemon(MultiService):
         return {
             "apply": lambda request: node.parts.config_commands.apply(request),
             "config": lambda request: node.parts.config_commands.config(request),
-            "plan": lambda request: node.parts.config_commands.plan(request),
+            "plan": lambda request: node.parts.plan_command.plan(request),
             "first-revision": lambda request: node.parts.config_commands.first_revision(request),
             "revisions": history.answer,
-            "drop-key": lambda request: node.parts.config_commands.drop_key(request),
+            "drop-key": lambda request: node.parts.key_command.drop_key(request),
             "move": lambda request: node.parts.move_command.commit(request),
             "move-progress": lambda request: node.parts.move_command.progress(request),
             "set-disabled": lambda request: node.parts.disable_command.commit(request),

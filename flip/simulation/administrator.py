@@ -252,7 +252,7 @@ class Administrator:
         """Retry `flip key --drop` until it is committed; give up if there is no revision yet."""
         request = {"force": False}
         while True:
-            result = yield from self._ask(lambda node: node.parts.config_commands.drop_key(request))
+            result = yield from self._ask(lambda node: node.parts.key_command.drop_key(request))
             if _is_committed(result) or not self._any_committed():
                 return
 

@@ -1,30 +1,35 @@
-"""Reads from gossip what a review or a plan needs to know about the members.
-
-A *survey* asks every present member to examine a revision on its host.
-"""
+"""What a review or a plan needs to know about the members, from gossip and by asking them."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
+from twisted.internet.interfaces import IReactorTime
+from twisted.internet.task import deferLater
+
+from flip.cluster.consensus.revision import Revision
+from flip.cluster.consensus.service import ConsensusService
 from flip.cluster.membership.roster import Roster
+from flip.cluster.membership.service import Membership
 from flip.cluster.wire.claims import Phase
-from flip.cluster.wire.messages import Record, Status
-from flip.monitoring.parts import NodeParts
+from flip.cluster.wire.messages import RESTART_GRACE, ConsensusResponse, Record, Status
+
+ANSWER_LIMIT = RESTART_GRACE + 2.0  # seconds within which a silent peer returns or is voted down
+ANSWER_PAUSE = 0.25  # seconds between requests to it
 
 
 def is_awaited(roster: Roster, id: str) -> bool:
-    """Return whether a member is present and should be able to answer a survey."""
+    """Return whether a member is present and should be able to answer a review."""
     if id not in roster or not roster.present(id):
         return False
     record = roster[id].record
     return record is None or record.status != Status.LEAVING
 
 
-def responsive_peers(parts: NodeParts, ids: Iterable[str]) -> list[str]:
-    """Return the peers that answer probes, and should therefore answer a survey too."""
-    detector = parts.membership.detector
-    roster = parts.membership.roster
+def responsive_peers(membership: Membership, ids: Iterable[str]) -> list[str]:
+    """Return the peers that answer probes, and should therefore answer a review too."""
+    detector = membership.detector
+    roster = membership.roster
     return [id for id in ids if detector.expects_answer(id) and is_awaited(roster, id)]
 
 
@@ -41,3 +46,19 @@ def claims_of(roster: Roster, ids: Iterable[str]) -> dict[tuple[str, str], dict[
             for datum, phase in phases.items():
                 claims.setdefault((name, datum), {})[id] = phase
     return claims
+
+
+async def examine_on_members(
+    clock: IReactorTime, roster: Roster, consensus: ConsensusService, revision: Revision
+) -> dict[str, ConsensusResponse]:
+    """Have the present members examine a revision, waiting for any that is restarting or dying."""
+    deadline = clock.seconds() + ANSWER_LIMIT
+    answers = await consensus.examine(revision)
+    while True:
+        awaited = [id for id in revision.members if id not in answers and is_awaited(roster, id)]
+        if not awaited or clock.seconds() >= deadline:
+            return answers
+        await deferLater(clock, ANSWER_PAUSE)
+        # The earlier answers are outdated once a peer has returned, or its resources have moved.
+        if await consensus.poll(awaited) or not all(is_awaited(roster, id) for id in awaited):
+            answers = await consensus.examine(revision)

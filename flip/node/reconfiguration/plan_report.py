@@ -39,7 +39,7 @@ async def plan_report(
     scenarios: list[list[str]],
     in_thread: Callable[..., Deferred[Any]],
 ) -> dict[str, Any]:
-    """Return the fields that `ConfigCommands.plan` describes.
+    """Return the fields that `PlanCommand.plan` describes.
 
     :param responses: by node, the result of examining the committed configuration there.
     :param scenarios: lists of nodes that fail, one list after the other.

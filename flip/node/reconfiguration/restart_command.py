@@ -36,7 +36,7 @@ from flip.config.unvalidated import locate
 from flip.control.postponement import ExplainedWait
 from flip.errors import CannotRestart, ConfigError, NoExitStatus, StateDirectoryInUse
 from flip.monitoring.parts import RunningNode
-from flip.node.reconfiguration.reload import witness_obstacle
+from flip.node.reconfiguration.transitions import witness_obstacle
 from flip.process.output import print_error
 from flip.process.predecessor import DESCRIPTION, Predecessor
 from flip.reconciler.exits.restart import StartupCheck

@@ -44,7 +44,7 @@ def review_refusals(
     own_reasons = [
         *outages,
         *effects.partitions(change),
-        *effects.stragglers(responsive_peers(parts, staying), answers, voters),
+        *effects.stragglers(responsive_peers(parts.membership, staying), answers, voters),
         *effects.unfenced(wanted, answers),
         *effects.lockouts(current, wanted, behind),
     ]

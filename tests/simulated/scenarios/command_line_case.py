@@ -49,10 +49,10 @@ class CommandLineCase(ConsensusCase, CommandCase):
             "apply": node.parts.config_commands.apply,
             "config": node.parts.config_commands.config,
         }
-        further["drop-key"] = node.parts.config_commands.drop_key
+        further["drop-key"] = node.parts.key_command.drop_key
         further["set-disabled"] = node.parts.disable_command.commit
         further["disabled-progress"] = node.parts.disable_command.progress
-        further["plan"] = node.parts.config_commands.plan
+        further["plan"] = node.parts.plan_command.plan
         known = commands(node, node.parts.file_watch.reload, further)
         maybeDeferred(known[command], request).addBoth(results.append)
         self.world.run_until(lambda: bool(results), timeout)

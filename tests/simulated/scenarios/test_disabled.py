@@ -95,9 +95,7 @@ class CommandTests(DisableCase):
         assert_that(self.refused(self.result, moving), contains_string("flip enable ip"))
 
     def test_plan_has_no_owner_and_no_outage(self):
-        answer = self.result(
-            self.node().parts.config_commands.plan({"scenarios": [[], ["n1", "n2"]]})
-        )
+        answer = self.result(self.node().parts.plan_command.plan({"scenarios": [[], ["n1", "n2"]]}))
         nothing = has_entries(owners={"ip": {}}, unserved={"ip": {}})
         assert_that(answer["outcomes"], only_contains(nothing))
         assert_that(plan(self.node().config)["ip"].values(), only_contains(has_length(0)))

@@ -265,7 +265,7 @@ class MissedVoterChangeTests(HoldChangeCase):
 
 class PlanTests(HoldChangeCase):
     def planned_owners(self, *down):
-        plan = self.result(self.node().parts.config_commands.plan({"scenarios": [[*down]]}))
+        plan = self.result(self.node().parts.plan_command.plan({"scenarios": [[*down]]}))
         return plan["outcomes"][0]["owners"]["ip"]
 
     def test_owner_without_quorum_serves_as_long_as_it_has_the_voters(self):

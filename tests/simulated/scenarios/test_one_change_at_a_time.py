@@ -220,7 +220,7 @@ class UnaffectedTests(StoppingCase):
     def test_key_can_be_revoked(self):
         self.begin_stop(rename, remove(ARBITER))
         self.commit(lambda file: file.update(key="a new key that is long enough"))
-        dropping = self.heir.node.parts.config_commands.drop_key({"force": True})
+        dropping = self.heir.node.parts.key_command.drop_key({"force": True})
         assert_that(changes.outcome(self.world, dropping), has_entries(outcome="decided"))
         assert_that(self.revision.fences, not_(empty()))
 

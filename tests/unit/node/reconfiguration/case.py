@@ -97,7 +97,7 @@ class Operator:
         return plan
 
     def drop_key(self, id="n0", *, force=False):
-        return self.result(self.node(id).parts.config_commands.drop_key({"force": force}))
+        return self.result(self.node(id).parts.key_command.drop_key({"force": force}))
 
     def alarms(self, id):
         return {one.code.value: one.message for one in self.node(id).parts.alarms.active()}

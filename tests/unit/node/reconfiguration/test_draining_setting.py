@@ -25,7 +25,7 @@ class ChangeTests(ReconfigurationCase):
 
     def observe(self):
         machines = self.world.machines.values()
-        plan = self.result(self.node().parts.config_commands.plan({"scenarios": [[]]}))
+        plan = self.result(self.node().parts.plan_command.plan({"scenarios": [[]]}))
         return plan["outcomes"], [(set(machine.served), list(machine.runs)) for machine in machines]
 
     def assert_undisturbed(self, config, **settings):
