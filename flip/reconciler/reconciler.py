@@ -2,70 +2,48 @@
 
 It implements rules R1 to R9 of docs/internals/design.md, and drives R11 through `Roles`. A trigger
 only *marks* data points, which queues them for a decision, and schedules a *pass* (`_run_pass`).
+`flip.reconciler.parts` creates the objects that a pass calls.
 
 The node applies a configuration change by calling `prepare`, then the lease client's `switch`, and
-then `switch`. An *outgoing* system is one that the change removes from this node or recreates.
+then `switch`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from flip.base.boot_records import BootRecord, MemoryRecord
+from flip.base.boot_records import BootRecord
 from flip.base.log import Logger
 from flip.base.points import Point
 from flip.base.timers import Timers
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import EventDetails
 from flip.cluster.leases.lease_client import LeaseClient
-from flip.cluster.leases.permit import UnrestrictedPermit
 from flip.cluster.leases.voter_poll import VoterPoll
-from flip.cluster.membership.dissemination import SMALL
 from flip.cluster.membership.health import BACKOFF
 from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import Record, Status
-from flip.config import Config, System
+from flip.config import Config
 from flip.errors import CannotRelease
 from flip.process.memories import RememberingObjects
-from flip.process.programs.call import Hook
 from flip.process.programs.runner import Runner
-from flip.reconciler.alarms import ConfigMismatchAlarm, NoHealthyNodeAlarm
 from flip.reconciler.candidacy.damping import record_votes
-from flip.reconciler.candidacy.eligibility import Eligibility
-from flip.reconciler.candidacy.failback import Failback
-from flip.reconciler.candidacy.pauses import Pauses
-from flip.reconciler.candidacy.quarantine import Quarantine, QuarantineHistory, inheritances
-from flip.reconciler.candidacy.readiness import Readiness
-from flip.reconciler.candidacy.roles import Roles
-from flip.reconciler.changes.former_holders import FormerHolders
-from flip.reconciler.changes.lease_barriers import LeaseBarriers
-from flip.reconciler.changes.orphaned import OrphanedResources
-from flip.reconciler.changes.outgoing_systems import interim, outlives
-from flip.reconciler.changes.overlap import Overlap
-from flip.reconciler.changes.shared_services import SharedServices
-from flip.reconciler.changes.succession import Succession
-from flip.reconciler.cluster.cluster_view import ClusterView, by_system, decision_fields
+from flip.reconciler.changes.outgoing_systems import interim
+from flip.reconciler.cluster.cluster_view import by_system, decision_fields
 from flip.reconciler.cluster.membership import ClusterMembership
-from flip.reconciler.cluster.mismatch import MismatchWatch
 from flip.reconciler.local import slow_releases
 from flip.reconciler.local.hook_queue import ClaimBatcher, PassScheduler
-from flip.reconciler.local.local_ownership import LocalOwnership
-from flip.reconciler.local.replacements import Hooks, Replacements
-from flip.reconciler.local.resource_table import ResourceTable
+from flip.reconciler.local.replacements import Hooks
 from flip.reconciler.outdated.config_ranks import rank
 from flip.reconciler.outdated.mismatch_states import MismatchEvent
 from flip.reconciler.outdated.whole_systems import SERVING
+from flip.reconciler.parts import ReconcilerParts, is_large
 from flip.reconciler.per_system.active_units import UnitQuery
-from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck, Question
-from flip.reconciler.per_system.placement import SystemPlacement
-from flip.reconciler.per_system.system import SystemReconciler
-from flip.reconciler.reannouncer import Reannouncer
-from flip.reconciler.relay_watch import RelayWatch
+from flip.reconciler.per_system.claim_conflicts import Question
 from flip.reconciler.restart_ticket import RestartTicket
 
 PASS_SCALE = 30  # servers; beyond this, the pause between passes grows with their cost
@@ -105,9 +83,7 @@ class Reconciler:
         self._clock = clock
         self._membership = membership
         self._journal = journal
-        self._runner = runner
         self._grants = grants
-        self._unit_query = unit_query
         self._scheduler = PassScheduler(
             clock, self._run_pass, lambda: pass_pause(self._config, membership), self._start_hooks
         )
@@ -117,127 +93,46 @@ class Reconciler:
         self._all_due = False  # whether the next pass decides on every data point
         self._ticket: RestartTicket | None = None  # kept until the quorum first changes
         self._release_waiters: list[Deferred[None]] = []  # the pending results of `release_all`
-        listed = [config.systems[name] for name in hooks]
-        tracker = membership.quorum_tracker
-        self.ownership = LocalOwnership()
-        self.replacements = Replacements(config.systems, hooks)
-        self.cluster_view = ClusterView(config, membership.roster, tracker.reachable, is_local)
-        self.eligibility = Eligibility(clock, self._scheduler, membership, hooks)
-        # An unsure record is one that the previous run never confirmed, so it shows no history.
-        only_unsure = {held.phase for held in journal.held()} == {Phase.UNSURE}
-        may_be_new_node = not journal.clean or only_unsure
-        self.readiness = Readiness(
-            clock,
-            membership,
-            self._scheduler,
-            self.eligibility,
-            **readiness_timing(config, listed),
-            new=may_be_new_node,
-        )
-        self.failback = Failback(
-            config, hooks, self.eligibility, self.cluster_view, journal, membership, self.claims_in
-        )
-        self.roles = Roles(
-            config,
-            self.eligibility,
-            self.cluster_view,
-            journal,
-            membership,
-            self.claims_in,
-            isolated=lambda: self.readiness.isolated,
-            passes=primary_passes or MemoryRecord(),
-        )
-        self._conflict_check = ClaimConflictCheck(
-            self.cluster_view, clock, propagation_time(config, listed)
-        )
-        self.systems = {
-            system.name: self._create_system(system, hooks[system.name]) for system in listed
-        }
-        self.relay_watch = RelayWatch(
-            config, clock, membership, self._scheduler, self.eligibility, self.systems
-        )
-        self.pauses = Pauses(config.id, {system.name: system for system in listed}, clock, journal)
-        self.pauses.on_change(self._pauses_changed)
-        self.orphaned = OrphanedResources(
-            config.id, clock, self._scheduler, journal, runner, self.replacements
-        )
-        self._overlap = Overlap(self.systems, self.orphaned, hooks)
-        barriers = LeaseBarriers(self.systems, self.cluster_view.newest)
-        # Of several obstacles to a data point, the first that was added is reported.
-        self.cluster_view.add_obstacle(self._overlap.obstacle, self._overlap.concerns, always=True)
-        self.cluster_view.add_obstacle(barriers.obstacle, barriers.concerns, always=True)
-        self._succession = Succession(config, self.systems, self.cluster_view)  # adds two more
-        self.former_holders = FormerHolders(config, clock, membership, journal)
-        self.cluster_view.add_obstacle(
-            self.former_holders.obstacle, self.former_holders.concerns, always=True
-        )
-        self._shared = SharedServices(self.systems, self.orphaned)
-        self.cluster_view.add_obstacle(self._shared.obstacle, self._shared.concerns, always=True)
-        self.mismatch = MismatchWatch(config, clock, self.cluster_view, journal, self._mark_all)
-        self.config_mismatch = ConfigMismatchAlarm(
-            config, self.cluster_view, journal, self.mismatch
-        )
-        self.no_healthy_node = NoHealthyNodeAlarm(self.systems, self.cluster_view, journal)
-        self._reannouncer = Reannouncer(
-            self.systems,
-            self.cluster_view,
-            clock,
-            answered=tracker.last_direct_ack,
-            config=config,
-            monitored=membership.detector.monitors,
-        )
         self._outgoing: frozenset[str] = frozenset()  # those that `prepare` found not yet empty
         self._on_vacated: Callable[[], None] = lambda: None  # called when one of them is empty
-        # The quarantine histories by new system, which `prepare` collects for `switch`.
-        self._histories: dict[str, QuarantineHistory] = {}
-
-    def _create_system(self, system: System, hooks: Mapping[str, Hook]) -> SystemReconciler:
-        """Create the reconciler for one system."""
-        clock = self._clock
-        scheduler = self._scheduler
-        cluster_view = self.cluster_view
-        id = self._config.id
-        journal = self._journal
-        ownership = self.ownership
-        resource_table = ResourceTable(id, system, hooks, journal, ownership, self.replacements)
-        permit = self._grants.permits.get(system.name)
-        return SystemReconciler(
-            resource_table,
+        parts = self._parts = ReconcilerParts(
+            config,
             clock,
-            scheduler,
-            cluster_view,
+            membership,
             journal,
-            placement=SystemPlacement(self._config, resource_table, clock, scheduler, cluster_view),
-            quarantine=Quarantine(resource_table, clock, self.eligibility, cluster_view, journal),
-            conflict_check=self._conflict_check,
-            permit=UnrestrictedPermit() if permit is None else permit,
-            runner=self._runner if permit is None else permit.guard,
-            verify_runner=self._runner,
-            voter_poll=self.voter_poll,
-            unit_query=self._unit_query,
-            is_healthy=lambda: self.eligibility.is_faultless(system.name),
+            runner,
+            hooks,
+            grants,
+            scheduler=self._scheduler,
+            mark_all=self._mark_all,
+            is_local=is_local,
+            voter_poll=voter_poll,
+            unit_query=unit_query,
+            primary_passes=primary_passes,
         )
+        # The parts that the rest of the node uses.
+        self.systems = parts.systems
+        self.ownership = parts.ownership
+        self.replacements = parts.replacements
+        self.orphaned = parts.orphaned
+        self.former_holders = parts.former_holders
+        self.cluster_view = parts.cluster_view
+        self.eligibility = parts.eligibility
+        self.readiness = parts.readiness
+        self.failback = parts.failback
+        self.roles = parts.roles
+        self.pauses = parts.pauses
+        self.relay_watch = parts.relay_watch
+        self.mismatch = parts.mismatch
+        self.config_mismatch = parts.config_mismatch
+        self.no_healthy_node = parts.no_healthy_node
 
     def prepare(self, config: Config, hooks: Hooks) -> tuple[Config, Hooks]:
         """Return the configuration and hooks to use until outgoing systems are empty.
 
-        This already begins the change: it removes the empty outgoing systems, and gives the final
-        configuration to `former_holders` and `replacements`. `switch` must be called next.
+        This already begins the change; see `ReconcilerParts.prepare`. `switch` must follow.
         """
-        self.former_holders.switch(config)
-        slow_releases.follow_change(self._journal, self._config, config)
-        self.replacements.switch(config.systems, hooks)
-        quarantines = {name: system.quarantine for name, system in self.systems.items()}
-        self._histories = inheritances(quarantines, config)  # before any system is removed
-        outgoing = [system for system in self.systems.values() if not outlives(system, config)]
-        for system in outgoing:
-            if not system.holdings:
-                if system.system.name in config.me.systems:  # `switch` recreates it
-                    system.quarantine.retire()  # its exclusion would outlast it
-                system.stop()
-                del self.systems[system.system.name]
-                self._grants.retire(system.system.name)
-        not_empty = [system for system in outgoing if system.holdings]
+        not_empty = self._parts.prepare(config, hooks)
         self._outgoing = frozenset(system.system.name for system in not_empty)
         return interim(config, hooks, not_empty)
 
@@ -249,45 +144,8 @@ class Reconciler:
         """
         self._config = config
         self._on_vacated = vacated
-        listed = [config.systems[name] for name in hooks]
-        # The shared parts that the systems use switch before them.
-        abandoned = self.cluster_view.switch(config)
-        leaving = self.readiness.leaving
-        self.eligibility.switch(hooks)
-        self.readiness.switch(**readiness_timing(config, listed))
-        self._conflict_check.switch(propagation_time(config, listed))
-        self._switch_systems(listed, hooks, leaving=leaving)
-        # The other parts follow, because several read the systems' new settings and claims.
-        self.failback.switch(config, hooks)
-        self.pauses.switch({system.name: system for system in listed})
-        self.roles.switch(config)
-        self._overlap.switch(hooks)
-        self._shared.switch()
-        self._succession.switch(config)
-        self.relay_watch.switch(config)
-        self._reannouncer.switch(config)
-        for name, datum in abandoned:  # a removed node may have served these too (R6)
-            if name in self.systems and self.systems[name].single_owner:
-                self.systems[name].announce((datum,))
-        self.mismatch.switch(config)
+        self._parts.switch(config, hooks)
         self._scheduler.ask()
-
-    def _switch_systems(self, listed: Iterable[System], hooks: Hooks, *, leaving: bool) -> None:
-        """Reconfigure the systems that have a reconciler, and create one for each of the others."""
-        histories = self._histories
-        self._histories = {}
-        with self._journal.batch():
-            for system in listed:
-                name = system.name
-                if name in self.systems:
-                    self.systems[name].switch(self._config, hooks[name], leaving=leaving)
-                else:
-                    self.systems[name] = self._create_system(system, hooks[name])
-                    # `adopt` skips the initial cleanup, which a leaving node does not need.
-                    self.systems[name].remember(recorded=(), complete=True, adopt=leaving)
-                    self.systems[name].quarantine.inherit(histories.get(name))
-        for name in sorted(self.systems):  # reorder in place, because other parts share the dict
-            self.systems[name] = self.systems.pop(name)
 
     def start(self, ticket: RestartTicket | None = None) -> None:
         """Claim the resources that a previous run may have left, and subscribe to changes.
@@ -295,19 +153,7 @@ class Reconciler:
         :param ticket: from a graceful restart; the resources that were held are adopted.
         """
         self._ticket = ticket
-        recorded = self._overlap.remember(self._journal.held())
-        with self._journal.batch():
-            for name, system in self.systems.items():
-                adopt = ticket is not None and name not in ticket.unsure
-                system.remember(recorded[name], complete=self._journal.clean, adopt=adopt)
-        # These parts start from the restored claims and records.
-        self._shared.switch()
-        self.roles.switch(self._config)
-        self.failback.start(ticket.eligible if ticket else ())
-        for name, system in self.systems.items():
-            system.quarantine.start(recorded[name])
-            # A previous run has reported the isolation that this one continues.
-            system.ending = self.readiness.isolated and system.system.on_isolation == "release"
+        self._parts.start(ticket)
         self.declare_claims()
         self._membership.roster.subscribe(self._member_changed)
         self._membership.on_quorum_change(self._quorum_changed)
@@ -321,18 +167,7 @@ class Reconciler:
 
     def remembering(self) -> RememberingObjects:
         """Return the parts whose state survives a restart; they resume before `start`."""
-        return {
-            "eligibility": self.failback.damping,  # the name under which releases store it
-            "readiness": self.readiness,
-            "relay watch": self.relay_watch,
-            "failback": self.failback,
-            "pauses": self.pauses,
-            "roles": self.roles,
-            "former holders": self.former_holders,
-            "shared services": self._shared,
-            **{f"quarantine {name}": system.quarantine for name, system in self.systems.items()},
-            **{f"starts {name}": system.starts for name, system in self.systems.items()},
-        }
+        return self._parts.remembering()
 
     def claim_added(self, before: Config) -> None:
         """Claim as unsure the data points that an earlier configuration did not have.
@@ -346,22 +181,14 @@ class Reconciler:
 
     def declare_claims(self) -> None:
         """Publish this node's claims now, ahead of the next pass."""
-        self._membership.own.amend(claims=self._overlap.with_members(self.claims()))
+        self._membership.own.amend(claims=self._parts.overlap.with_members(self.claims()))
 
     def stop(self) -> None:
         """Cancel all timers and ignore further changes; running hooks are allowed to finish."""
         self._timers.stop()
         self._scheduler.stop()
         self._claim_batcher.stop()
-        self.readiness.stop()
-        self.relay_watch.stop()
-        self.eligibility.stop()
-        self.pauses.stop()
-        self.roles.stop()
-        self.orphaned.stop()
-        self.mismatch.stop()
-        for system in self.systems.values():
-            system.stop()
+        self._parts.stop()
 
     def claims(self) -> dict[str, Mapping[str, Phase]]:
         """Return all of this node's claims, by system and data point."""
@@ -372,7 +199,7 @@ class Reconciler:
 
     def claims_in(self, name: str) -> Mapping[str, Phase]:
         """Return this node's claims in one system, by data point."""
-        return self.systems[name].claims() if name in self.systems else {}
+        return self._parts.claims_in(name)
 
     @property
     def holds_outdated(self) -> bool:
@@ -393,7 +220,7 @@ class Reconciler:
 
     def reannounce(self) -> None:
         """Announce everything that this node holds again, as after a split brain."""
-        self._reannouncer.repeat()
+        self._parts.reannouncer.repeat()
 
     def retry(self, system: str | None = None) -> None:
         """Try failed hooks again now, declare this node eligible, and forget slow releases."""
@@ -461,7 +288,7 @@ class Reconciler:
         if touched:
             self._claims_changed(touched)
         if change.member != self._config.id:
-            self._reannouncer.member_changed(change, touched)
+            self._parts.reannouncer.member_changed(change, touched)
             self.failback.member_changed(change)
             self._forward_releases(change, touched)
         if _affects_all_decisions(change):
@@ -499,7 +326,7 @@ class Reconciler:
             self._ticket = None
             # The first quorum after a timely graceful restart is exempt: no peer has taken over.
             if ticket is None or ticket.reannounce or not ticket.valid(self._clock.seconds()):
-                self._reannouncer.repeat()
+                self._parts.reannouncer.repeat()
         self.readiness.update()
         self.relay_watch.quorum_changed()
         self.roles.update()
@@ -531,11 +358,7 @@ class Reconciler:
         self.roles.update(voted_down=True)
         for system in self.systems.values():
             system.voted_down()
-        self._reannouncer.repeat()
-
-    def _pauses_changed(self) -> None:
-        for name, system in self.systems.items():
-            system.pause(name in self.pauses)
+        self._parts.reannouncer.repeat()
 
     def _mark_all(self) -> None:
         # Deferred to the next pass, because a hundred peers may change at once.
@@ -605,11 +428,11 @@ class Reconciler:
         for name, system in self.systems.items():
             giving_way = self.relay_watch.giving_way(name)
             system.update(self.readiness, self.eligibility.state(name), giving_way)
-        self._reannouncer.announce_conflicts()
-        self._overlap.mark()
-        self._shared.update()
+        self._parts.reannouncer.announce_conflicts()
+        self._parts.overlap.mark()
+        self._parts.shared_services.update()
         if self.readiness.open:
-            self._succession.mark()
+            self._parts.succession.mark()
             if self.cluster_view.ranks.planning():  # no present peer has a newer configuration
                 self.cluster_view.ranks.apply(MismatchEvent.UP_TO_DATE)
 
@@ -621,19 +444,19 @@ class Reconciler:
             for datum in system.dropped
             if (owner := system.placement.next_owner(datum)) is not None
         }
-        self._overlap.note_releases()
+        self._parts.overlap.note_releases()
         for system in self.systems.values():
             system.dropped.clear()
-        claims = self._overlap.with_members(self.claims())
+        claims = self._parts.overlap.with_members(self.claims())
         crowded = [name for name, system in self.systems.items() if system.crowded]
         if self._claim_batcher.should_publish(self._membership.own.claims, claims, crowded):
             self._membership.own.amend(claims=claims, concerns=frozenset(concerned))
         self._grants.act()  # the lease client sends its requests and releases
-        for member, question in self._conflict_check.questions().items():
+        for member, question in self._parts.conflict_check.questions().items():
             self._membership.consult(member).addCallback(self._answered, member, question)
 
     def _answered(self, verdict: object, member: str, question: Question) -> None:
-        if checked := self._conflict_check.answered(member, question):
+        if checked := self._parts.conflict_check.answered(member, question):
             self._claims_changed(checked)
 
 
@@ -654,39 +477,14 @@ def _incarnation(record: Record | None) -> int:
     return 0 if record is None else record.incarnation
 
 
-def readiness_timing(config: Config, systems: Iterable[System]) -> dict[str, Any]:
-    """Return the timing arguments for `Readiness`."""
-    return {
-        "delay": _delay(systems),
-        "timeout": config.ping_timeout,
-        # How long a node with quorum may take to become ready, before it is ineligible.
-        "patience": 2 * (config.ping_timeout + config.gossip_interval),
-        "large": _is_large(config),
-    }
-
-
-def propagation_time(config: Config, systems: Iterable[System]) -> float:
-    """Return the seconds after which every node has received a change and acted on it."""
-    return 2 * config.gossip_interval + _delay(systems)
-
-
 def pass_pause(config: Config, membership: ClusterMembership) -> float:
     """Return the minimum seconds between reconciliation passes.
 
     In a large cluster, peers' changes can ask for a pass with every datagram. A node that lags, or
     may not act anyway, handles them in batches. Leases have deadlines, and are never delayed.
     """
-    if not _is_large(config) or membership.own.record.status == Status.LEAVING:
+    if not is_large(config) or membership.own.record.status == Status.LEAVING:
         return 0.0
     pause = max(membership.backoff(), 0.0 if membership.ready else BACKOFF)
     pause *= max(1.0, len(config.servers) / PASS_SCALE)
     return 0.0 if any(config.systems[name].exclusive for name in config.me.systems) else pause
-
-
-def _is_large(config: Config) -> bool:
-    peers = len(config.servers) - 1
-    return peers > SMALL
-
-
-def _delay(systems: Iterable[System]) -> float:
-    return max((system.delay for system in systems), default=0.0)
