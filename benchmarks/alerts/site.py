@@ -19,7 +19,6 @@ from benchmarks.failover.lab import START_LIMIT, Lab, NotStable
 from benchmarks.failover.partial.programs import CLI
 from flip.control.client import request
 from flip.errors import ControlUnavailable
-from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.assessment.status_types import read
 from tests.support.waiting import SELDOM, wait_until
 
@@ -116,7 +115,7 @@ class Site:
             statuses = [read(request(self._socket(node), "status")) for node in self.nodes]
         except ControlUnavailable as error:
             return [error]
-        return [problem for status in statuses for problem in find_problems(status)]
+        return [problem for status in statuses for problem in status["troubles"]]
 
     def _socket(self, node: int) -> Path:
         return self.lab.program.directory / f"{self.lab.program.name(node)}.sock"

@@ -22,8 +22,9 @@ from flip.addresses.assignment.renewals import RenewalScheduler
 from flip.addresses.vips.detection import InterfaceDetector
 from flip.addresses.vips.lifetimes import Lifetimes
 from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.points import Point
+from flip.base.raised_alarm import ReportAlarm
 from flip.config import System
 from flip.guard.interface import CommonDeadline, Deadline, ForcedRelease, GuardHealth
 from flip.kernel.interface import Kernel

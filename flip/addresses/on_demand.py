@@ -14,7 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.dispatcher import HookDispatcher
 from flip.addresses.vips.managed import with_addresses
-from flip.base.alarms import ReportAlarm
+from flip.base.raised_alarm import ReportAlarm
 from flip.cluster.journal.journal import Journal
 from flip.cluster.membership.service import Membership
 from flip.config import Config

@@ -42,11 +42,12 @@ from flip.addresses.peers.yielding import Yielding
 from flip.addresses.vips.detection import DetectionReport, InterfaceDetector
 from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.addresses.vips.view import ViewHolder
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.observers import isolated
 from flip.base.points import Point
+from flip.base.raised_alarm import ReportAlarm
 from flip.base.timers import Timers
 from flip.cluster.membership.datagram import GossipProtocol
 from flip.cluster.membership.member import State

@@ -50,7 +50,7 @@ class Traits(NamedTuple):
     """The ways in which an alarm differs from a plain failure of this node.
 
     :ivar expected: in any of these circumstances, it is logged as information, and is not news yet.
-    :ivar is_suspendable: whether it does not apply while its subject, a system, is disabled.
+    :ivar is_suspendable: whether it does not apply while its system is disabled.
 
     For ``flip health``:
 

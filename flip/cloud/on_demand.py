@@ -9,8 +9,8 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.on_demand import OnDemandAddresses
-from flip.base.alarms import ReportAlarm
 from flip.base.log import Logger
+from flip.base.raised_alarm import ReportAlarm
 from flip.cluster.journal.journal import Journal
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.messages import RESTART_GRACE

@@ -13,8 +13,9 @@ from dataclasses import dataclass
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.abbreviation import few
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.points import Point
+from flip.base.raised_alarm import ReportAlarm
 from flip.cloud.access import addresses_of
 from flip.cloud.peers import CloudPeers
 from flip.cloud.route import GRACE, MOST_REPAIRS, CloudRoute

@@ -16,7 +16,8 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.abbreviation import few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.base.unit_names import instance
 from flip.cluster.wire.claims import Phase
 from flip.reconciler.reconciler import Reconciler
@@ -106,7 +107,7 @@ class UnitRestarts:
         for system, by_unit in findings.items():
             message = f"{system}: {few(list(by_unit.values()))}, so clients may be interrupted"
             action = f"See: journalctl -u {shlex.quote(next(iter(by_unit)))}"
-            yield Alarm(AlarmCode.UNIT_RESTARTING, message, system, system, action)
+            yield Alarm(AlarmCode.UNIT_RESTARTING, message, system, action)
 
     def _finding(self, system: str, name: str) -> str | None:
         history = self.histories.get(name)

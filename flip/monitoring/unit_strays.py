@@ -13,8 +13,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from twisted.internet.defer import Deferred
 
 from flip.base.abbreviation import few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
+from flip.base.raised_alarm import Alarm
 from flip.base.unit_names import instance
 from flip.config import ConfigSource, System
 from flip.errors import SystemdUnavailable
@@ -77,7 +78,7 @@ class UnitStrays:
             action = f"Find and disable what starts it: journalctl -u {shlex.quote(strays[-1])}"
         else:
             action = f"Run as root: {stray_remedy(strays)}"
-        return Alarm(AlarmCode.UNIT_STRAY, message, name, name, action)
+        return Alarm(AlarmCode.UNIT_STRAY, message, name, action)
 
     def data(self, system: System) -> Iterator[str]:
         """Yield the data points of a system that have a stray."""

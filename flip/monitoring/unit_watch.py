@@ -13,8 +13,9 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.base.abbreviation import few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
+from flip.base.raised_alarm import Alarm
 from flip.base.timers import Timers
 from flip.base.unit_names import instance
 from flip.cluster.wire.claims import Phase
@@ -162,12 +163,12 @@ class UnitWatch(Part):
             if faults:
                 effect = "is not eligible" if name in self._excluded else "could not restart it"
                 message = f"{name}: this node {effect}: {few([fault.message for fault in faults])}"
-                yield Alarm(AlarmCode.UNIT_UNUSABLE, message, name, name, faults[0].remedy)
+                yield Alarm(AlarmCode.UNIT_UNUSABLE, message, name, faults[0].remedy)
             if stray_alarm := self._strays.alarm(system):
                 yield stray_alarm
             if mounts := [unit for unit in system.units if unit in self._unguarded]:
                 message = f"{name}: this host is to guard {few(mounts)}, but does not"
-                yield Alarm(AlarmCode.MOUNT_UNGUARDED, message, name, name)
+                yield Alarm(AlarmCode.MOUNT_UNGUARDED, message, name)
         yield from self._restarts.alarms()
 
     def stray_points(self) -> Iterator[tuple[str, str]]:

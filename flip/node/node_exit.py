@@ -9,7 +9,8 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.on_demand import OnDemandAddresses
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import ReportAlarm
 from flip.cluster.leases.voter import Voter
 from flip.cluster.membership.service import Membership
 from flip.process.part import Part

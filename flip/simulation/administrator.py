@@ -18,6 +18,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
 from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Code
 from flip.cloud.worker.messages import FOREIGN
 from flip.cluster.consensus.proposer import Outcome
 from flip.cluster.consensus.revision import Values, fingerprint, local, shared
@@ -460,7 +461,7 @@ def _file_is_behind(machine: Machine) -> bool:
     return consensus is not None and bool(consensus.file_note)
 
 
-def _consensus_alarm(node: SimulatedNode | None) -> AlarmCode | None:
+def _consensus_alarm(node: SimulatedNode | None) -> Code | None:
     """Return the code of the alarm that a node's consensus has raised, if any."""
     if node is None or node.parts.consensus is None:
         return None

@@ -7,7 +7,7 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from flip.base.abbreviation import few
-from flip.base.alarms import with_remedy
+from flip.base.raised_alarm import with_remedy
 from flip.base.unit_names import instance
 from flip.config import System
 from flip.hooks.guarded_mounts import EVICTOR, evictor_of, gate_of

@@ -18,7 +18,8 @@ from flip.addresses.diagnosis.reply_routes import ReplyRoutes, RouteNeed, route_
 from flip.addresses.neighbours.conflicts import ConditionLog
 from flip.addresses.vips.lifetimes import Lifetimes
 from flip.addresses.vips.managed import assignment
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import ReportAlarm
 from flip.base.timers import Timers
 from flip.cluster.membership.repeat import repeating
 from flip.cluster.wire.eligibility import ExclusionCause
@@ -451,10 +452,10 @@ class LinkMonitor:
                 f"{name} is a {link.port} port: IPv6 addresses on it do not answer, and IPv4"
                 " addresses only with arp_ignore 0"
             )
-            self._alarm(AlarmCode.INTERFACE_IS_PORT, message, name)
+            self._alarm(AlarmCode.INTERFACE_IS_PORT, message, detail=name)
         elif name in self._ports:
             self._ports.remove(name)
-            self._alarm(AlarmCode.INTERFACE_IS_PORT, None, name)
+            self._alarm(AlarmCode.INTERFACE_IS_PORT, None, detail=name)
 
     def _report_link(self, name: str, problem: str | None) -> None:
         """Record link failures and recoveries, because even a brief flap can cause a failover."""

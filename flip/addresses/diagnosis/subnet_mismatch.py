@@ -19,7 +19,8 @@ from twisted.internet.interfaces import IReactorTime
 from flip.addresses.diagnosis.host_needs import HostNeeds
 from flip.addresses.diagnosis.links import is_unwatched
 from flip.addresses.vips.view import ViewHolder
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import ReportAlarm
 from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.subnets import decode_subnets
 from flip.config import Config, System

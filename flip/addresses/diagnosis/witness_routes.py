@@ -15,7 +15,8 @@ from contextlib import suppress
 from ipaddress import ip_address, ip_network
 
 from flip.addresses.vips.view import ConfiguredVip, data_of, listings
-from flip.base.alarms import AlarmCode, with_remedy
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import with_remedy
 from flip.config import Config
 from flip.config.locations import ValidationIssue
 from flip.errors import AddressError

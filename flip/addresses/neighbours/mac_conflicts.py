@@ -13,8 +13,9 @@ from typing import ClassVar
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
+from flip.base.raised_alarm import ReportAlarm
 from flip.base.timers import Timers
 from flip.errors import AddressError
 from flip.kernel.interface import Address, Kernel, Macvlan
@@ -100,12 +101,12 @@ class MacConflicts:
 
     def _raise(self, mac: str, message: str) -> None:
         self._messages[mac] = message
-        self._alarm(AlarmCode.VIRTUAL_MAC_CONFLICT, message, mac)
+        self._alarm(AlarmCode.VIRTUAL_MAC_CONFLICT, message, detail=mac)
 
     def _end(self, mac: str) -> None:
         self._sightings.pop(mac, None)
         if self._messages.pop(mac, None):
-            self._alarm(AlarmCode.VIRTUAL_MAC_CONFLICT, None, mac)
+            self._alarm(AlarmCode.VIRTUAL_MAC_CONFLICT, None, detail=mac)
 
 
 def _describe(macvlan: Macvlan, sender: str | None) -> str:

@@ -23,9 +23,10 @@ from flip.addresses.peers.peer_probes import PeerProbes
 from flip.addresses.vips.managed import ManagedAddresses
 from flip.addresses.vips.view import ViewHolder
 from flip.base.abbreviation import few
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
 from flip.base.points import Point
+from flip.base.raised_alarm import ReportAlarm
 from flip.base.timers import Timers
 from flip.cluster.membership.roster import Roster
 from flip.errors import AddressError

@@ -24,9 +24,10 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.vips.managed import ManagedAddresses, placed
 from flip.base.abbreviation import few
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
 from flip.base.points import Point
+from flip.base.raised_alarm import ReportAlarm
 from flip.base.timers import Timers
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import System, values

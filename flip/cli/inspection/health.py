@@ -14,12 +14,11 @@ from flip.cli.inspection.installed_version import failed_upgrade
 from flip.cli.local_nodes import belongs_to_other_user, explained, service_outage
 from flip.control import client
 from flip.errors import ControlUnavailable, FlipError
-lazy from flip.monitoring.assessment.headline import headline
-lazy from flip.monitoring.assessment.problems import find_problems, severity
 lazy from flip.monitoring.assessment.status_queries import failing_data, online_count
 lazy from flip.monitoring.assessment.status_types import read
 
-WARNING, CRITICAL = 1, 2  # exit statuses, by the monitoring plugin convention
+OK, WARNING, CRITICAL = 0, 1, 2  # exit statuses, by the monitoring plugin convention
+BY_SEVERITY = {"warning": WARNING, "critical": CRITICAL}
 WORDS = ("OK", "WARNING", "CRITICAL", "UNKNOWN")  # by exit status
 OTHER_USER = (
     "Cannot find the control socket: the node belongs to a different user, or has never started."
@@ -75,13 +74,14 @@ def _evaluate(args: argparse.Namespace) -> tuple[int, str, str]:
         return CRITICAL if silent else UNKNOWN, explained(error), ""
     except FlipError as error:
         return UNKNOWN, str(error), ""
-    problems = find_problems(status)
+    problems = status["troubles"]
+    code = max((BY_SEVERITY[problem["severity"]] for problem in problems), default=OK)
     failure = failed_upgrade()
-    if failure and severity(problems) < CRITICAL:
+    if failure and code < CRITICAL:
         more = f" (and {len(problems)} more: flip status)" if problems else ""
         return WARNING, f"{failure}{more}", _performance_data(status)
     more = f" (and {len(problems) - 1} more: flip status)" if len(problems) > 1 else ""
-    return severity(problems), f"{headline(status, problems)}{more}", _performance_data(status)
+    return code, f"{status['headline']}{more}", _performance_data(status)
 
 
 def _without_node(reason: str) -> tuple[int, str, str]:

@@ -38,9 +38,7 @@ from flip.control import client
 from flip.errors import ControlUnavailable
 from flip.monitoring.assessment.check_status import demotion, title
 from flip.monitoring.history.wording import countdown
-lazy from flip.base.alarms import Severity
-lazy from flip.monitoring.assessment.headline import check_reminder, headline
-lazy from flip.monitoring.assessment.problems import find_problems
+lazy from flip.monitoring.assessment.headline import check_reminder, trouble_line
 lazy from flip.monitoring.assessment.status_queries import unreached
 lazy from flip.monitoring.assessment.status_types import NodeStatus, read
 
@@ -167,25 +165,28 @@ def show(status: NodeStatus, page: Page, *, verbose: bool = False) -> None:
 
 def _show_verdict(status: NodeStatus, page: Page, *, verbose: bool) -> None:
     """Print that the cluster is healthy, or each problem with its remedy, worst first."""
-    problems = find_problems(status)
+    problems = status["troubles"]
     if not problems:
-        page.line(Cell(headline(status, problems), "yellow" if check_reminder(status) else "green"))
+        page.line(Cell(status["headline"], "yellow" if check_reminder(status) else "green"))
     counts: Counter[str] = Counter()
     omitted: Counter[str] = Counter()
     for problem in problems:
-        counts[problem.code] += 1
-        if counts[problem.code] > MOST_LINES and not verbose:
-            omitted[problem.code] += 1
+        code = problem["code"]
+        counts[code] += 1
+        if counts[code] > MOST_LINES and not verbose:
+            omitted[code] += 1
             continue
-        critical = problem.severity is Severity.CRITICAL
-        needs_action = critical or problem.cure is not None  # without a remedy, it clears by itself
+        critical = problem["severity"] == "critical"
+        needs_action = critical or problem["cure"] is not None  # otherwise it clears by itself
         marker = "ALARM" if needs_action else "WAIT"
-        page.paragraph(Cell(marker, "bold red" if critical else "bold yellow"), problem.line)
+        page.paragraph(
+            Cell(marker, "bold red" if critical else "bold yellow"), trouble_line(problem)
+        )
     for code, count in omitted.items():
         page.line(f"{count} more of [{code}]; --verbose shows all")
     if problems:
         others = ", or any other code in brackets" if len(counts) > 1 else ""
-        page.paragraph(Cell("help:", "dim"), f"'flip explain {problems[0].code}'{others}")
+        page.paragraph(Cell("help:", "dim"), f"'flip explain {problems[0]['code']}'{others}")
     page.line()
 
 

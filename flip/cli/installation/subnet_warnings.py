@@ -15,7 +15,8 @@ from flip.addresses.diagnosis.subnet_mismatch import HostNetwork, mismatch
 from flip.addresses.vips.detection import detect, with_interfaces
 from flip.addresses.vips.view import data_of
 from flip.base.abbreviation import few
-from flip.base.alarms import AlarmCode, with_remedy
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import with_remedy
 from flip.config import Config
 from flip.config.locations import ValidationIssue
 from flip.errors import AddressError

@@ -7,8 +7,9 @@ from typing import Any, NamedTuple, Protocol
 
 from twisted.internet.defer import Deferred, DeferredLock
 
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
+from flip.base.raised_alarm import Alarm
 from flip.cluster.consensus.acceptor import new_request
 from flip.cluster.consensus.acceptor_set import AcceptorSet
 from flip.cluster.consensus.acceptor_store import AcceptorStore
@@ -136,7 +137,7 @@ class RevisionApplier:
         """Raise an alarm, which the registry logs at its severity if it lasts."""
         if self.alarm != alarm:
             self.alarm = alarm
-            _log.info("{text} [{code}]", text=str(alarm), code=alarm.code.value)
+            _log.info("{text} [{code}]", text=str(alarm), code=str(alarm.code))
 
     def clear(self, code: AlarmCode) -> None:
         """Clear the alarm if it has this code."""

@@ -15,7 +15,8 @@ from collections.abc import Callable, Sequence
 
 from twisted.python.failure import Failure
 
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.cluster.consensus.acceptor import new_request
 from flip.cluster.consensus.acceptor_set import AcceptorSet
 from flip.cluster.consensus.acceptor_store import AcceptorStore

@@ -26,10 +26,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from flip.base.alarms import Alarm
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.observers import isolated
+from flip.base.raised_alarm import Alarm
 from flip.cluster.consensus import stopping
 from flip.cluster.consensus.acceptor import log_write_failure, new_request
 from flip.cluster.consensus.acceptor_set import AcceptorSet

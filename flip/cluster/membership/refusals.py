@@ -26,8 +26,9 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
+from flip.base.raised_alarm import Alarm
 from flip.cluster.membership.inquiry import Reaction, inquire
 from flip.cluster.membership.probe import TRIES
 from flip.cluster.membership.quorum import QuorumTracker, Reached

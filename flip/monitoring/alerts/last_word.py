@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
-from flip.monitoring.alerts.findings import LASTING, Finding
+from flip.monitoring.alerts.alert_problem import LASTING, AlertProblem
 
 # Two nodes that each know an outage that the other does not would correct each other for ever.
 MOST_CORRECTIONS = 3  # of peers' reports, until all is served again
@@ -28,17 +28,17 @@ class LastWord:
         self._heard = -math.inf  # when this node last learned of a peer's report
         self._corrections = 0
 
-    def observe(self, findings: Iterable[Finding], began: float) -> None:
+    def observe(self, problems: Iterable[AlertProblem], began: float) -> None:
         """Note all present problems; `began` is when the new ones did."""
         before = self._since
         self._since = {}
         self._ripe = {}
-        for finding in findings:
-            if finding.patience is None:
+        for problem in problems:
+            if problem.patience is None:
                 continue
-            for datum in finding.data:
+            for datum in problem.alarm.data:
                 since = self._since[datum] = before.get(datum, began)
-                ripe = since + max(finding.patience, LASTING)
+                ripe = since + max(problem.patience, LASTING)
                 self._ripe[datum] = min(ripe, self._ripe.get(datum, math.inf))
         if not self._since:
             self._corrections = 0

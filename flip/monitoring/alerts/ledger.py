@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 
 from flip.base.alarms import AlarmCode, Severity
 from flip.cluster.wire.alerts import Mark
-from flip.monitoring.alerts.findings import NO_QUORUM, PROMPT, Finding, Key
+from flip.monitoring.alerts.alert_problem import NO_QUORUM, PROMPT, AlertProblem, Key
 from flip.monitoring.alerts.last_word import LastWord
 from flip.monitoring.alerts.problem_history import RECENT, ProblemHistory
 
@@ -32,10 +32,10 @@ class ReportDraft:
     """
 
     time: float
-    present: list[Finding] = field(default_factory=list)
-    recurring: list[Finding] = field(default_factory=list)
-    ended: list[Finding] = field(default_factory=list)
-    context: list[Finding] = field(default_factory=list)
+    present: list[AlertProblem] = field(default_factory=list)
+    recurring: list[AlertProblem] = field(default_factory=list)
+    ended: list[AlertProblem] = field(default_factory=list)
+    context: list[AlertProblem] = field(default_factory=list)
     news: set[Key] = field(default_factory=set)
     has_repetition: bool = False
     unserved: tuple[str, ...] = ()
@@ -43,8 +43,8 @@ class ReportDraft:
 
     @property
     def is_critical(self) -> bool:
-        lasting = (finding for finding in self.context if not finding.next_owners)
-        return any(finding.key.is_critical for finding in (*self.present, *lasting))
+        lasting = (problem for problem in self.context if not problem.next_owners)
+        return any(problem.key.is_critical for problem in (*self.present, *lasting))
 
 
 class AlertLedger:
@@ -52,27 +52,27 @@ class AlertLedger:
 
     def __init__(self, entries: Iterable[ProblemHistory] = (), named: Iterable[str] = ()) -> None:
         self.last_word = LastWord(named)
-        self.entries = {entry.finding.key: entry for entry in entries}
+        self.entries = {entry.problem.key: entry for entry in entries}
 
     def observe(
         self,
-        found: Iterable[Finding],
+        found: Iterable[AlertProblem],
         *,
         began: float,
         now: float,
-        is_hidden: Callable[[Finding], bool] = lambda finding: False,
+        is_hidden: Callable[[AlertProblem], bool] = lambda problem: False,
     ) -> None:
         """Note all present problems.
 
         :param began: when the changes since the last call began.
         :param is_hidden: returns whether this node cannot tell if a problem has ended.
         """
-        present = {finding.key: finding for finding in found}
-        for finding in present.values():
-            self._entry(finding, now).appear(finding, began, now)
+        present = {problem.key: problem for problem in found}
+        for problem in present.values():
+            self._entry(problem, now).appear(problem, began, now)
         self.last_word.observe(present.values(), began)
         for key, entry in list(self.entries.items()):
-            if key in present or (entry.is_open and is_hidden(entry.finding)):
+            if key in present or (entry.is_open and is_hidden(entry.problem)):
                 continue
             if entry.is_present:
                 entry.disappear(now)
@@ -80,11 +80,11 @@ class AlertLedger:
             if is_settled and (entry.closed is None or now >= entry.closed + FORGOTTEN):
                 del self.entries[key]
 
-    def note_failure(self, finding: Finding, now: float) -> None:
+    def note_failure(self, problem: AlertProblem, now: float) -> None:
         """Note a failure that is to be reported even if it has healed by then."""
-        entry = self._entry(finding, now)
+        entry = self._entry(problem, now)
         if not entry.is_present and entry.owed is None:
-            entry.finding = finding
+            entry.problem = problem
         entry.seen = now
         entry.began = min(entry.began, now)
         entry.owe(now + PROMPT)
@@ -96,9 +96,9 @@ class AlertLedger:
             was_told = entry.is_told
             entry.hear(marks.get(key, frozenset()), now)
             if entry.is_told and not was_told:
-                self.last_word.named |= {*entry.finding.data}
-            summary = entry.finding.summed_up_by
-            is_minor = not entry.is_present or entry.finding.patience is None
+                self.last_word.named |= {*entry.problem.alarm.data}
+            summary = entry.problem.summed_up_by
+            is_minor = not entry.is_present or entry.problem.patience is None
             if summary is not None and is_minor and marks.get(summary):
                 entry.owed = None
         if was_isolation_owed and not self.owes(NO_QUORUM) and not self.entries[NO_QUORUM].is_open:
@@ -107,14 +107,14 @@ class AlertLedger:
     def _drop_side_effects(self) -> None:
         """Let a peer's report that quorum is back stand for what this node had meanwhile."""
         for entry in self.entries.values():
-            if not entry.is_present and entry.finding.summed_up_by is not None:
+            if not entry.is_present and entry.problem.summed_up_by is not None:
                 entry.owed = None
 
     def peer_delivered(self, marks: Mapping[Key, frozenset[Mark]], now: float) -> None:
         """Note that a peer has just sent a report, which has left it with these marks."""
         told = (entry for key, entry in self.entries.items() if Mark.TOLD in marks.get(key, ()))
         self.last_word.peer_delivered(
-            (datum for entry in told for datum in entry.finding.data), now
+            (datum for entry in told for datum in entry.problem.alarm.data), now
         )
 
     def adopt(self, marks: Mapping[Key, frozenset[Mark]], now: float) -> None:
@@ -129,8 +129,8 @@ class AlertLedger:
         :param delivering: those peers, each with the worst present problem that it has reported.
         """
         for key, entry in list(self.entries.items()):
-            peer = entry.finding.node
-            if not entry.finding.is_hearsay or peer is None or peer not in delivering:
+            peer = entry.problem.node
+            if not entry.problem.is_hearsay or peer is None or peer not in delivering:
                 continue
             entry.owed = None
             if delivering[peer] >= key.severity:  # it may not be over, and the peer reports its end
@@ -143,9 +143,9 @@ class AlertLedger:
                 entry.is_told = False
                 entry.sent -= RECENT
 
-    def open_problems(self) -> list[Finding]:
+    def open_problems(self) -> list[AlertProblem]:
         """Return the problems whose end has yet to be reported."""
-        return [entry.finding for entry in self.entries.values() if entry.is_open]
+        return [entry.problem for entry in self.entries.values() if entry.is_open]
 
     def owes(self, key: Key) -> bool:
         """Return whether the first report of a problem is outstanding."""
@@ -180,7 +180,7 @@ class AlertLedger:
 
     def _next_end(self) -> float:
         ending = [entry for entry in self.entries.values() if entry.ends_at() < math.inf]
-        critical = [entry for entry in ending if entry.finding.key.is_critical]
+        critical = [entry for entry in ending if entry.problem.key.is_critical]
         # "Not served" must not stay the last word merely because a warning is damped.
         return min(_joint_end(ending), _joint_end(critical) + SAME_RECOVERY)
 
@@ -190,8 +190,8 @@ class AlertLedger:
         for key, entry in self.entries.items():
             section = _section(draft, entry)
             if section is not None:
-                section.append(entry.finding)
-                is_omitted = not self.last_word.named.issuperset(entry.finding.data)
+                section.append(entry.problem)
+                is_omitted = not self.last_word.named.issuperset(entry.problem.alarm.data)
                 is_correction = is_omitted and entry.is_present
                 if not entry.is_open or is_correction or entry.news_at(turn=0.0) <= now:
                     draft.news.add(key)
@@ -200,48 +200,48 @@ class AlertLedger:
         _group_failed_deliveries(draft)
         problems = (*draft.present, *draft.context)
         draft.unserved = self.last_word.newest_first(
-            datum for finding in problems for datum in finding.data
+            datum for problem in problems for datum in problem.alarm.data
         )
         draft.began = self._beginning(draft)
         return draft
 
     def _beginning(self, draft: ReportDraft) -> float:
         """Return when the news and the ends of a draft began, or else its open problems."""
-        open = [finding.key for finding in (*draft.present, *draft.recurring)]
-        topics = [*draft.news.intersection(open), *(finding.key for finding in draft.ended)]
+        open = [problem.key for problem in (*draft.present, *draft.recurring)]
+        topics = [*draft.news.intersection(open), *(problem.key for problem in draft.ended)]
         return min((self.entries[key].caused_at for key in topics or open), default=math.inf)
 
     def delivered(self, draft: ReportDraft) -> None:
         """Note that the destination has accepted a report. The state may have changed since."""
         time = draft.time
         self.last_word.delivered(draft.unserved, time)
-        for finding in draft.present:
-            entry = self._keep_open(finding, time)
+        for problem in draft.present:
+            entry = self._keep_open(problem, time)
             entry.is_told = entry.since is not None and entry.since <= time
-        for finding in draft.recurring:
-            entry = self._keep_open(finding, time)
-            if finding.key.is_critical and not draft.is_critical and entry.sent is not None:
+        for problem in draft.recurring:
+            entry = self._keep_open(problem, time)
+            if problem.key.is_critical and not draft.is_critical and entry.sent is not None:
                 entry.sent = time - RECENT  # a mere warning does not stand for a critical relapse
-        for finding in draft.ended:
-            entry = self._entry(finding, time)
+        for problem in draft.ended:
+            entry = self._entry(problem, time)
             entry.close(time)
             entry.ended = time
             if entry.seen > time and not entry.is_present:  # it has come and gone again meanwhile
                 entry.owe(entry.seen + PROMPT)
 
-    def _keep_open(self, finding: Finding, time: float) -> ProblemHistory:
-        entry = self._entry(finding, time)
+    def _keep_open(self, problem: AlertProblem, time: float) -> ProblemHistory:
+        entry = self._entry(problem, time)
         entry.open(time)
         entry.reminded = time
         # Peers learn from the marks which outages the latest report names.
-        if entry.sent is not None or Mark.TOLD not in entry.marks or finding.data:
+        if entry.sent is not None or Mark.TOLD not in entry.marks or problem.alarm.data:
             entry.sent = time
         return entry
 
-    def _entry(self, finding: Finding, now: float) -> ProblemHistory:
-        if finding.key not in self.entries:
-            self.entries[finding.key] = ProblemHistory(finding, seen=now)
-        return self.entries[finding.key]
+    def _entry(self, problem: AlertProblem, now: float) -> ProblemHistory:
+        if problem.key not in self.entries:
+            self.entries[problem.key] = ProblemHistory(problem, seen=now)
+        return self.entries[problem.key]
 
 
 def _joint_end(ending: Sequence[ProblemHistory]) -> float:
@@ -256,19 +256,19 @@ def _joint_end(ending: Sequence[ProblemHistory]) -> float:
 def _group_failed_deliveries(draft: ReportDraft) -> None:
     """Report all nodes that cannot deliver at once; they find a broken destination in turn."""
     code = AlarmCode.ALERT_FAILED
-    if any(finding.code == code for finding in draft.present):
-        draft.present += (finding for finding in draft.context if finding.code == code)
-        draft.context = [finding for finding in draft.context if finding.code != code]
+    if any(problem.alarm.code == code for problem in draft.present):
+        draft.present += (problem for problem in draft.context if problem.alarm.code == code)
+        draft.context = [problem for problem in draft.context if problem.alarm.code != code]
 
 
-def _section(draft: ReportDraft, entry: ProblemHistory) -> list[Finding] | None:
+def _section(draft: ReportDraft, entry: ProblemHistory) -> list[AlertProblem] | None:
     """Return the part of a report that lists a problem, if any."""
     if entry.is_present:
         if entry.is_open or entry.owed is not None:
             return draft.present
-        if entry.finding.is_hearsay:  # the notice may only be a few seconds out of date
+        if entry.problem.is_hearsay:  # the notice may only be a few seconds out of date
             return None
-        return draft.present if entry.finding.is_failure else draft.context
+        return draft.present if entry.problem.is_failure else draft.context
     if entry.owed is None and entry.ends_at() == math.inf:
         return None
     # `HOLD` only groups ends, so a report that is sent anyway need not wait for it.

@@ -11,7 +11,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 
 from flip.cluster.wire.alerts import Mark, pack_marks, problem_tag
-from flip.monitoring.alerts.findings import Key
+from flip.monitoring.alerts.alert_problem import Key
 from flip.monitoring.alerts.ledger import AlertLedger
 
 MOST_MARKS = 16  # per destination
@@ -60,7 +60,7 @@ def peer_marks(
 def _candidates(ledger: AlertLedger) -> Iterator[list[Key]]:
     """Yield each set of keys that one mark of a peer may stand for."""
     shared = {key: entry for key, entry in ledger.entries.items() if not key.is_local}
-    summaries = {entry.finding.summed_up_by for entry in ledger.entries.values()}
+    summaries = {entry.problem.summed_up_by for entry in ledger.entries.values()}
     yield from ([key] for key in (*shared, *summaries) if key is not None)
     unsettled = [key for key, entry in shared.items() if entry.is_open or entry.owed is not None]
     yield from _families(key for key, entry in shared.items() if entry.is_present)

@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from flip.base.alarms import AlarmCode, Severity
 from flip.cluster.wire.alerts import Notice
+from flip.monitoring.alerts.alert_problem import AlertProblem
 from flip.monitoring.alerts.channel import AlertChannel
-from flip.monitoring.alerts.findings import Finding
 from flip.monitoring.alerts.ledger import AlertLedger
 from flip.monitoring.alerts.marks import own_marks
 
@@ -35,13 +35,13 @@ def own_notice(channels: Sequence[AlertChannel], basis: Notice, node: str, now: 
         severity = max([severity, *reported])
         if channel.is_failing:
             failing |= 1 << place
-            own = (entry for entry in present.values() if _is_about(node, entry.finding))
-            due = (entry.finding.key for entry in own if entry.news_at(turn=0.0) <= now)
-            undelivered.update((key.code, key.is_critical) for key in due)
+            own = (entry for entry in present.values() if _is_about(node, entry.problem))
+            due = (entry.problem.key for entry in own if entry.news_at(turn=0.0) <= now)
+            undelivered.update((str(key.code), key.is_critical) for key in due)
             healed.update(_healed_codes(channel.ledger, node))
         elif marks := own_marks(channel.ledger, node, now):
             places_by_marks[marks] |= 1 << place
-    critical_first = sorted(undelivered, key=lambda problem: (not problem[1], problem[0]))
+    critical_first = sorted(undelivered, key=lambda named: (not named[1], named[0]))
     return replace(
         basis,
         failing=failing,
@@ -57,16 +57,16 @@ def _last_delivery(channel: AlertChannel) -> int:
     return channel.deliveries % 255 + 1 if channel.deliveries else 0
 
 
-def _is_about(node: str, finding: Finding) -> bool:
+def _is_about(node: str, problem: AlertProblem) -> bool:
     """Return whether peers may ascribe a problem to a node, as they do with all in its notice."""
-    return finding.node in (None, node)
+    return problem.node in (None, node)
 
 
 def _healed_codes(ledger: AlertLedger, node: str) -> Iterator[str]:
     for key, entry in ledger.entries.items():
-        is_owed = entry.owed is not None and entry.finding.summed_up_by is None
-        if key.is_critical and is_owed and not entry.is_present and _is_about(node, entry.finding):
-            yield key.code
+        is_owed = entry.owed is not None and entry.problem.summed_up_by is None
+        if key.is_critical and is_owed and not entry.is_present and _is_about(node, entry.problem):
+            yield str(key.code)
 
 
 def next_change(channels: Sequence[AlertChannel], now: float) -> float:

@@ -21,7 +21,7 @@ DestinationFactory = Callable[[Config, "AddressBook"], Sequence["Destination"]]
 class AlertsMemory(Memory, frozen=True):
     """What a restart must keep besides the state database.
 
-    :ivar awaits_quorum_until: see `flip.monitoring.alerts.survey.ProblemSurvey`.
+    :ivar awaits_quorum_until: see `flip.monitoring.alerts.classification.ProblemClassifier`.
     :ivar recovers_until: the same.
     """
 

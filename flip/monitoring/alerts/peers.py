@@ -9,12 +9,12 @@ from __future__ import annotations
 from collections.abc import Container, Iterator
 
 from flip.base.alarms import Severity
+from flip.cluster.membership.service import Membership
 from flip.cluster.wire.alerts import Mark, Notice, decode_notice
 from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause
 from flip.cluster.wire.messages import Record, Status
-from flip.monitoring.alerts.findings import absence
+from flip.monitoring.alerts.alert_problem import absence
 from flip.monitoring.alerts.ledger import AlertLedger
-from flip.monitoring.parts import NodeParts
 
 TURN = 4.0  # seconds for a node to deliver a report, and for its peers to learn of that
 LAST_RANK = 3  # later nodes share a turn, so that the size of a cluster delays no report
@@ -30,14 +30,14 @@ class AlertPeers:
     :ivar latest: the same with each peer's boot ID, and also of those that have just left.
     """
 
-    def __init__(self, node: NodeParts, setting: bytes, just_left: Container[str]) -> None:
-        self._me = node.config.id
+    def __init__(self, membership: Membership, setting: bytes, just_left: Container[str]) -> None:
+        self._me = membership.roster.me
         self.records: dict[str, Record] = {}
         self.notices: dict[str, Notice] = {}
         self.latest: dict[str, tuple[int, Notice]] = {}
         self._credible: dict[str, Notice] = {}
-        roster = node.membership.roster
-        reachable = node.membership.quorum_tracker.reachable
+        roster = membership.roster
+        reachable = membership.quorum_tracker.reachable
         for id in roster.others:
             record = roster[id].record
             is_reached = roster.present(id) and reachable.get(id) is not False

@@ -13,9 +13,9 @@ from __future__ import annotations
 import math
 from dataclasses import dataclass
 
-from flip.base.alarms import AlarmCode, traits_of
+from flip.base.alarms import AlarmCode
 from flip.cluster.wire.alerts import Mark
-from flip.monitoring.alerts.findings import DOUBTFUL, LASTING, TRANSITION, Finding
+from flip.monitoring.alerts.alert_problem import DOUBTFUL, LASTING, TRANSITION, AlertProblem
 
 HOLD = 15.0  # seconds
 # Relapses can cost 12 reports an hour, which leaves little for ends. So two ends are at least
@@ -35,7 +35,7 @@ class ProblemHistory:
 
     :ivar seen: when it was last present.
     :ivar since: when its present occurrence began; None while it is absent.
-    :ivar found: when a survey first had that occurrence, which can be seconds after `since`.
+    :ivar found: when a review first had that occurrence, which can be seconds after `since`.
     :ivar began: when its first occurrence since its last end began.
     :ivar ripe: when that occurrence is news; None if it never is.
     :ivar owed: when its first report was or will be due, even if it is absent by then.
@@ -49,7 +49,7 @@ class ProblemHistory:
     :ivar marks: those of the peers, which last changed at `marks_changed`.
     """
 
-    finding: Finding
+    problem: AlertProblem
     seen: float
     since: float | None = None
     ripe: float | None = None
@@ -75,7 +75,9 @@ class ProblemHistory:
     def caused_at(self) -> float:
         """The time from which events can have led to the problem."""
         # A peer first tries to deliver, and only then admits that it cannot.
-        is_second_hand = self.finding.is_hearsay or self.finding.code == AlarmCode.ALERT_FAILED
+        is_second_hand = (
+            self.problem.is_hearsay or self.problem.alarm.code == AlarmCode.ALERT_FAILED
+        )
         return self.began - (DOUBTFUL if is_second_hand else EVENT_LEAD)
 
     @property
@@ -93,40 +95,40 @@ class ProblemHistory:
         """The time until which this node's last report stands for a relapse."""
         if self.sent is None:
             return -math.inf
-        return self.sent + (RECENT if self.finding.key.is_critical else RECENT_WARNING)
+        return self.sent + (RECENT if self.problem.key.is_critical else RECENT_WARNING)
 
     @property
     def is_left_to_peer(self) -> bool:
         """Whether a peer will send the reminders and the end."""
         return self.sent is None and bool(self.marks - {Mark.ENDED})
 
-    def appear(self, finding: Finding, began: float, now: float) -> None:
+    def appear(self, problem: AlertProblem, began: float, now: float) -> None:
         """Note that the problem is present; it has been as described since `began` at most."""
-        before = self.finding.patience
+        before = self.problem.patience
         if self.since is None:
             self.since = began
             self.found = now
             self.began = min(self.began, began)
             if self.is_open and self.openings > 1:  # it is back for at least the third time
                 self.openings += 1
-        if finding.patience is None:
+        if problem.patience is None:
             self.ripe = None
         elif self.ripe is None or before is None:
-            self.ripe = began + finding.patience
-        elif finding.patience < before:  # not in the past, or all nodes would send at once
-            self.ripe = min(self.ripe, began + finding.patience)
+            self.ripe = began + problem.patience
+        elif problem.patience < before:  # not in the past, or all nodes would send at once
+            self.ripe = min(self.ripe, began + problem.patience)
         else:
-            self.ripe = max(self.ripe, self.since + finding.patience)
-        self.finding = finding
+            self.ripe = max(self.ripe, self.since + problem.patience)
+        self.problem = problem
         self.seen = now
         if self.ripe is not None and self.ripe <= now:
             self.owe(self.ripe)
 
     def disappear(self, now: float) -> None:
         has_lasted = self.since is not None and now >= self.since + TRANSITION
-        if has_lasted and self.finding.key.is_critical:  # a peer's warning does not stand for it
-            self.was_cut_off = self.owed is not None and self.finding.summed_up_by is not None
-            self.finding = self.finding._replace(summed_up_by=None)
+        if has_lasted and self.problem.key.is_critical:  # a peer's warning does not stand for it
+            self.was_cut_off = self.owed is not None and self.problem.summed_up_by is not None
+            self.problem = self.problem._replace(summed_up_by=None)
         self.since = None
         self.ripe = None
         self.is_told = False
@@ -184,7 +186,7 @@ class ProblemHistory:
             return self._relapse_at(turn)
         times = [time for time in (self.ripe, self.owed) if time is not None]
         time = min(times, default=math.inf)
-        if self.finding.summed_up_by is not None and not self.is_present:
+        if self.problem.summed_up_by is not None and not self.is_present:
             time = max(time, self.seen + REJOINING)
         return time + turn
 
@@ -196,7 +198,7 @@ class ProblemHistory:
 
     def reminder_at(self) -> float:
         """Return when this node must report the problem again, because it is still open."""
-        if self.is_open and traits_of(self.finding.code).is_reminded and not self.is_left_to_peer:
+        if self.is_open and self.problem.alarm.code.traits.is_reminded and not self.is_left_to_peer:
             return max(self.reminded + REMINDER, self.marks_changed)
         return math.inf
 

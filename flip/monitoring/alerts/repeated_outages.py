@@ -1,4 +1,4 @@
-"""Counts the outages that no failover has cured; a survey misses those that are short.
+"""Counts the outages that no failover has cured; a review misses those that are short.
 
 An outage counts if the checks of an owner have failed, and so do those of the best server that
 could take over. It also counts if its owner has ended it by itself.
@@ -8,21 +8,24 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
+
+from twisted.internet.interfaces import IReactorTime
 
 from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.cluster.journal.store import Event
 from flip.cluster.membership.member import Change
+from flip.cluster.membership.service import Membership
 from flip.cluster.wire.alerts import decode_notice, point_tag
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import changed_systems, eligibility_state
 from flip.cluster.wire.messages import Record, Status
-from flip.config import System
-from flip.monitoring.alerts.findings import Finding, repeated_outage
+from flip.config import Config, System
+from flip.monitoring.alerts.alert_problem import AlertProblem, repeated_outage
 from flip.monitoring.assessment.evidence import fails_checks
-from flip.monitoring.parts import NodeParts
 
 TOO_MANY = 3  # outages within `WINDOW`
 WINDOW = 900.0  # seconds
@@ -42,12 +45,17 @@ class _Outage(NamedTuple):
 class RepeatedOutages:
     """The recent outages of each system.
 
+    :param config: returns the active configuration.
     :ivar repair: for this node's notice, so that its peers count its repairs too.
     """
 
-    def __init__(self, node: NodeParts) -> None:
+    def __init__(
+        self, clock: IReactorTime, membership: Membership, config: Callable[[], Config]
+    ) -> None:
         self.repair: tuple[int, int] | None = None
-        self._node = node
+        self._clock = clock
+        self._membership = membership
+        self._config = config
         self._outages = defaultdict[str, list[_Outage]](list)
         self._owner_failed: dict[str, float] = {}  # when, by system
         self._failing: set[str] = set()  # the systems that no server has been seen to recover
@@ -57,11 +65,11 @@ class RepeatedOutages:
         before, after = change.record_before, change.record
         if before is None or after is None or before.boot != after.boot:
             return
-        if before.alerts != after.alerts and change.member != self._node.config.id:
+        if before.alerts != after.alerts and change.member != self._membership.roster.me:
             self._note_peer_repair(change, _repair_of(before), _repair_of(after))
         if after.status != Status.ACTIVE:
             return
-        systems = self._node.config.systems
+        systems = self._config().systems
         if before.silences != after.silences:
             names = list(systems)
         elif before.standings != after.standings or before.ineligible != after.ineligible:
@@ -90,7 +98,7 @@ class RepeatedOutages:
 
     def _checks_failed(self, system: System, *, was_owner: bool) -> None:
         name = system.name
-        now = self._node.clock.seconds()
+        now = self._clock.seconds()
         if was_owner:
             self._owner_failed[name] = now
         is_recent = now < self._owner_failed.get(name, -math.inf) + STAGGERED
@@ -104,22 +112,22 @@ class RepeatedOutages:
         if about.routine or about.system is None:
             return
         if event.kind == "drift" and about.data:
-            self._count(about.system, about.data, repairer=self._node.config.id)
+            self._count(about.system, about.data, repairer=self._membership.roster.me)
             repairs = self.repair[0] if self.repair else 0
             self.repair = repairs + 1, point_tag(about.system, about.data[0])
         elif event.kind == "taken" and about.source == about.target and about.unserved:
             self._count(about.system, about.data, length=about.unserved)
         elif event.kind == "taken" and about.source not in (None, about.target):
             outages = self._outages[about.system]
-            is_recent = outages and self._node.clock.seconds() < outages[-1].time + STAGGERED
+            is_recent = outages and self._clock.seconds() < outages[-1].time + STAGGERED
             if is_recent and outages[-1].repairer == about.source:  # the failover has cured it
                 outages.pop()
 
-    def findings(self) -> Iterator[Finding]:
+    def problems(self) -> Iterator[AlertProblem]:
         """Yield a critical problem for each system with too many outages."""
-        now = self._node.clock.seconds()
+        now = self._clock.seconds()
         for name, outages in self._outages.items():
-            system = self._node.config.systems.get(name)
+            system = self._config().systems.get(name)
             if len(outages) < TOO_MANY or now >= outages[-1].time + QUIET:
                 continue
             if system is None or system.disabled:
@@ -131,11 +139,12 @@ class RepeatedOutages:
                 f" {WINDOW / 60:.0f} minutes, which no failover has cured"
             )
             remedy = "Find out why the service keeps failing; 'flip events' has each outage"
-            yield Finding(repeated_outage(name), AlarmCode.SERVICE_DOWN, message, remedy, data=data)
+            alarm = Alarm(AlarmCode.SERVICE_DOWN, message, name, remedy, data=data)
+            yield AlertProblem(alarm, repeated_outage(name))
 
     def _best_server_fails(self, system: System) -> bool:
-        roster = self._node.membership.roster
-        servers = filter(roster.present, self._node.config.servers_of(system.name))
+        roster = self._membership.roster
+        servers = filter(roster.present, self._config().servers_of(system.name))
         ranks = [
             (
                 eligibility_state(roster[id].record, system.name),
@@ -148,9 +157,9 @@ class RepeatedOutages:
     def _count(
         self, name: str, data: tuple[str, ...], *, length: float = 0.0, repairer: str | None = None
     ) -> None:
-        if not self._node.membership.has_quorum:
+        if not self._membership.has_quorum:
             return  # the other side may serve
-        now = self._node.clock.seconds()
+        now = self._clock.seconds()
         outages = [outage for outage in self._outages[name] if outage.time > now - WINDOW]
         if outages and outages[-1].time > now - length - SIMULTANEOUS:
             outages[-1] = outages[-1]._replace(data=(*outages[-1].data, *data))

@@ -1,6 +1,6 @@
 """Compares the problems of a node with those last delivered, and reports the difference.
 
-A *review* surveys the node's status, updates the ledger of each destination, and sends what is due.
+A *review* finds the node's problems, updates the ledger of each destination, and sends what is due.
 It follows each change of the cluster, but waits until the changes have settled, because it would
 take time from a failover.
 """
@@ -17,16 +17,19 @@ from flip.base.alarms import AlarmCode
 from flip.base.timers import Timers
 from flip.cluster.journal.store import Event
 from flip.cluster.membership.member import Change, State
+from flip.cluster.membership.service import Membership
 from flip.cluster.wire.alerts import Notice, encode_notice
+from flip.cluster.wire.messages import Status
 from flip.monitoring.alerts import storage
+from flip.monitoring.alerts.alert_problem import AlertProblem, absence
 from flip.monitoring.alerts.channel import TIMEOUT, AlertChannel
+from flip.monitoring.alerts.classification import REDISCOVERY, ProblemClassifier
 from flip.monitoring.alerts.failure_events import (
     crash_of,
     critical_departure,
     failures_of,
     peer_failures,
 )
-from flip.monitoring.alerts.findings import Finding, absence
 from flip.monitoring.alerts.incident import fresh_incident
 from flip.monitoring.alerts.last_stop import abandoned, owes_last_report
 from flip.monitoring.alerts.marks import peer_marks
@@ -34,14 +37,14 @@ from flip.monitoring.alerts.notice import next_change, own_notice
 from flip.monitoring.alerts.peers import LAST_RANK, AlertPeers
 from flip.monitoring.alerts.repeated_outages import RepeatedOutages
 from flip.monitoring.alerts.report import Destination
-from flip.monitoring.alerts.survey import REDISCOVERY, ProblemSurvey
-from flip.monitoring.alerts.wording import ClusterSituation, compose
-from flip.monitoring.assessment.status_types import NodeStatus
+from flip.monitoring.alerts.situation import ClusterSituation, cluster_state
+from flip.monitoring.alerts.wording import compose
+from flip.monitoring.assessment.problems import Health
 from flip.monitoring.assessment.verdict_cache import VerdictCache
 from flip.monitoring.history.events import PAGE
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.availability import is_removed_node
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import health
 
 QUIET = 2.0  # seconds without a change before a review
 LONGEST_DELAY = 4.0  # seconds from a change to its review, even if further changes follow
@@ -57,7 +60,7 @@ class AlertService:
     """The alerts of one node. It is idle while it has no destinations.
 
     :param wall: returns Unix time.
-    :ivar awaits_quorum_until: see `ProblemSurvey`.
+    :ivar awaits_quorum_until: see `ProblemClassifier`.
     :ivar recovers_until: the same.
     """
 
@@ -73,7 +76,7 @@ class AlertService:
         self._changed_at: float | None = None  # the first change that has not been reviewed
         self._left_at: dict[str, float] = {}
         self._incident = b""  # its key, while one is open
-        self._repeated = RepeatedOutages(node)
+        self._repeated = RepeatedOutages(node.clock, node.membership, lambda: node.config)
         self._milestones: object = None  # as they were last stored
         node.events.follow(self._event_recorded)
         node.membership.roster.subscribe(self._member_changed)
@@ -83,20 +86,20 @@ class AlertService:
         node = self._node
         wanted = {_digest(destination.identity): destination for destination in destinations}
         stored = storage.decode(node.journal.alerts)
-        unfinished: list[Finding] = []
+        unfinished: list[AlertProblem] = []
         for id, channel in list(self._channels.items()):
             if id in wanted:
                 channel.replace(wanted[id])
             else:
                 self._channels.pop(id).cancel()
                 unfinished += channel.ledger.open_problems()
-                node.alarms.set(AlarmCode.ALERT_FAILED, None, channel.destination.name)
+                node.alarms.set(AlarmCode.ALERT_FAILED, None, detail=channel.destination.name)
         for id in wanted.keys() - self._channels.keys():
             state = stored.get(id, storage.StoredChannel())
             self._incident = self._incident or state.incident
             ledger = state.ledger(self._now(), self._wall() - self._now())
-            for finding in unfinished:  # a new URL or file may lead to the same pager
-                ledger.note_failure(finding, self._now())
+            for problem in unfinished:  # a new URL or file may lead to the same pager
+                ledger.note_failure(problem, self._now())
             self._channels[id] = AlertChannel(
                 node.clock, wanted[id], ledger, self._sent, state.error
             )
@@ -130,7 +133,7 @@ class AlertService:
 
     async def send_test(self) -> dict[str, str | None]:
         """Send a test report; return the error of each destination by its name, or None."""
-        situation = self._situation(status(self._node), self._peers())
+        situation = self._situation(health(self._node), self._peers())
         tests = {}
         for channel in self._channels.values():
             report = compose(channel.ledger.draft(self._now()), situation, is_test=True)
@@ -165,10 +168,10 @@ class AlertService:
         if attempts:
             self._node.membership.push_to_all()
 
-    def _abandoned(self, held: Sequence[str]) -> list[Finding]:
+    def _abandoned(self, held: Sequence[str]) -> list[AlertProblem]:
         if self.awaits_quorum_until is not None or is_removed_node(self._node):
             return []  # no peer has counted on this node
-        return list(abandoned(self._node, self._peers(), held))
+        return list(abandoned(self._node.config, self._node.membership, self._peers(), held))
 
     def _event_recorded(self, event: Event) -> None:
         if event.kind == "in-touch":
@@ -182,7 +185,7 @@ class AlertService:
             self._note_failure(failure)
         self._changed()
 
-    def _note_failure(self, failure: Finding) -> None:
+    def _note_failure(self, failure: AlertProblem) -> None:
         if not self._node.membership.has_quorum:
             failure = failure._replace(summed_up_by=absence(self._node.config.id))
         for channel in self._channels.values():
@@ -227,14 +230,14 @@ class AlertService:
         self._timers.cancel(self._review)
         self._timers.start(POLL, self._poll)  # first, so that no error ends the reviews
         peers = self._peers()
-        document = self._observe(peers)
-        if _is_unsettled(document):
+        assessed = self._observe(peers)
+        if _is_unsettled(self._node.membership, assessed):
             self._timers.start(UNSETTLED_POLL, self._poll)
         situation = None
         for place, channel in enumerate(self._channels.values()):
             due = channel.due(peers.turn(place, channel.ledger))
             if due <= self._now():
-                situation = situation or self._situation(document, peers)
+                situation = situation or self._situation(assessed, peers)
                 self._send(channel, situation)
             else:
                 # A problem can heal before this node's turn, and the peers may have missed it.
@@ -242,37 +245,39 @@ class AlertService:
                 self._timers.by(next_review + _LATENESS, self._review)
         self._publish()
 
-    def _observe(self, peers: AlertPeers, extra: Sequence[Finding] = ()) -> NodeStatus:
-        """Update the ledgers, and return the status that they now reflect."""
+    def _observe(self, peers: AlertPeers, extra: Sequence[AlertProblem] = ()) -> Health:
+        """Update the ledgers, and return the health that they now reflect."""
         now = self._now()
         began = now if self._changed_at is None else max(self._changed_at, now - LONGEST_DELAY)
         self._changed_at = None
-        document = status(self._node, self._verdicts)
-        survey = ProblemSurvey(
-            self._node, document, peers, self.awaits_quorum_until, self.recovers_until
+        assessed = health(self._node, self._verdicts)
+        classifier = ProblemClassifier(
+            self._node, assessed, peers, self.awaits_quorum_until, self.recovers_until
         )
-        findings = [*survey.findings(), *self._repeated.findings(), *extra]
+        problems = [*classifier.problems(), *self._repeated.problems(), *extra]
         if not self._has_open_problem():
             self._incident = peers.incident() or fresh_incident(self._node.config)
         # A destination that is down for all nodes learns that from the report that reaches it.
-        if_failing = [finding for finding in findings if finding.code != AlarmCode.ALERT_FAILED]
+        if_failing = [
+            problem for problem in problems if problem.alarm.code != AlarmCode.ALERT_FAILED
+        ]
         for place, channel in enumerate(self._channels.values()):
             ledger = channel.ledger
             delivering = peers.delivering(place)
-            candidates = if_failing if channel.is_failing else findings
+            candidates = if_failing if channel.is_failing else problems
             found = [
-                finding
-                for finding in candidates
-                if not (finding.is_hearsay and finding.node in delivering)
+                problem
+                for problem in candidates
+                if not (problem.is_hearsay and problem.node in delivering)
             ]
-            # First, because a peer's report has not named an outage that this survey finds.
+            # First, because a peer's report has not named an outage that this review finds.
             for marks in channel.peer_reports.new(peers, place):
                 ledger.peer_delivered(peer_marks(ledger, marks), now)
-            ledger.observe(found, began=began, now=now, is_hidden=survey.is_hidden)
+            ledger.observe(found, began=began, now=now, is_hidden=classifier.is_hidden)
             ledger.drop_hearsay(delivering)
             ledger.hear(peer_marks(ledger, peers.marks(place)), now)
             ledger.adopt(peer_marks(ledger, peers.marks_of_forgetful(place)), now)
-        return document
+        return assessed
 
     def _has_open_problem(self) -> bool:
         return any(channel.ledger.open_problems() for channel in self._channels.values())
@@ -282,7 +287,7 @@ class AlertService:
     ) -> Deferred[None]:
         draft = channel.ledger.draft(self._now())
         report = compose(draft, situation, channel.error)
-        return channel.send(draft, report, has_quorum=situation.status["in_touch"], timeout=timeout)
+        return channel.send(draft, report, has_quorum=situation.cluster.has_quorum, timeout=timeout)
 
     def _sent(self) -> None:
         self._publish()
@@ -295,7 +300,7 @@ class AlertService:
         for channel in channels:
             name = channel.destination.name
             message = channel.error and f"this node cannot deliver alerts ({name}): {channel.error}"
-            node.alarms.set(AlarmCode.ALERT_FAILED, message, name)
+            node.alarms.set(AlarmCode.ALERT_FAILED, message, detail=name)
         incident = self._incident if self._has_open_problem() else b""
         basis = Notice(
             self._setting,
@@ -329,12 +334,12 @@ class AlertService:
         self._left_at = {
             id: time for id, time in self._left_at.items() if id in left and time >= earliest
         }
-        return AlertPeers(self._node, self._setting, self._left_at)
+        return AlertPeers(self._node.membership, self._setting, self._left_at)
 
-    def _situation(self, document: NodeStatus, peers: AlertPeers) -> ClusterSituation:
+    def _situation(self, assessed: Health, peers: AlertPeers) -> ClusterSituation:
         node = self._node
         return ClusterSituation(
-            document,
+            cluster_state(node.membership, node.reconciler, assessed.data),
             self._wall(),
             f"flip-{(self._incident or fresh_incident(node.config)).hex()}",
             node.events.last(PAGE),
@@ -345,11 +350,12 @@ class AlertService:
         return self._node.clock.seconds()
 
 
-def _is_unsettled(document: NodeStatus) -> bool:
+def _is_unsettled(membership: Membership, assessed: Health) -> bool:
     """Return whether the node can become critical without an event or a change of a member."""
-    is_ready = document["in_touch"] and document["settled"] and document["status"] == "active"
-    is_moving = any(system["moving"] for system in document["data"].values())
-    return not is_ready or is_moving or document["uptime"] < REDISCOVERY
+    is_active = membership.own.record.status == Status.ACTIVE
+    is_ready = membership.has_quorum and membership.ready and is_active
+    is_moving = any(system["moving"] for system in assessed.data.values())
+    return not is_ready or is_moving or assessed.uptime < REDISCOVERY
 
 
 def _digest(text: str) -> str:

@@ -7,27 +7,47 @@ only ever added, with a default.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from typing import NamedTuple
 
 import msgspec
 
 from flip.base.escaping import escape_line
 from flip.base.log import Logger
-from flip.monitoring.alerts.findings import PROMPT, Finding, Key
+from flip.base.raised_alarm import NO_REMEDY, Alarm, parse_code
+from flip.monitoring.alerts.alert_problem import PROMPT, AlertProblem, Key
 from flip.monitoring.alerts.ledger import AlertLedger
 from flip.monitoring.alerts.problem_history import ProblemHistory
 
 _log = Logger()
 
 
+class StoredKey(NamedTuple):
+    """A `Key`. A newer version may have stored a code that this one does not know."""
+
+    code: str
+    subject: str = ""
+    is_critical: bool = False
+    is_local: bool = False
+
+    @classmethod
+    def of(cls, key: Key) -> StoredKey:
+        """Describe a key."""
+        return cls(str(key.code), key.subject, key.is_critical, key.is_local)
+
+    def parse(self) -> Key:
+        """Return the key."""
+        return Key(parse_code(self.code), self.subject, self.is_critical, self.is_local)
+
+
 class StoredProblem(msgspec.Struct, frozen=True, omit_defaults=True):
     """A problem that this node has reported, or owes a report of; see `ProblemHistory`."""
 
-    key: Key
+    key: StoredKey
     code: str
     message: str
     remedy: str | None = None
     node: str | None = None
-    summed_up_by: Key | None = None
+    summed_up_by: StoredKey | None = None
     openings: int = 0
     is_owed: bool = False
     is_told: bool = False
@@ -61,8 +81,8 @@ class StoredChannel(msgspec.Struct, frozen=True, omit_defaults=True):
         return cls(problems, error and escape_line(error), named, incident)
 
     def ledger(self, now: float, wall_offset: float) -> AlertLedger:
-        """Return the ledger. What it has told counts as present until a survey shows otherwise."""
-        entries = (_restored(problem, now, wall_offset) for problem in self.problems)
+        """Return the ledger. What it has told counts as present until a review shows otherwise."""
+        entries = (_restored(stored, now, wall_offset) for stored in self.problems)
         return AlertLedger(entries, self.named)
 
 
@@ -95,39 +115,38 @@ def _is_kept(entry: ProblemHistory) -> bool:
 
 
 def _stored(entry: ProblemHistory, wall_offset: float) -> StoredProblem:
-    finding = entry.finding
+    problem = entry.problem
+    alarm = problem.alarm
     return StoredProblem(
-        key=finding.key,
-        code=finding.code,
-        message=escape_line(finding.message),  # JSON cannot hold every output of a program
-        remedy=finding.remedy and escape_line(finding.remedy),
-        node=finding.node,
-        summed_up_by=finding.summed_up_by,
+        key=StoredKey.of(problem.key),
+        code=str(alarm.code),
+        message=escape_line(alarm.message),  # JSON cannot hold every output of a program
+        remedy=alarm.remedy and escape_line(alarm.remedy),
+        node=problem.node,
+        summed_up_by=problem.summed_up_by and StoredKey.of(problem.summed_up_by),
         openings=entry.openings,
         is_owed=entry.owed is not None,
         is_told=entry.is_told,
         sent=None if entry.sent is None else entry.sent + wall_offset,
         seen=entry.seen + wall_offset,
         closed=None if entry.closed is None else entry.closed + wall_offset,
-        is_hearsay=finding.is_hearsay,
-        data=finding.data,
+        is_hearsay=problem.is_hearsay,
+        data=alarm.data,
     )
 
 
 def _restored(stored: StoredProblem, now: float, wall_offset: float) -> ProblemHistory:
-    finding = Finding(
-        stored.key,
-        stored.code,
-        stored.message,
-        stored.remedy,
+    action = stored.remedy or NO_REMEDY
+    problem = AlertProblem(
+        Alarm(parse_code(stored.code), stored.message, action=action, data=stored.data),
+        stored.key.parse(),
         node=stored.node,
-        summed_up_by=stored.summed_up_by,
+        summed_up_by=stored.summed_up_by and stored.summed_up_by.parse(),
         is_hearsay=stored.is_hearsay,
-        data=stored.data,
     )
     # No time may lie ahead, even if the wall clock was set back.
     entry = ProblemHistory(
-        finding, seen=min(now, stored.seen - wall_offset), openings=stored.openings
+        problem, seen=min(now, stored.seen - wall_offset), openings=stored.openings
     )
     entry.began = entry.seen - PROMPT
     if stored.closed is not None:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Set
 
 from flip.base.abbreviation import NAMED, few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
 from flip.monitoring.assessment.cluster_model import ServerView, data_in
@@ -54,9 +55,7 @@ def api_failures(config: Config, hosts: Hosts) -> Iterator[Alarm]:
         if system.cloud and not system.disabled and ids and config.id not in ids:
             peers = few(ids, NAMED)
             text = f"{name}: {peers} cannot use the cloud's API"
-            yield Alarm(
-                AlarmCode.CLOUD_API_FAILED, text, name, name, f"See 'flip health' on {peers}"
-            )
+            yield Alarm(AlarmCode.CLOUD_API_FAILED, text, name, f"See 'flip health' on {peers}")
 
 
 def _held(host: ServerView, system: System, data: Set[str]) -> set[str]:

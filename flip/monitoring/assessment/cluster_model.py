@@ -9,10 +9,11 @@ from typing import NamedTuple
 from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
 from flip.base.abbreviation import NAMED, few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.identity_cache import identity_cache
 from flip.base.plurals import portion
 from flip.base.points import Point
+from flip.base.raised_alarm import Alarm
 from flip.cluster.candidates import Candidates, candidates, replicates
 from flip.cluster.leases.lease import majority
 from flip.cluster.membership.quorum import can_vote_down, has_quorum
@@ -222,7 +223,7 @@ class ClusterModel:
         if chosen.nobody_fit or self._are_all_hindered(chosen.servers, name):
             text = f"{name}: if {self._lost} fails, no healthy node remains to take over"
             causes = self._unable(system, omitted=[self._lost])
-            return Alarm(AlarmCode.NO_STANDBY, _because(text, causes), name, name)
+            return Alarm(AlarmCode.NO_STANDBY, _because(text, causes), name)
         if self._needs_no_failover(system, chosen):
             return None
         return self._vote_risk(system, self._next_owners(system, chosen))
@@ -316,7 +317,7 @@ class ClusterModel:
             f" would remain, {needed} required"
         )
         causes = self._voter_causes(system)
-        return Alarm(AlarmCode.VOTERS_AT_RISK, _because(text, causes), name, name)
+        return Alarm(AlarmCode.VOTERS_AT_RISK, _because(text, causes), name)
 
     def _needs_no_failover(self, system: System, chosen: Candidates) -> bool:
         """Return whether a healthy replica has everything, and would keep it without quorum."""

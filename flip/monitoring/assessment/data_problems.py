@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from flip.base.abbreviation import NAMED, few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.monitoring.assessment.status_queries import (
     absent_members,
     doubtful_data,
@@ -20,14 +21,14 @@ from flip.monitoring.assessment.status_types import (
 )
 
 
-def data_problems(status: NodeStatus) -> Iterator[Alarm]:
+def data_problems(status: NodeStatus, alarms: Sequence[Alarm]) -> Iterator[Alarm]:
     """Yield the problems about data points that have too few or too many owners."""
-    if is_starting(status) or is_ignored(status):
+    if is_starting(status) or is_ignored(status, alarms):
         return  # this node's view of the cluster is incomplete
     ahead = _ahead(status)
     for name, system in status["data"].items():
         if system["unserved"]:
-            yield _explain_unserved(name, system, status, ahead)
+            yield _explain_unserved(name, system, status, alarms, ahead)
         if system["twice"] and ahead:
             doubt = f"more than one node holds {few(system['twice'], NAMED)}"
             yield _cannot_tell(AlarmCode.SPLIT_BRAIN, name, doubt, ahead[0])
@@ -37,22 +38,22 @@ def data_problems(status: NodeStatus) -> Iterator[Alarm]:
             yield describe_doubt(name, system)
         if unknown := unknown_routes(system):
             text = f"{name}: the cloud has not said where it routes {few(unknown, NAMED)}"
-            yield Alarm(AlarmCode.CLOUD_ROUTE_UNKNOWN, text, name, name)
+            yield Alarm(AlarmCode.CLOUD_ROUTE_UNKNOWN, text, name)
         if incomplete := system["incomplete"]:
             data = list(
                 dict.fromkeys(datum for lacking in incomplete.values() for datum in lacking)
             )
             text = f"{name}: {few(data, NAMED)} not served on {few(list(incomplete), NAMED)}"
-            yield Alarm(AlarmCode.REPLICA_MISSING, text, name, name)
+            yield Alarm(AlarmCode.REPLICA_MISSING, text, name)
 
 
 def describe_doubt(name: str, system: DataStatus) -> Alarm:
     """Return the alarm for the `doubtful_data` of a system."""
     owners = few(list(system["doubtful"]), NAMED)
-    data = few(doubtful_data(system), NAMED)
-    text = f"{name}: {system['doubt']} on {owners}, which keeps {data}"
+    data = tuple(doubtful_data(system))
+    text = f"{name}: {system['doubt']} on {owners}, which keeps {few(data, NAMED)}"
     remedy = f"Repair the service; 'flip status' on {owners} has the error"
-    return Alarm(AlarmCode.SERVICE_DOUBTFUL, text, name, name, remedy)
+    return Alarm(AlarmCode.SERVICE_DOUBTFUL, text, name, remedy, data=data)
 
 
 def with_shortages(text: str, system: DataStatus) -> str:
@@ -63,21 +64,23 @@ def with_shortages(text: str, system: DataStatus) -> str:
     return "; ".join([text, *shortages])
 
 
-def _explain_unserved(name: str, system: DataStatus, status: NodeStatus, ahead: list[str]) -> Alarm:
+def _explain_unserved(
+    name: str, system: DataStatus, status: NodeStatus, alarms: Sequence[Alarm], ahead: list[str]
+) -> Alarm:
     """Return the alarm for unserved data points that fits how much this node can know.
 
     :param ahead: the result of `_ahead`.
     """
     if not status["in_touch"]:
         text = f"{name}: no reachable node serves {few(system['unserved'], NAMED)}"
-        return Alarm(AlarmCode.UNSERVED, text, name, name, "Restore quorum")
+        return Alarm(AlarmCode.UNSERVED, text, name, "Restore quorum")
     if ahead:
         doubt = f"any node serves {few(system['unserved'], NAMED)}"
         return _cannot_tell(AlarmCode.UNSERVED, name, doubt, ahead[0])
     if _lacks_primary(status, name):
         action = "No node can serve as primary; 'flip status' on each node has the reason"
-        return _unserved(name, system, status)._replace(action=action)
-    return _unserved(name, system, status)
+        return _unserved(name, system, status, alarms)._replace(action=action)
+    return _unserved(name, system, status, alarms)
 
 
 def _lacks_primary(status: NodeStatus, system: str) -> bool:
@@ -106,10 +109,10 @@ def _ahead(status: NodeStatus) -> list[str]:
 def _cannot_tell(code: AlarmCode, name: str, doubt: str, peer: str) -> Alarm:
     """Return an alarm about system `name` that only `peer`, with its later revision, can settle."""
     text = f"{name}: this node runs an outdated revision, and cannot tell whether {doubt}"
-    return Alarm(code, text, name, name, f"Run 'flip health' on {peer}")
+    return Alarm(code, text, name, f"Run 'flip health' on {peer}")
 
 
-def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
+def _unserved(name: str, system: DataStatus, status: NodeStatus, alarms: Sequence[Alarm]) -> Alarm:
     """Return the alarm for unserved data points, with the causes that are known.
 
     Some of them may have an owner, but a host setting there may keep them from answering.
@@ -145,14 +148,14 @@ def _unserved(name: str, system: DataStatus, status: NodeStatus) -> Alarm:
         for id, data in starting.items()
     )
     text = with_shortages(f"{name}: {'; '.join(parts)}", system)
-    alarm = Alarm(AlarmCode.UNSERVED, text, name, name)
-    action = _stop_remedy(status, name, system)
+    alarm = Alarm(AlarmCode.UNSERVED, text, name)
+    action = _stop_remedy(status, alarms, name, system)
     if elsewhere and not action:
         action = f"If this persists, 'flip status' on {few(list(elsewhere), NAMED)} has the cause"
     action = action or _unserved_remedy(
         blocked=list(blocked), hindered=list(held), starting=list(starting)
     )
-    action = action or _barrier_remedy(status, system) or _unready_remedy(status, name)
+    action = action or _barrier_remedy(alarms, system) or _unready_remedy(status, name)
     action = action or _stopped_voters_remedy(status, name)
     return alarm if action is None else alarm._replace(action=action)
 
@@ -166,14 +169,16 @@ def _misrouted(system: DataStatus) -> dict[str, list[str]]:
     return {id: data for id, data in found.items() if data}
 
 
-def _stop_remedy(status: NodeStatus, name: str, system: DataStatus) -> str | None:
+def _stop_remedy(
+    status: NodeStatus, alarms: Sequence[Alarm], name: str, system: DataStatus
+) -> str | None:
     """Return the remedy for a failed stop; this node's own alarm knows the error."""
     if not system["failed_stops"]:
         return None
-    subjects = {f"{name}/{datum}" for datum in system["failed_stops"].get(status["id"], ())}
-    for alarm in status["active_alarms"]:
-        if alarm["code"] == AlarmCode.RELEASE_FAILED and alarm["subject"] in subjects:
-            return alarm["remedy"]
+    own = system["failed_stops"].get(status["id"], ())
+    for alarm in alarms:
+        if alarm.code is AlarmCode.RELEASE_FAILED and alarm.system == name and alarm.datum in own:
+            return alarm.remedy
     return system["stop_remedy"]
 
 
@@ -192,15 +197,15 @@ def _stopped_voters_remedy(status: NodeStatus, system: str) -> str | None:
     return f"Start flip on {few(stopped, NAMED)} again, unless the whole cluster is to stop"
 
 
-def _barrier_remedy(status: NodeStatus, system: DataStatus) -> str | None:
+def _barrier_remedy(alarms: Sequence[Alarm], system: DataStatus) -> str | None:
     """Return the remedy for a lease barrier that waits for absent voters."""
     if not system["behind_barrier"]:
         return None
-    code = AlarmCode.VOTERS_AWAITED.value
-    awaited = [alarm for alarm in status["active_alarms"] if alarm["code"] == code]
+    code = AlarmCode.VOTERS_AWAITED
+    awaited = [alarm for alarm in alarms if alarm.code is code]
     if len(awaited) > 1:  # they name the former systems, so any of them may be the cause
         return f"Follow the remedy of each '{code}' in 'flip status'"
-    return awaited[0]["remedy"] if awaited else None
+    return awaited[0].remedy if awaited else None
 
 
 def _unready_remedy(status: NodeStatus, system: str) -> str | None:
@@ -232,10 +237,10 @@ def _split_brain(name: str, twice: list[str], unreleased: dict[str, list[str]]) 
     possible = {datum for data in unreleased.values() for datum in data}
     if certain := [datum for datum in twice if datum not in possible]:
         text = f"{name}: split brain: more than one node holds {few(certain, NAMED)}"
-        return Alarm(AlarmCode.SPLIT_BRAIN, text, name, name)
+        return Alarm(AlarmCode.SPLIT_BRAIN, text, name)
     nodes = few(sorted(unreleased), NAMED)
     text = (
         f"{name}: possible split brain: {few(twice, NAMED)} may still be active on {nodes}, where"
         " the release has not succeeded yet"
     )
-    return Alarm(AlarmCode.SPLIT_BRAIN, text, name, name, f"See 'flip status' on {nodes}")
+    return Alarm(AlarmCode.SPLIT_BRAIN, text, name, f"See 'flip status' on {nodes}")

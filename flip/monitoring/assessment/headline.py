@@ -6,18 +6,28 @@ from collections.abc import Mapping, Sequence
 
 from flip.base.abbreviation import NAMED, few
 from flip.base.plurals import all_of, portion
-from flip.monitoring.assessment.problems import NodeProblem
+from flip.base.raised_alarm import with_remedy
 from flip.monitoring.assessment.status_queries import online_count
 from flip.monitoring.assessment.status_types import (
     DataStatus,
     NodeStatus,
+    TroubleFields,
 )
 
 
-def headline(status: NodeStatus, found: Sequence[NodeProblem]) -> str:
-    """Return a one-line summary: the most severe problem and its remedy, or "healthy"."""
-    if found:
-        return found[0].line
+def headline(status: NodeStatus) -> str:
+    """Return the most severe of a status's `troubles` and its remedy, or else "healthy"."""
+    troubles = status["troubles"]
+    return trouble_line(troubles[0]) if troubles else healthy_summary(status)
+
+
+def trouble_line(trouble: TroubleFields) -> str:
+    """Return a problem's message, its remedy, and the code to look up."""
+    return f"{with_remedy(trouble['text'], trouble['cure'])} [{trouble['code']}]"
+
+
+def healthy_summary(status: NodeStatus) -> str:
+    """Return how many nodes are online and how much is served, with reminders of planned work."""
     systems = status["data"]
     data = [system for system in systems.values() if not system["disabled"]]
     points = sum(system["points"] for system in data)

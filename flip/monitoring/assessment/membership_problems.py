@@ -6,7 +6,8 @@ from collections.abc import Iterator, Sequence
 
 from flip.base.abbreviation import NAMED, few
 from flip.base.advice import suspect_firewall
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.monitoring.assessment.status_queries import (
     has_lost_address,
     is_ignored,
@@ -20,9 +21,9 @@ from flip.monitoring.assessment.status_types import (
 )
 
 
-def readiness_problems(status: NodeStatus) -> Iterator[Alarm]:
+def readiness_problems(status: NodeStatus, alarms: Sequence[Alarm]) -> Iterator[Alarm]:
     """Yield the problem that prevents this node from acquiring resources, if any."""
-    if is_ignored(status):
+    if is_ignored(status, alarms):
         return
     if status["status"] in ("leaving", "left"):
         awaited = "".join(f"; it waits for {step}" for step in status["awaited"])
@@ -31,13 +32,13 @@ def readiness_problems(status: NodeStatus) -> Iterator[Alarm]:
         text = "this node is starting and is waiting for its peers to respond"
         yield Alarm(AlarmCode.STARTING, text)
     elif not status["in_touch"]:
-        yield _no_quorum(status)
+        yield _no_quorum(status, alarms)
     elif not status["settled"]:
         text = "not ready: this node acquires no resources until the initial sync has finished"
         yield Alarm(AlarmCode.NOT_READY, text)
 
 
-def _no_quorum(status: NodeStatus) -> Alarm:
+def _no_quorum(status: NodeStatus, alarms: Sequence[Alarm]) -> Alarm:
     missing = missing_members(status)
     total = len(status["members"])
     reached = total - len(missing)
@@ -54,7 +55,7 @@ def _no_quorum(status: NodeStatus) -> Alarm:
         f"no quorum: {reached} of {total} nodes reachable including this one, {needed}"
         f" required; missing: {lacking}. This node acquires no resources"
     )
-    if has_lost_address(status):  # the peers probably run, and must not be confirmed down
+    if has_lost_address(status, alarms):  # the peers probably run, so do not confirm them down
         return Alarm(AlarmCode.NO_QUORUM, text, action="Restore this node's address")
     lost = "it is" if len(missing) == 1 else "they are"
     hint = _firewall_hint(status, missing)
@@ -65,7 +66,7 @@ def _no_quorum(status: NodeStatus) -> Alarm:
     return Alarm(AlarmCode.NO_QUORUM, text, action=remedy)
 
 
-def peer_problems(status: NodeStatus) -> Iterator[Alarm]:
+def peer_problems(status: NodeStatus, risks: Sequence[Alarm]) -> Iterator[Alarm]:
     """Yield the problems about peers; without quorum, the no-quorum alarm covers them."""
     if not status["in_touch"]:
         return
@@ -77,16 +78,16 @@ def peer_problems(status: NodeStatus) -> Iterator[Alarm]:
     if down:
         text = f"{few(down, NAMED)} {'is' if len(down) == 1 else 'are'} down{warning}"
         remedy = f"Start flip on {few(down, NAMED)}{_firewall_hint(status, down)}"
-        yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(down), action=remedy)
-    elif left and (warning or status["risks"]):  # a planned stop matters only if it leaves a risk
+        yield Alarm(AlarmCode.NODE_DOWN, text, action=remedy, nodes=tuple(down))
+    elif left and (warning or risks):  # a planned stop matters only if it leaves a risk
         text = f"{few(left, NAMED)} {'was' if len(left) == 1 else 'were'} stopped{warning}"
         remedy = f"Start flip on {few(left, NAMED)}"
-        yield Alarm(AlarmCode.NODE_STOPPED, text, ",".join(left), action=remedy)
+        yield Alarm(AlarmCode.NODE_STOPPED, text, action=remedy, nodes=tuple(left))
     if absent := status["absent"]:
         text = f"configured but absent: {few(absent, NAMED)}"
         remedy = f"Start flip on {few(absent, NAMED)}, or update 'servers'"
         remedy += ". If flip is running there, its 'flip health' says why it has not joined"
-        yield Alarm(AlarmCode.NODE_DOWN, text, ",".join(absent), action=remedy)
+        yield Alarm(AlarmCode.NODE_DOWN, text, action=remedy, nodes=tuple(absent))
     yield from _contact_problems(status, missing)
 
 
@@ -96,12 +97,12 @@ def _contact_problems(status: NodeStatus, missing: list[str]) -> Iterator[Alarm]
         text = (
             f"{id} has not responded to this node {_since(seconds)}{_firewall_hint(status, [id])}"
         )
-        yield Alarm(AlarmCode.NODE_UNREACHABLE, text, id)
+        yield Alarm(AlarmCode.NODE_UNREACHABLE, text, nodes=(id,))
     for id, member in status["members"].items():
         if member["sync"]["error"] and id not in missing:
             error = member["sync"]["error"]
             text = f"{id}: state sync over TCP failed: {error} (port {_port(member)})"
-            yield Alarm(AlarmCode.SYNC_FAILED, text, id)
+            yield Alarm(AlarmCode.SYNC_FAILED, text, nodes=(id,))
 
 
 def _firewall_hint(status: NodeStatus, peers: Sequence[str]) -> str:

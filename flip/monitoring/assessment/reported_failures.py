@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from flip.base.abbreviation import NAMED, few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.points import Point
+from flip.base.raised_alarm import Alarm
 from flip.cluster.wire import impairments
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.impairments import Impairments
@@ -22,7 +23,7 @@ def overdue_starts(config: Config, hosts: Mapping[str, ServerView]) -> Iterator[
         overdue = host.impairments.defects.overdue
         if data := sorted(datum for name, datum in overdue if not config.is_disabled(name)):
             text = f"{id} has started {few(data, NAMED)}, but no verification has passed yet"
-            yield Alarm(AlarmCode.START_UNCONFIRMED, text, id)
+            yield Alarm(AlarmCode.START_UNCONFIRMED, text, nodes=(id,))
 
 
 def peer_failures(
@@ -39,31 +40,34 @@ def peer_failures(
 def _reported_failures(config: Config, id: str, reported: Impairments) -> Iterator[Alarm]:
     """Yield an alarm for each failure that a peer reports in its record."""
     defects = reported.defects
-    action = f"See 'flip status' on {id}"
     if contested := _sorted_data(defects.contested):
         text = f"a different host also answers for an address of {few(contested, NAMED)} on {id}"
-        yield Alarm(AlarmCode.ADDRESS_CONFLICT, text, id, action=action)
+        yield _of_peer(AlarmCode.ADDRESS_CONFLICT, text, id)
     if stray := _sorted_data(defects.stray):
         text = f"{id} has an address of {few(stray, NAMED)} that flip did not add"
-        yield Alarm(AlarmCode.ADDRESS_UNMANAGED, text, id, action=action)
+        yield _of_peer(AlarmCode.ADDRESS_UNMANAGED, text, id)
     if stray := _sorted_data(defects.stray_units):
         systems = {name for name, _ in defects.stray_units}
         text = f"{id} runs a unit of {few(stray, NAMED)}, but is not its owner"
         if all(map(config.is_disabled, systems)):
             text = f"{id} runs a unit of {few(stray, NAMED)}, whose system is disabled"
-        yield Alarm(AlarmCode.UNIT_STRAY, text, id, action=action)
+        yield _of_peer(AlarmCode.UNIT_STRAY, text, id)
     if dead := _sorted_data(defects.unanswered):
         more = " and perhaps more" if len(dead) >= impairments.NAMED else ""
         text = f"{id} holds {few(dead, NAMED)}{more}, but peers get no ARP or neighbour reply"
-        yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, id, action=action)
+        yield _of_peer(AlarmCode.ADDRESS_UNANSWERED, text, id)
     if defects.unreachable:
         yield _unreachable(config, id, min(defects.unreachable))
     if reported.paused:
         text = f"{id} is paused, and does not react to a failure of its service"
-        yield Alarm(AlarmCode.PAUSED, text, id)
+        yield Alarm(AlarmCode.PAUSED, text, nodes=(id,), origin=id)
     if reported.failed_program:
         text = f"a unit, hook or notify script has failed on {id}"
-        yield Alarm(AlarmCode.HOOK_FAILED, text, id, action=action)
+        yield _of_peer(AlarmCode.HOOK_FAILED, text, id)
+
+
+def _of_peer(code: AlarmCode, text: str, id: str) -> Alarm:
+    return Alarm(code, text, action=f"See 'flip status' on {id}", nodes=(id,), origin=id)
 
 
 def _sorted_data(points: Iterable[Point]) -> list[str]:
@@ -84,7 +88,7 @@ def _stuck_releases(
             action = f"See 'flip status' on {id}"
             if (name, stuck[0]) in defects.failing:  # otherwise it is only slow
                 action = peer_remedy(config.systems[name], id, stuck[0], host.record)
-            yield Alarm(AlarmCode.RELEASE_FAILED, text, f"{name}/{id}", name, action)
+            yield Alarm(AlarmCode.RELEASE_FAILED, text, name, action, nodes=(id,), origin=id)
 
 
 def _unreachable(config: Config, owner: str, point: Point) -> Alarm:
@@ -98,5 +102,4 @@ def _unreachable(config: Config, owner: str, point: Point) -> Alarm:
         f"{name}: {prober} no longer reaches {owner} or its VIP {datum} on"
         f" {interface or 'that link'}, so clients may be cut off too"
     )
-    action = f"See 'flip status' on {owner}"
-    return Alarm(AlarmCode.ADDRESS_UNREACHABLE, text, owner, action=action)
+    return _of_peer(AlarmCode.ADDRESS_UNREACHABLE, text, owner)

@@ -5,8 +5,11 @@ In the document, `in_touch` means that the node has quorum, and `settled` that i
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from flip.base.alarm_traits import Category
-from flip.base.alarms import AlarmCode, traits_of
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.config.quorum import OPERATOR
 from flip.monitoring.assessment.status_types import (
     DataStatus,
@@ -79,17 +82,15 @@ def is_starting(status: NodeStatus) -> bool:
     return not status["settled"] and status["uptime"] < STARTING and not lost
 
 
-def is_ignored(status: NodeStatus) -> bool:
+def is_ignored(status: NodeStatus, alarms: Sequence[Alarm]) -> bool:
     """Return whether the peers ignore this node; a separate alarm already reports that."""
-    if has_lost_address(status):
+    if has_lost_address(status, alarms):
         return False  # it is isolated, and reports the consequences like any isolated node
-    alarms = status["active_alarms"]
-    return any(traits_of(alarm["code"]).category is Category.IGNORED for alarm in alarms)
+    return any(alarm.code.traits.category is Category.IGNORED for alarm in alarms)
 
 
-def has_lost_address(status: NodeStatus) -> bool:
+def has_lost_address(status: NodeStatus, alarms: Sequence[Alarm]) -> bool:
     """Return whether this node lacks its own address, after it has had contact with a peer."""
-    alarms = status["active_alarms"]
-    lacks = any(alarm["code"] == AlarmCode.SERVER_ADDRESS_MISSING for alarm in alarms)
+    lacks = any(alarm.code is AlarmCode.SERVER_ADDRESS_MISSING for alarm in alarms)
     peers = (member for id, member in status["members"].items() if id != status["id"])
     return lacks and any(peer["last_ack"] is not None for peer in peers)

@@ -15,7 +15,7 @@ from collections import Counter
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.raised_alarm import Alarm, Code
 from flip.config import Config
 from flip.config.build import Layout
 from flip.monitoring.assessment.cloud_routes import api_failures
@@ -55,7 +55,7 @@ def verdict(
         for name, system in config.systems.items()
         if system.data and not system.disabled and server_counts[name] > 1
     ]
-    risks: dict[tuple[AlarmCode, str], Alarm] = {}
+    risks: dict[tuple[Code, str | None], Alarm] = {}
     # While a configuration is being activated, the outdated nodes are about to follow.
     activating = any(changes.activating for changes in transitions.values())
     # Owners first: a message about the loss of an idle host would be less helpful.
@@ -66,7 +66,7 @@ def verdict(
             after = ClusterModel(config, configured, hosts, lost, ignore_outdated=activating)
             for system in redundant:
                 if (risk := after.risk(system)) is not None:
-                    risks.setdefault((risk.code, risk.subject), risk)
+                    risks.setdefault((risk.code, risk.system), risk)
     failures = [
         *overdue_starts(config, hosts),
         *peer_failures(config, hosts, transitions),

@@ -12,8 +12,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import ClassVar
 
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.durations import PLANNED_WORK
+from flip.base.raised_alarm import Alarm
 from flip.cluster.wire.messages import Status
 from flip.monitoring.movement.handovers import previous_run_crashed
 from flip.monitoring.parts import NodeParts
@@ -133,4 +134,4 @@ class Absences(Part):
             action += ", the network and the firewall"
         if not self._node.membership.has_quorum:
             text += "; this node has no quorum, so it acquires no resources"
-        return Alarm(code, text, id, action=action)
+        return Alarm(code, text, action=action, nodes=(id,))

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flip.base.abbreviation import NAMED, few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.cluster.membership.member import NO_CLAIMS, Member, State
 from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
@@ -21,7 +22,8 @@ from flip.monitoring.reports.availability import server_view
 
 def is_suspended(config: Config, alarm: Alarm) -> bool:
     """Return whether an alarm does not apply, because its system is disabled."""
-    return alarm.code.traits.is_suspendable and config.is_disabled(alarm.subject)
+    system = alarm.system
+    return alarm.code.traits.is_suspendable and system is not None and config.is_disabled(system)
 
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:
@@ -47,7 +49,6 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
 def _still_active(node: NodeParts, system: System, id: str, view: ServerView) -> Alarm | None:
     """Return an alarm if a member has claims that no orderly stop explains."""
     name = system.name
-    subject = f"{name}/{id}"
     claims = view.claims.get(name)
     if not claims:
         return None
@@ -56,7 +57,8 @@ def _still_active(node: NodeParts, system: System, id: str, view: ServerView) ->
     is_outdated = ranks.mismatch_persists and id in ranks.differing()
     failing = data_in(system, view.impairments.defects.failing)
     # Neither a restart nor a further change gives a reported stop more time.
-    is_raised = subject in node.alarms.published(AlarmCode.DISABLED_ACTIVE)
+    raised = node.alarms.published(AlarmCode.DISABLED_ACTIVE)
+    is_raised = any(alarm.system == name and id in alarm.nodes for alarm in raised)
     action = f"Do not work on its data yet. See 'flip status' on {id}"
     if is_outdated and Phase.HELD in claims.values():
         text = f"{id} runs an outdated configuration, and still serves {data}"
@@ -71,7 +73,7 @@ def _still_active(node: NodeParts, system: System, id: str, view: ServerView) ->
     else:
         return None
     message = f"{name} is disabled, but {text}"
-    return Alarm(AlarmCode.DISABLED_ACTIVE, message, subject, name, action)
+    return Alarm(AlarmCode.DISABLED_ACTIVE, message, name, action, nodes=(id,))
 
 
 def _unconfirmed(node: NodeParts, system: System, member: Member) -> Alarm | None:
@@ -84,4 +86,4 @@ def _unconfirmed(node: NodeParts, system: System, member: Member) -> Alarm | Non
         return None
     text = f"{name} is disabled, but {id} is down, and may still serve {few(list(claims), NAMED)}"
     action = f"Reconnect or start {id}. Or power it off, and run 'flip confirm-down {id}'"
-    return Alarm(AlarmCode.DISABLED_UNCONFIRMED, text, f"{name}/{id}", name, action)
+    return Alarm(AlarmCode.DISABLED_UNCONFIRMED, text, name, action, nodes=(id,))

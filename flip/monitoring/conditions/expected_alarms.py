@@ -10,8 +10,8 @@ from __future__ import annotations
 from functools import partial
 
 from flip.base.alarm_traits import Expected
-from flip.base.alarms import Alarm
 from flip.base.durations import PLANNED_WORK
+from flip.base.raised_alarm import Alarm
 from flip.cluster.wire.messages import Status
 from flip.monitoring.conditions.disabled_systems import is_suspended
 from flip.monitoring.parts import NodeParts

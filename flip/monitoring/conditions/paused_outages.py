@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flip.base.abbreviation import NAMED, few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.durations import PLANNED_WORK
+from flip.base.raised_alarm import Alarm
 from flip.cluster.wire.claims import Phase
 from flip.monitoring.parts import NodeParts
 
@@ -27,7 +28,7 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
                 f" pause has kept flip from reacting for over {PLANNED_WORK / 60:.0f} minutes"
             )
             action = f"Start the service, or run 'flip resume' on {node.config.id}"
-            yield Alarm(AlarmCode.SERVICE_DOWN, text, name, name, action)
+            yield Alarm(AlarmCode.SERVICE_DOWN, text, name, action)
 
 
 def _faults(node: NodeParts, name: str, cutoff: float) -> Iterator[str]:

@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flip.base.abbreviation import NAMED, few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.cluster.wire.messages import Status
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.availability import data_status
@@ -41,7 +42,7 @@ def _has_lost_peers(node: NodeParts) -> bool:
     roster = node.membership.roster
     silent = [id for id in tracker.unreachable() if id not in roster.left]
     # A peer that this run has not seen is awaited; see `flip.monitoring.conditions.absences`.
-    overdue = node.alarms.published(AlarmCode.NODE_DOWN)
+    overdue = {id for alarm in node.alarms.published(AlarmCode.NODE_DOWN) for id in alarm.nodes}
     lost = [id for id in silent if roster[id].record is not None or id in overdue]
     cutoff = node.clock.seconds() - PATIENCE
     return any(tracker.silent_since[id] <= cutoff for id in lost)

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flip.base.abbreviation import NAMED, few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.points import Point
+from flip.base.raised_alarm import Alarm
 from flip.cluster.membership.member import Member
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state, has_failing_check
 from flip.config.declarations import ONE_OWNER
@@ -23,7 +24,7 @@ FAILOVER = 0.9  # seconds that a healthy standby gets to take over before the al
 
 def alarms(node: NodeParts) -> Iterator[Alarm]:
     """Yield `service-down` for each affected system; only a working owner ends it."""
-    raised = node.alarms.published(AlarmCode.SERVICE_DOWN)
+    raised = [alarm.subject for alarm in node.alarms.published(AlarmCode.SERVICE_DOWN)]
     paused = {alarm.subject: alarm for alarm in paused_outages.alarms(node)}
     node.paused_outages = node.paused_outages.intersection(raised).union(paused)
     yield from paused.values()
@@ -68,7 +69,7 @@ def _from_verdict(node: NodeParts, raised: list[str]) -> Iterator[Alarm]:
             text = with_shortages(f"no working owner is known for {few(dead, NAMED)}", system)
         else:
             continue
-        yield Alarm(AlarmCode.SERVICE_DOWN, f"{name}: {text}", name, name)
+        yield Alarm(AlarmCode.SERVICE_DOWN, f"{name}: {text}", name)
 
 
 def _stopped_replicas(node: NodeParts) -> Iterator[Point]:

@@ -22,9 +22,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.abbreviation import few
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
 from flip.base.plurals import quantity
+from flip.base.raised_alarm import ReportAlarm
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import Event, EventDetails, ProgramFailure
 from flip.errors import NotifyTestFailed
@@ -42,7 +43,12 @@ TEST_TIMEOUT = 2 * TIMEOUT  # seconds for a test event, which may have to wait f
 TEST_CODE = "notify-test"
 _NODE_WIDE = ""  # in place of a system's name, for the top-level program
 _KINDS_NAMED = 5  # kinds of events that a message lists
-RULES = QueueRules(AlarmCode.NOTIFY_FAILED, backlog=MOST_WAITING, most_running=MOST_RUNNING)
+RULES = QueueRules(
+    AlarmCode.NOTIFY_FAILED,
+    backlog=MOST_WAITING,
+    subject_is_system=False,
+    most_running=MOST_RUNNING,
+)
 
 _log = Logger()
 

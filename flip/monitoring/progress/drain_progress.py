@@ -333,7 +333,7 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
         yield f"the cloud's network to stop sending {few(data, NAMED)} here"
     # State hooks and notify scripts count: they often stop the service that belongs to a VIP.
     for alarm in node.alarms.active():
-        if alarm.code.traits.category is Category.PROGRAM_FAILURE and alarm.subject in names:
+        if alarm.code.traits.category is Category.PROGRAM_FAILURE and alarm.system in names:
             yield f"a successful retry ({alarm.message})"
     for programs in (node.state_hooks, *node.notifiers):
         yield from programs.pending_in(names)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from flip.base.abbreviation import few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.monitoring.assessment.status_types import KeptStatus
 from flip.monitoring.parts import NodeParts
 from flip.reconciler.cluster.cluster_view import by_system
@@ -56,14 +57,14 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
             f"{name}: gossip with {few(node.membership.roster.others)} fails, but that node is"
             " running; the nodes agree on the owners of the VIPs over their link"
         )
-        yield Alarm(AlarmCode.ADDRESS_YIELDED, text, name, name)
+        yield Alarm(AlarmCode.ADDRESS_YIELDED, text, name)
     unanswered = node.addresses.unanswered() if node.addresses else {}
     for name, ips in unanswered.items():
         text = (
             f"{name}: {node.config.id} holds {few(ips)}, but peers get no ARP or neighbour reply"
             f" for {'them' if len(ips) > 1 else 'it'}, although the host answers on that link"
         )
-        yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, name, name)
+        yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, name)
     yield from _lost_paths(node)
 
 
@@ -77,7 +78,7 @@ def _lost_paths(node: NodeParts) -> Iterator[Alarm]:
         )
     for system, texts in findings.items():
         text = f"{system}: {few(list(dict.fromkeys(texts)))}, so clients may be cut off too"
-        yield Alarm(AlarmCode.ADDRESS_UNREACHABLE, text, system, system)
+        yield Alarm(AlarmCode.ADDRESS_UNREACHABLE, text, system)
 
 
 def _gates(node: NodeParts) -> list[AnnouncementGate]:

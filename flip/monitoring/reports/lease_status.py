@@ -6,8 +6,9 @@ import shlex
 from collections.abc import Iterable, Iterator, Mapping
 
 from flip.base.abbreviation import few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.plurals import portion
+from flip.base.raised_alarm import Alarm
 from flip.cluster.consensus.acceptor_set import AcceptorSet
 from flip.cluster.consensus.barriers import blocking_voters
 from flip.cluster.consensus.revision import Revision
@@ -120,7 +121,7 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
                 f" at most {portion(remaining, len(terms.voters), 'voter')} remaining,"
                 f" {terms.quorum} required"
             )
-            yield Alarm(AlarmCode.VOTERS_UNREACHABLE, message, name, name, _remedy(node, silent))
+            yield Alarm(AlarmCode.VOTERS_UNREACHABLE, message, name, _remedy(node, silent))
     if node.consensus is not None and (revision := node.consensus.revision) is not None:
         yield from awaited_voters(revision, node.consensus.acceptor_set)
 
@@ -136,7 +137,7 @@ def awaited_voters(revision: Revision, acceptor_set: AcceptorSet) -> Iterator[Al
             f"Reconnect or start {few(ids)}. Or power off the hosts that are lost, and run"
             f" 'flip confirm-down {shlex.join(ids)}'"
         )
-        yield Alarm(AlarmCode.VOTERS_AWAITED, message, name, action=action)
+        yield Alarm(AlarmCode.VOTERS_AWAITED, message, name, action, shows_system=False)
 
 
 def _remedy(node: NodeParts, silent: Iterable[str]) -> str | None:

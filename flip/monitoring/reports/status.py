@@ -9,8 +9,8 @@ from __future__ import annotations
 import flip
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.messages import Status
-from flip.monitoring.assessment.headline import headline
-from flip.monitoring.assessment.problems import find_problems
+from flip.monitoring.assessment.alarm_fields import add_health
+from flip.monitoring.assessment.problems import Health
 from flip.monitoring.assessment.status_types import (
     DeviceStatus,
     GuardStatus,
@@ -20,7 +20,7 @@ from flip.monitoring.assessment.status_types import (
 from flip.monitoring.assessment.verdict_cache import VerdictCache
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status, lease_status
-from flip.monitoring.reports.availability import availability
+from flip.monitoring.reports.availability import Availability, availability
 from flip.monitoring.reports.draining_status import draining_status
 from flip.monitoring.reports.member_status import age, member_status
 from flip.monitoring.reports.system_status import system_status
@@ -28,8 +28,22 @@ from flip.monitoring.reports.system_status import system_status
 EVENTS = 20  # recent events in the document
 
 
-def status(node: NodeParts, cache: VerdictCache | None = None) -> NodeStatus:
+def status(node: NodeParts) -> NodeStatus:
     """Return the node's status document; `NodeStatus` documents the fields."""
+    judged = availability(node)
+    document = _facts(node, judged)
+    add_health(document, Health.of(document, node.alarms.active(), judged.verdict.risks))
+    return document
+
+
+def health(node: NodeParts, cache: VerdictCache | None = None) -> Health:
+    """Return the problems that `status` would list, as alarms."""
+    judged = availability(node, cache)
+    return Health.of(_facts(node, judged), node.alarms.active(), judged.verdict.risks)
+
+
+def _facts(node: NodeParts, judged: Availability) -> NodeStatus:
+    """Return the status document, except the fields that `add_health` fills in."""
     config = node.config
     membership = node.membership
     reconciler = node.reconciler
@@ -37,8 +51,6 @@ def status(node: NodeParts, cache: VerdictCache | None = None) -> NodeStatus:
     quorum_tracker = membership.quorum_tracker
     now = node.clock.seconds()
     members = {member.id: member_status(node, member, now) for member in membership.roster}
-    assessment, absent = availability(node, cache)
-    active = node.alarms.active()
     document: NodeStatus = {
         "id": config.id,
         "incarnation": record.incarnation,
@@ -63,17 +75,17 @@ def status(node: NodeParts, cache: VerdictCache | None = None) -> NodeStatus:
         "uptime": round(now - node.started, 3),
         "witness": _witness(membership, now),
         "members": members,
-        "absent": absent,
-        "data": assessment.data,
-        "risks": [alarm.plain() for alarm in assessment.risks],
+        "absent": judged.absent,
+        "data": judged.verdict.data,
+        "risks": [],
         "systems": {
             name: system_status(node, system) for name, system in reconciler.systems.items()
         },
         "muted": address_status.muted(node),
         "voting": lease_status.voting(node),
         "guard": _guard(node),
-        "alarms": [str(alarm) for alarm in active],
-        "active_alarms": [alarm.plain() for alarm in active],
+        "alarms": [],
+        "active_alarms": [],
         "journal": {"path": node.journal.path, "error": node.journal.error},
         "traffic": dict(membership.protocol.traffic),
         "events": [
@@ -81,15 +93,11 @@ def status(node: NodeParts, cache: VerdictCache | None = None) -> NodeStatus:
             for event in node.journal.events(EVENTS)
         ],
         "time": node.journal.now(),
-        # These two are derived from the other fields below.
         "troubles": [],
         "headline": "",
     }
     if draining := draining_status(node):
         document["connection_draining"] = draining
-    problems = find_problems(document)
-    document["troubles"] = [problem.plain() for problem in problems]
-    document["headline"] = headline(document, problems)
     return document
 
 

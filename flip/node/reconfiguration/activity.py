@@ -89,7 +89,7 @@ def _failures(parts: NodeParts, name: str) -> Iterator[str]:
         if system == name:
             yield f"{datum}: {error}"
     for alarm in parts.alarms.active():
-        if alarm.code.traits.category is Category.PROGRAM_FAILURE and alarm.subject == name:
+        if alarm.code.traits.category is Category.PROGRAM_FAILURE and alarm.system == name:
             yield alarm.message
 
 

@@ -36,8 +36,9 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.base.abbreviation import few
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
+from flip.base.raised_alarm import ReportAlarm
 from flip.base.timers import Timers
 from flip.cluster.consensus.active_config import ActiveConfig
 from flip.cluster.consensus.base import legacy_base
@@ -295,7 +296,7 @@ class FileWatch(Part):
         consensus = self._consensus
         loaded = self._reloader.loaded
         # `_compare_with_peers` may have raised it before the first revision.
-        self._set_alarm(AlarmCode.CONFIG_MISMATCH, None, subject="file")
+        self._set_alarm(AlarmCode.CONFIG_MISMATCH, None, detail="file")
         await self._accept_invitation(loaded)
         file = await self._reloader.read()
         self._check_key(file)
@@ -401,7 +402,7 @@ class FileWatch(Part):
         stale = [id for id, answer in answers.items() if answer.running == self._replaced]
         self._unreloaded = [id for id in self._unreloaded if id in stale or id not in answers]
         message = f"{few(stale)} still runs the previous file" if stale else None
-        self._set_alarm(AlarmCode.CONFIG_MISMATCH, message, subject="file")
+        self._set_alarm(AlarmCode.CONFIG_MISMATCH, message, detail="file")
 
     async def _resolve_restart(self) -> None:
         """Apply the startup file, unless a peer that lacks it still runs the previous one.

@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.abbreviation import few
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import ReportAlarm
 from flip.base.timers import Timers
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import Problem

@@ -26,8 +26,9 @@ from twisted.internet.defer import Deferred, DeferredList, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
+from flip.base.raised_alarm import ReportAlarm
 from flip.base.timers import Timers
 from flip.errors import HookFailed
 from flip.process.programs.call import EventCall, HookResult, pause
@@ -129,6 +130,7 @@ class QueueRules:
     """The parameters of a queue.
 
     :ivar backlog: the most waiting jobs per topic; the oldest is dropped, expendable ones first.
+    :ivar subject_is_system: whether the subject of a job is a system, rather than a program.
     :ivar retries: whether failed jobs are retried with backoff.
     :ivar delay: seconds before a job starts.
     :ivar most_running: the most lanes that run at once; None for no limit.
@@ -136,6 +138,7 @@ class QueueRules:
 
     alarm: AlarmCode
     backlog: int
+    subject_is_system: bool = True
     retries: bool = False
     delay: float = DELAY
     most_running: int | None = None
@@ -487,7 +490,11 @@ class ProgramQueue[T]:
             return
         for subject in subjects:
             failed = [job for job in self._failed.values() if job.subject == subject]
-            self._alarm(self._rules.alarm, self._kind.explain(failed) if failed else None, subject)
+            message = self._kind.explain(failed) if failed else None
+            if self._rules.subject_is_system:
+                self._alarm(self._rules.alarm, message, subject)
+            else:
+                self._alarm(self._rules.alarm, message, detail=subject)
 
 
 def _record_results[T](run: _Run[T], results: Sequence[tuple[bool, object]]) -> str | None:

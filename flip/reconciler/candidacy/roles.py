@@ -15,10 +15,11 @@ import msgspec
 from msgspec.structs import replace
 
 from flip.base.abbreviation import few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.boot_records import BootRecord
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
+from flip.base.raised_alarm import Alarm
 from flip.base.timers import Timers
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import EventDetails
@@ -201,7 +202,7 @@ class Roles:
                     f"{name}: the role check gets no answer on {few(silent)}, which remains the"
                     " owner until a different node is promoted"
                 )
-                yield Alarm(AlarmCode.PRIMARY_SILENT, text, name, name)
+                yield Alarm(AlarmCode.PRIMARY_SILENT, text, name)
 
     def _primary_alarm(
         self, name: str, state: RoleState, view: RoleView, *, silent_holder: bool
@@ -222,7 +223,7 @@ class Roles:
                 "Restore the later primary and demote this one, or accept its data with"
                 f" 'flip move {name} {passing[0]}'"
             )
-            return Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+            return Alarm(AlarmCode.PRIMARY_BARRED, text, name, action)
         if view.passes and view.awaited:
             return _awaiting_peers(name, view.me, view.awaited)
         if passing and not silent_holder and (outdated := self._unchecked_holders(view)):
@@ -231,7 +232,7 @@ class Roles:
                 " with an outdated configuration, which has no role check"
             )
             action = f"Stop flip on {few(outdated)}, and upgrade or repair it"
-            return Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+            return Alarm(AlarmCode.PRIMARY_BARRED, text, name, action)
         return None
 
     def _silent_holders(self, name: str, view: RoleView) -> list[str]:
@@ -342,7 +343,7 @@ def _several_primaries(name: str, passing: list[str], barred: list[str], owner: 
     if barred:
         text += f"; barred: {few(barred)}"
     action = f"Demote all but the owner, or choose a different one with 'flip move {name} NODE'"
-    return Alarm(AlarmCode.SEVERAL_PRIMARIES, text, name, name, action)
+    return Alarm(AlarmCode.SEVERAL_PRIMARIES, text, name, action)
 
 
 def _awaiting_peers(name: str, me: str, peers: tuple[str, ...]) -> Alarm:
@@ -354,7 +355,7 @@ def _awaiting_peers(name: str, me: str, peers: tuple[str, ...]) -> Alarm:
         f"Start {few(peers)}. If that is impossible, accept the data of {me}: power {few(peers)}"
         f" off, and run 'flip confirm-down {' '.join(peers)}' on {me}"
     )
-    return Alarm(AlarmCode.PRIMARY_BARRED, text, name, name, action)
+    return Alarm(AlarmCode.PRIMARY_BARRED, text, name, action)
 
 
 def _role_probe(system: System | None) -> object:

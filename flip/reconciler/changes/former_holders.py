@@ -37,8 +37,9 @@ import msgspec
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.abbreviation import few
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
 from flip.base.points import Point
+from flip.base.raised_alarm import Alarm
 from flip.cluster.journal.journal import Journal
 from flip.cluster.membership.member import Change, Claims
 from flip.cluster.wire.claims import Phase, differing
@@ -240,7 +241,7 @@ class FormerHolders:
                     " so this node neither acquires them nor grants a lease"
                 )
                 action = f"Start flip on {id}, or run 'flip confirm-down {id}' if its host is off"
-                yield Alarm(AlarmCode.FORMER_HOLDER_DOWN, message, id, action=action)
+                yield Alarm(AlarmCode.FORMER_HOLDER_DOWN, message, action=action, nodes=(id,))
 
     def _systems_blocked_by(self, id: str) -> list[str]:
         claimed = self._claimed(id)

@@ -12,7 +12,8 @@ import math
 import shlex
 from collections.abc import Iterator
 
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.cluster.journal.journal import Journal
 from flip.cluster.leases.lease import LeaseTerms
 from flip.cluster.wire.claims import Phase
@@ -71,7 +72,7 @@ def alarms(journal: Journal, config: Config) -> Iterator[Alarm]:
                 f"{name}: a release on this node took {seconds:.1f} s, but the lease reserves only"
                 f" {_reserved(system):g} s, so a network partition can {consequence}"
             )
-            yield Alarm(AlarmCode.RELEASE_TOO_SLOW, message, name, name, _remedy(system, seconds))
+            yield Alarm(AlarmCode.RELEASE_TOO_SLOW, message, name, _remedy(system, seconds))
 
 
 def _exceeds_margin(system: System, seconds: float) -> bool:

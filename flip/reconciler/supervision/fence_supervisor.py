@@ -14,8 +14,9 @@ from collections.abc import Callable
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.points import Point
+from flip.base.raised_alarm import ReportAlarm
 from flip.base.timers import Timers
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import Config

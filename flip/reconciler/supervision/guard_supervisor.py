@@ -10,7 +10,8 @@ an alarm, and its *absence* makes this node ineligible for the guarded systems.
 
 from __future__ import annotations
 
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import ReportAlarm
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.config import Config, System
 from flip.guard.interface import Guard

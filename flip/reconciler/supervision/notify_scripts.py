@@ -29,9 +29,10 @@ from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
 from flip.base.plurals import quantity
+from flip.base.raised_alarm import ReportAlarm
 from flip.base.timers import Timers
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import ProgramFailure

@@ -21,9 +21,10 @@ from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, S
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.abbreviation import few
-from flip.base.alarms import AlarmCode, ReportAlarm
+from flip.base.alarms import AlarmCode
 from flip.base.log import Logger
 from flip.base.points import Point
+from flip.base.raised_alarm import ReportAlarm
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import ProgramFailure, ReleaseDuty
 from flip.config import Config

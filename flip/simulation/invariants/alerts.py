@@ -11,8 +11,8 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
 
+from flip.base.raised_alarm import OTHERS
 from flip.monitoring.alerts.report import ReportedProblem
-from flip.monitoring.history.alarm_registry import OTHERS
 from flip.simulation.inbox import DeliveredReport, destination_names
 from flip.simulation.invariants.critical_problems import CriticalProblem, HealthHistory, Occurrence
 from flip.simulation.invariants.invariant import Invariant

@@ -9,9 +9,9 @@ from hamcrest import assert_that, contains_string, equal_to, starts_with
 from flip.base.alarms import Severity
 from flip.cli.demo.scenario import ALL_ACTIVE
 from flip.control.socket_discovery import VARIABLE
-from flip.monitoring.assessment.problems import find_problems, severity
 from tests.real.end_to_end.case import DaemonTestCase
 from tests.real.end_to_end.cluster import Cluster
+from tests.unit.cli.statuses import worst_severity
 
 
 class LostQuorumTests(DaemonTestCase):
@@ -57,6 +57,6 @@ class LostQuorumTests(DaemonTestCase):
 
         def reached() -> bool:
             status = cluster.status(id)
-            return status is not None and severity(find_problems(status)) is expected
+            return status is not None and worst_severity(status) is expected
 
         cluster.wait(reached, 20, f"{id} reports {expected.name}")

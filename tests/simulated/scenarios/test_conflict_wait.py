@@ -16,9 +16,8 @@ from hamcrest import (
 
 from flip.addresses.neighbours.conflicts import WAIT_INTERVAL
 from flip.kernel.interface import Address
-from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.reports.impairments import PERIOD, impairments
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import health
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.faults.links import FOREIGN_MAC
 from tests.simulated.scenarios.command_line_case import NOT_SERVED, CommandLineCase
@@ -32,7 +31,7 @@ class HandoverTests(PeerProbeCase):
         assert_that(world.run_until(world[target].held, 5), less_than(WAIT_INTERVAL / 2))
         world.run(1)
         events = world[target].running_node.journal.events_after(0, 1000)
-        assert_that([one.text for one in events if one.kind == "address-conflict"], empty())
+        assert_that([one.message for one in events if one.kind == "address-conflict"], empty())
 
     def test_previous_owner_is_no_conflict(self):
         for fault in ("drain", "leave"):
@@ -49,7 +48,7 @@ class HandoverTests(PeerProbeCase):
         return not self.world["n1"].held()
 
     def problems(self, id):
-        return [one.code for one in find_problems(status(self.world[id].node.parts))]
+        return [one.code for one in health(self.world[id].node.parts).problems]
 
     def test_owner_keeps_reporting_a_conflict_when_a_peer_cleans_up(self):
         world = self.begin(described([VIP], on_conflict="wait"))
@@ -128,7 +127,7 @@ class HandoverTests(PeerProbeCase):
             world.run_until(lambda world=world: not world["n0"].held(), 5)
             world.run(PERIOD / 2)
             for id in (id for id, machine in world.machines.items() if machine.node):
-                found = find_problems(status(world[id].node.parts))
+                found = health(world[id].node.parts).problems
                 texts = [one.text for one in found if one.code == "unserved"]
                 cause = f"n1 waits because a different host answers for {VIP}"
                 assert_that(texts, contains_exactly(contains_string(cause)), f"{fault} {id}")

@@ -27,8 +27,7 @@ from flip.cluster.consensus.revision import Revision, first, shared
 from flip.cluster.consensus.successors import with_file, with_new_seal, without_old_key
 from flip.config.values import ERA
 from flip.errors import CannotAgree
-from flip.monitoring.assessment.problems import find_problems
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import health
 from flip.simulation import daemon
 from flip.simulation.distributions import Uniform
 from flip.simulation.world import World
@@ -251,7 +250,7 @@ class MemberTests(ConsensusCase):
         world["n3"].file = fenced(4, 1)
         world["n3"].start()
         world.run(25)
-        codes = [problem.code for problem in find_problems(status(world["n3"].node.parts))]
+        codes = [problem.code for problem in health(world["n3"].node.parts).problems]
         assert_that(codes, equal_to(["join-postponed"]))
         world.run_until(lambda: "n3" in self.consensus(world, "n0").revision.members, 40)
 

@@ -19,8 +19,6 @@ from twisted.internet.task import deferLater
 from flip.base.alarms import AlarmCode
 from flip.cli.inspection.status import show, show_owners
 from flip.cli.page import Page
-from flip.monitoring.assessment.headline import headline
-from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.movement import handovers
 from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import status
@@ -59,7 +57,7 @@ class DisabledReportCase(QuietCase):
 
     def health(self, id):
         document = status(self.node(id).parts)
-        return headline(document, find_problems(document))
+        return document["headline"]
 
     def expect_health(self, text, ids=IDS):
         for id in ids:

@@ -94,12 +94,16 @@ class LaggingNodeTests(LaggingCase):
         held = holdings(self.world)
         assert_that(held["n0"] | held["n2"], equal_to({*KEPT, "d5"}))
         status = ask(self.world, "n2")
-        assert_that(find_problems(status)[0].text, contains_string("cannot tell whether"))
+        assert_that(
+            find_problems(status, (), ())[0].message, contains_string("cannot tell whether")
+        )
         status["data"]["ip"]["twice"] = ["d2"]  # according to the last claims that it could read
-        assert_that(find_problems(status)[1].text, contains_string("cannot tell whether"))
+        assert_that(
+            find_problems(status, (), ())[1].message, contains_string("cannot tell whether")
+        )
         members = status["members"]
         members["n0"]["revision"] = members["n2"]["revision"]  # n1 is ahead, but absent
-        assert_that(find_problems(status)[0].text, contains_string("no node serves"))
+        assert_that(find_problems(status, (), ())[0].message, contains_string("no node serves"))
 
     def restart_n2_without_tcp(self, *faults):
         """Kill n2, and start it after a change; return what its first run left behind."""

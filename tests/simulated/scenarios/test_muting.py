@@ -11,8 +11,7 @@ from flip.base.alarms import Severity
 from flip.cluster.wire.messages import RESTART_GRACE
 from flip.errors import AddressError
 from flip.kernel.interface import Address
-from flip.monitoring.assessment.problems import find_problems
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import health, status
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.kernel import SimulatedKernel
@@ -144,7 +143,7 @@ class MutingTests(ClusterTestCase):
         world = self.started()
 
         def alarms():
-            return {one.code: one.severity for one in find_problems(status(world[OLD].node.parts))}
+            return {one.code: one.severity for one in health(world[OLD].node.parts).problems}
 
         with patch.object(SimulatedKernel, "mute", side_effect=AddressError("no nf_tables")):
             self.block_gossip(world, OLD)

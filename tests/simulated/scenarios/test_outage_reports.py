@@ -17,7 +17,7 @@ from hamcrest import (
 )
 from twisted.logger import LogLevel, capturedLogs
 
-from flip.monitoring.assessment.headline import headline
+from flip.monitoring.assessment.headline import healthy_summary
 from flip.monitoring.movement.outage_starts import OutageStarts
 from flip.monitoring.progress.drain_progress import drain_progress
 from flip.monitoring.reports.ownership import where
@@ -217,7 +217,7 @@ class PlannedMoveTests(OutageCase):
     def test_slow_move_is_called_a_move_and_counts_from_the_release(self):
         self.drain_slowly()
         for id in NODES:
-            line = headline(status(self.world[id].running_node.parts), [])
+            line = healthy_summary(status(self.world[id].running_node.parts))
             assert_that(line, all_of(contains_string("move"), not_(contains_string("served"))))
         assert_that(self.watch(self.world, 25), empty())
         for id in NODES:

@@ -20,8 +20,7 @@ from flip.cluster.membership.inquiry import Reaction
 from flip.cluster.membership.refusals import TEXTS
 from flip.config.quorum import WITNESS
 from flip.errors import UnknownProtocolVersion
-from flip.monitoring.assessment.problems import find_problems
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import health
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from tests.simulated.scenarios.case import DETECTION, confirm, holdings, larger
@@ -77,11 +76,11 @@ class RefusalCase(ReconfigurationCase):
         assert_that(acquired(world["n1"]), empty())
         assert_that(holdings(world), equal_to({"n0": ALL, "n1": set()}))
         assert_that(self.node("n1").parts.membership.roster["n0"].votes, empty())
-        first, *_ = found = find_problems(status(self.node("n1").parts))
+        first, *_ = found = health(self.node("n1").parts).problems
         if reaction is not None:
             message, _ = TEXTS[reaction]
-            assert_that(first.text, contains_string(message.format(peer="n0", me="n1")))
-        assert_that(first.line, contains_string(named))
+            assert_that(first.message, contains_string(message.format(peer="n0", me="n1")))
+        assert_that(str(first), contains_string(named))
         assert_that([one.code for one in found], equal_to(["node-rejected"]))
 
 

@@ -2,7 +2,7 @@
 
 from hamcrest import assert_that, contains_string, ends_with, equal_to, has_entries, not_
 
-from flip.monitoring.assessment.headline import headline
+from flip.monitoring.assessment.headline import healthy_summary
 from tests.simulated.scenarios.case import CHECK, larger
 from tests.simulated.scenarios.command_line_case import CommandLineCase
 from tests.simulated.scenarios.log_case import FILES, LogCase
@@ -15,7 +15,7 @@ MARKS = [first_tier]
 
 class PeerCheckTests(LogCase):
     def headline(self):
-        return headline(ask(self.world, "n0"), [])
+        return healthy_summary(ask(self.world, "n0"))
 
     def test_failing_check_is_named_but_is_no_problem(self):
         for check in (CHECK, CHECK | {"penalty": 5}):

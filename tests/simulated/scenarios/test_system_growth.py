@@ -15,7 +15,7 @@ from flip.cli.inspection.status import MOST_LINES, MOST_SYSTEMS, show
 from flip.cli.page import Page
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.monitoring.assessment.problems import find_problems
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import health, status
 from flip.reconciler.local.hook_state import Failures
 from flip.simulation.faults import read
 from flip.simulation.health import true_health
@@ -84,10 +84,11 @@ class WorkTests(ManySystemsCase):
         world["n1"].leave()
         world.run(2)
         document = ask(world, "n0")
-        document["active_alarms"] = document["risks"][:1] * systems
+        risks = health(world["n0"].node.parts).risks
+        alarms = risks[:1] * systems
         for system in document["data"].values():
             system["unserved"] = []
-        work["alarms"] = lines_run(lambda: find_problems(document))
+        work["alarms"] = lines_run(lambda: find_problems(document, alarms, risks))
         return work
 
     def test_work_is_linear(self) -> None:

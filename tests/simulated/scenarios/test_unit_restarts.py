@@ -2,8 +2,7 @@
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, is_not
 
-from flip.monitoring.assessment.problems import find_problems
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import health
 from flip.monitoring.unit_restarts import WINDOW, RestartHistory
 from flip.monitoring.unit_watch import PERIOD
 from flip.simulation.faults import read
@@ -56,8 +55,8 @@ class RestartTests(UnitWatchCase):
         self.services.slow["start", UNIT] = 30
         self.end_runs("signal", 1)
         assert_that(self.problems("n0"), has_item("unserved"))
-        (problem,) = find_problems(status(self.node("n2").parts))
-        assert_that(problem.text, contains_string("n0 is still starting or restarting d0"))
+        (problem,) = health(self.node("n2").parts).problems
+        assert_that(problem.message, contains_string("n0 is still starting or restarting d0"))
         self.world.run(40)
         self.assert_stays()
 

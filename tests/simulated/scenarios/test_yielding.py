@@ -13,10 +13,9 @@ from flip.addresses.peers.yielding import MISSES
 from flip.base.alarms import Severity
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.cluster.wire.proofs import OwnerRank
-from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.progress.drain_progress import drain_progress
 from flip.monitoring.reports.ownership import where
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import health
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.invariants import NoNeedlessMove, Served
@@ -48,7 +47,7 @@ def yielded(world, id=STANDBY):
 
 
 def problems(world, id):
-    found = find_problems(status(world[id].node.parts))
+    found = health(world[id].node.parts).problems
     return {problem.code: problem.severity for problem in found}
 
 

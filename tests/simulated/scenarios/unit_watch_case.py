@@ -2,8 +2,7 @@
 
 from twisted.internet.defer import Deferred
 
-from flip.monitoring.assessment.problems import find_problems
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import health
 from flip.simulation.host import SimulatedHost
 from tests.simulated.scenarios.case import holdings, larger
 from tests.unit.node.reconfiguration.case import ReconfigurationCase
@@ -28,7 +27,7 @@ class UnitWatchCase(ReconfigurationCase):
         return [id for id, held in holdings(self.world).items() if held]
 
     def problems(self, id):
-        return [one.code for one in find_problems(status(self.node(id).parts))]
+        return [one.code for one in health(self.node(id).parts).problems]
 
     def changes(self):
         return sum(machine.services[UNIT].changes for machine in self.world.machines.values())

@@ -128,7 +128,9 @@ class AddressesCase(SynchronousTestCase):
     def note(self, kind: str, text: str) -> None:
         self.notes.append(kind)
 
-    def alarm(self, code: AlarmCode, message: str | None, subject: str = "") -> None:
+    def alarm(
+        self, code: AlarmCode, message: str | None, system: str = "", *, detail: str = ""
+    ) -> None:
         self.alarms.append((code, message))
 
     def stop(self) -> None:

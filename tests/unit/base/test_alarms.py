@@ -4,7 +4,8 @@ from hamcrest import assert_that, empty, equal_to, has_properties
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.alarm_traits import UNRANKED, News
-from flip.base.alarms import AlarmCode, Severity, traits_of
+from flip.base.alarms import AlarmCode, Severity
+from flip.base.raised_alarm import parse_code
 
 
 class CatalogTests(SynchronousTestCase):
@@ -20,7 +21,7 @@ class CatalogTests(SynchronousTestCase):
 
     def test_code_of_a_later_version_is_a_failure_of_its_node_and_prompt_news(self):
         assert_that(
-            traits_of("unheard-of"),
+            parse_code("unheard-of").traits,
             has_properties(
                 category=None,
                 news=News.PROMPTLY,

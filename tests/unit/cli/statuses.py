@@ -2,7 +2,10 @@
 
 from typing import Any
 
-from flip.base.alarms import Alarm
+from flip.base.alarms import Severity
+from flip.base.raised_alarm import Alarm
+from flip.monitoring.assessment.alarm_fields import add_health
+from flip.monitoring.assessment.problems import Health
 
 
 def claimed(*held: str) -> dict[str, Any]:
@@ -62,9 +65,17 @@ def failing_check(**fields: Any) -> dict[str, Any]:
     }
 
 
-def alarm_fields(*alarms: Alarm) -> dict[str, Any]:
-    """Return the fields in which a status lists its alarms."""
-    return {"alarms": [*map(str, alarms)], "active_alarms": [alarm.plain() for alarm in alarms]}
+def assessed(status: Any, *alarms: Alarm) -> Any:
+    """Return a status with the problems that a node with these facts and alarms would list."""
+    status = status.copy()
+    add_health(status, Health.of(status, alarms, risks=()))
+    return status
+
+
+def worst_severity(status: Any) -> Severity:
+    """Return the highest severity among the problems of a status."""
+    severities = (Severity[problem["severity"].upper()] for problem in status["troubles"])
+    return max(severities, default=Severity.OK)
 
 
 # The status of flip1 in the example cluster while flip2 does not respond.

@@ -6,7 +6,7 @@ from twisted.internet.interfaces import IResolutionReceiver, ITransport
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from flip.base.alarms import ReportAlarm
+from flip.base.raised_alarm import ReportAlarm
 from flip.control.web.connection import ConnectionSite
 from flip.monitoring.history.notify import EventRunner
 from flip.reconciler.checks.prober import LinkSource

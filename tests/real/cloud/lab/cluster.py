@@ -12,12 +12,12 @@ from flip.base.process_stat import read_stat
 from flip.cli.demo.scenario import IDS, SYSTEM
 from flip.cloud.worker.credentials import FILE
 from flip.control.client import request
-from flip.monitoring.assessment.problems import find_problems, severity
 from flip.monitoring.assessment.status_types import read
 from tests.real.cloud.lab.gateway import Kind
 from tests.real.cloud.lab.network import ApiClass, CloudNetwork
 from tests.real.cloud.lab.program import PROGRAM
 from tests.real.network.addresses import AddressLan
+from tests.unit.cli.statuses import worst_severity
 
 FIRST, SECOND, THIRD = IDS  # in the order in which they become the owner
 POLL = 0.1  # seconds
@@ -133,8 +133,8 @@ class CloudCluster(AddressLan):
         status = self.status(id)
         if status is None:
             return "UNKNOWN", []
-        problems = find_problems(read(status))
-        return severity(problems).name, [str(problem.code) for problem in problems]
+        problems = read(status)["troubles"]
+        return worst_severity(status).name, [problem["code"] for problem in problems]
 
     def count_calls(self, id: str, kind: Kind) -> int:
         wanted = self.hosts[id].address, kind

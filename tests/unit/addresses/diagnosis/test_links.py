@@ -51,7 +51,7 @@ class LinkMonitorTests(SynchronousTestCase):
                 warn=lambda kind, text: self.notes.append(text),
                 note=lambda kind, text: self.notes.append(text),
             ),
-            alarm=lambda code, message, subject: None,
+            alarm=lambda *alarm, **details: None,
         )
         self.kernel.observe(self.links)
         self.links.evaluate()

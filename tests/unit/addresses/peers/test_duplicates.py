@@ -17,7 +17,7 @@ from flip.addresses.neighbours.conflicts import ConflictDetector
 from flip.addresses.peers.duplicates import DuplicateWatch
 from flip.addresses.vips.managed import Assignment, ManagedAddresses, ManagedPoint
 from flip.addresses.vips.view import ViewHolder
-from flip.base.alarms import Alarm
+from flip.base.raised_alarm import Alarm
 from flip.kernel.arp_ndp.probe import RANGES, covering
 from tests.unit.addresses.case import addresses
 from tests.unit.addresses.conflict_case import RosterCase
@@ -75,7 +75,7 @@ class DuplicateTests(RosterCase):
         self.roster.subscribe(self.conflicts.learn)
 
     def set_alarm(self, code, message, subject, action=None):
-        self.alarms[subject] = message and str(Alarm(code, message, subject, action=action))
+        self.alarms[subject] = message and str(Alarm(code, message, subject, action))
 
     def answer_from_peer(self):
         self.hold(LAST)

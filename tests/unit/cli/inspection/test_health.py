@@ -14,14 +14,15 @@ from unittest.mock import Mock
 from hamcrest import assert_that, contains_string, equal_to, has_length, matches_regexp, starts_with
 
 import flip.control.client
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.cli import local_nodes
 from flip.cli.inspection import health, installed_version
 from flip.errors import RequestRefused
 from flip.units.systemd import Systemd
 from tests.support.matchers import all_of
 from tests.unit.cli.case import CommandCase
-from tests.unit.cli.statuses import MEMBER, STATUS, alarm_fields, served
+from tests.unit.cli.statuses import MEMBER, STATUS, assessed, served
 
 
 class HealthTests(CommandCase):
@@ -32,6 +33,7 @@ class HealthTests(CommandCase):
         self.status: dict[str, Any] = copy.deepcopy(STATUS)
         self.status["members"]["flip2"] = dict(MEMBER)
         self.status["data"] = {"ip": served(2)}
+        self.alarms: list[Alarm] = []
 
     def printed(self, *words: str, code: int) -> str:
         self.out.truncate(self.out.seek(0))
@@ -41,7 +43,8 @@ class HealthTests(CommandCase):
         return self.out.getvalue()
 
     def answered(self, code: int) -> str:
-        self.patch(flip.control.client, "request", lambda path, command: self.status)
+        status = assessed(self.status, *self.alarms)
+        self.patch(flip.control.client, "request", lambda path, command: status)
         return self.printed("--socket", "x", code=code)
 
     def test_healthy_cluster_exits_0_with_performance_data(self) -> None:
@@ -59,7 +62,7 @@ class HealthTests(CommandCase):
         assert_that(self.answered(1), contains_string("maintainer/configure'"))
         failure.write_text("dpkg --configure flip-ha\n")
         assert_that(self.answered(1), contains_string("run 'dpkg --configure flip-ha'"))
-        self.status["active_alarms"] = [Alarm(AlarmCode.ADDRESS_NOT_MUTED, "outage").plain()]
+        self.alarms = [Alarm(AlarmCode.ADDRESS_NOT_MUTED, "outage")]
         assert_that(self.answered(2), contains_string("outage"))
 
     def test_drained_nodes_are_named_but_exit_0(self) -> None:
@@ -74,10 +77,10 @@ class HealthTests(CommandCase):
 
     def test_alarm_with_all_data_served_exits_1(self) -> None:
         """Newlines and "|" in the alarm cannot end the line or the text field."""
-        self.status |= alarm_fields(
+        self.alarms = [
             Alarm(AlarmCode.HOOK_FAILED, "a hook said: a|b\nc", action="Fix it"),
             Alarm(AlarmCode.HOOK_FAILED, "something else"),
-        )
+        ]
         line = self.answered(1)
         problem = "a hook said: a/b c. Fix it [hook-failed]"
         text = f"FLIP WARNING - {problem} (and 1 more: flip status) | servers=3"

@@ -20,13 +20,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 import flip.base.version
 import flip.control.client
-from flip.base.alarms import Alarm, AlarmCode
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.cli import main
 from flip.cli.inspection.status import show
 from flip.cli.page import Page
 from flip.errors import ControlUnavailable
 from tests.support.matchers import has_item, is_not
-from tests.unit.cli.statuses import MEMBER, STATUS, alarm_fields, claimed, failing_check
+from tests.unit.cli.statuses import MEMBER, STATUS, assessed, claimed, failing_check
 
 
 class ShowTests(SynchronousTestCase):
@@ -36,10 +37,11 @@ class ShowTests(SynchronousTestCase):
         self.patch(os, "environ", {**os.environ, "COLUMNS": "80"})
         self.patch(flip.base.version, "version", lambda: STATUS["version"])
         self.status: Any = copy.deepcopy(STATUS)
+        self.alarms: list[Alarm] = []
 
     def shown(self) -> list[str]:
         file = io.StringIO()
-        show(self.status, Page(file))
+        show(assessed(self.status, *self.alarms), Page(file))
         lines = file.getvalue().splitlines()
         assert_that(max(map(len, lines)), less_than(81))
         return lines
@@ -98,10 +100,10 @@ class ShowTests(SynchronousTestCase):
 
     def test_alarms_precede_the_tables(self) -> None:
         """They include a poor local health score."""
-        self.status |= alarm_fields(
+        self.alarms = [
             Alarm(AlarmCode.CONFIG_MISMATCH, "flip2 runs a different configuration"),
             Alarm(AlarmCode.HOOK_FAILED, "a hook has failed"),
-        )
+        ]
         self.status["health"] = 2
         lines = self.shown()
         alarms = [line for line in lines if line.startswith("ALARM")]

@@ -9,11 +9,11 @@ from unittest import mock
 
 from hamcrest import assert_that, close_to, contains_string, equal_to, greater_than
 
+from flip.base.alarms import Severity
 from flip.base.durations import BOUNDS, Durations
 from flip.cluster.journal.store import EventDetails
-from flip.monitoring.assessment.problems import find_problems, severity
 from flip.monitoring.movement import move_causes, moves
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import health
 from flip.simulation.faults import read
 from tests.simulated.scenarios.case import (
     ADDRESSES,
@@ -159,8 +159,9 @@ class ClusterStateTests(ClusterTestCase):
             read(f"{fault}@0").impose(world)
         world.run(seconds)
         found = scrape(world, "flip2")
-        problems = find_problems(status(world["flip2"].running_node.parts))
-        assert_that(found["flip_verdict"], equal_to(severity(problems)))
+        problems = health(world["flip2"].running_node.parts).problems
+        worst = max((problem.severity for problem in problems), default=Severity.OK)
+        assert_that(found["flip_verdict"], equal_to(worst))
         return found
 
     def test_verdict_and_owners_follow_failures(self) -> None:

@@ -4,11 +4,13 @@ from hamcrest import assert_that, equal_to
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
+from flip.monitoring.alerts.alert_problem import PROMPT, AlertProblem, absence, outage
 from flip.monitoring.alerts.channel import SETTLING, AlertChannel
-from flip.monitoring.alerts.findings import PROMPT, Finding, absence, outage
 from flip.monitoring.alerts.ledger import AlertLedger
 
-DOWN = Finding(absence("n0"), "node-down", "n0 is down")
+DOWN = AlertProblem(Alarm(AlarmCode.NODE_DOWN, "n0 is down", nodes=("n0",)), absence("n0"))
 
 
 class SettlingTests(SynchronousTestCase):
@@ -17,8 +19,9 @@ class SettlingTests(SynchronousTestCase):
         self.channel.ledger.observe([DOWN], began=0.0, now=0.0)
 
     def find_outage(self, system, time):
-        finding = Finding(outage(system), "unserved", f"{system}: no node serves it")
-        self.channel.ledger.observe([DOWN, finding], began=time, now=time)
+        alarm = Alarm(AlarmCode.UNSERVED, f"{system}: no node serves it", system)
+        problem = AlertProblem(alarm, outage(system))
+        self.channel.ledger.observe([DOWN, problem], began=time, now=time)
 
     def test_earlier_outage_delays_no_report(self):
         self.find_outage("ip", PROMPT - SETTLING)

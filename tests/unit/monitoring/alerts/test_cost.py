@@ -19,13 +19,13 @@ print(*(name for name in sys.modules if "flip.monitoring.alerts." in name))
 class CostTests(AlertCase):
     def count_reviews(self):
         reviews = []
-        status = service.status
+        health = service.health
 
         def counted(node, *args):
             reviews.append(node.config.id)
-            return status(node, *args)
+            return health(node, *args)
 
-        self.patch(service, "status", counted)
+        self.patch(service, "health", counted)
         return reviews
 
     def test_idle_node_reviews_twice_a_minute(self):

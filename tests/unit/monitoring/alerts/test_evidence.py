@@ -10,8 +10,7 @@ from hamcrest import (
     starts_with,
 )
 
-from flip.monitoring.assessment.problems import find_problems
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import health
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.faults.language import read
 from tests.simulated.scenarios.case import CHECK
@@ -41,7 +40,7 @@ class PenaltyTests(AlertCase):
         self.start(systems_with([PROXY]))
         self.inject(f"fail-check {ALL}", then=20)
         for machine in self.world.machines.values():
-            problems = find_problems(status(machine.node.parts))
+            problems = health(machine.node.parts).problems
             assert_that(problems, has_item(has_properties(code="service-doubtful", subject="s0")))
 
     def test_all_of_several_checks_fail(self):

@@ -12,8 +12,10 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.base.alarms import AlarmCode
+from flip.base.raised_alarm import Alarm
 from flip.monitoring.alerts import repeated_outages
-from flip.monitoring.alerts.findings import LASTING, Finding, outage
+from flip.monitoring.alerts.alert_problem import LASTING, AlertProblem, outage
 from flip.monitoring.alerts.last_word import MOST_CORRECTIONS, LastWord
 from tests.simulated.scenarios.case import CHECK, larger
 from tests.support.marks import first_tier, slow
@@ -114,7 +116,8 @@ class LatestReportTests(AlertCase):
 class CorrectionTests(SynchronousTestCase):
     def setUp(self):
         self.word = LastWord()
-        self.word.observe([Finding(outage("ip"), "unserved", "", data=(FIRST,))], began=0.0)
+        alarm = Alarm(AlarmCode.UNSERVED, "", "ip", data=(FIRST,))
+        self.word.observe([AlertProblem(alarm, outage("ip"))], began=0.0)
 
     def test_nodes_that_know_different_outages_stop_correcting_each_other(self):
         due = []

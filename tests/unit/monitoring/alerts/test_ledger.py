@@ -8,14 +8,17 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.base.alarms import Severity
+from flip.base.alarms import AlarmCode, Severity
+from flip.base.raised_alarm import NO_REMEDY, Alarm, parse_code
 from flip.cluster.wire.alerts import Mark
 from flip.monitoring.alerts import storage
-from flip.monitoring.alerts.findings import Finding, absence, outage
+from flip.monitoring.alerts.alert_problem import AlertProblem, Key, absence, outage
 from flip.monitoring.alerts.ledger import AlertLedger
 
-OUTAGE = Finding(outage("ip"), "unserved", "ip: no node serves 192.0.2.10")
-DOWN = Finding(absence("n0"), "node-down", "n0 is down")
+OUTAGE = AlertProblem(
+    Alarm(AlarmCode.UNSERVED, "ip: no node serves 192.0.2.10", "ip", NO_REMEDY), outage("ip")
+)
+DOWN = AlertProblem(Alarm(AlarmCode.NODE_DOWN, "n0 is down", nodes=("n0",)), absence("n0"))
 HEARSAY = OUTAGE._replace(node="n1", is_hearsay=True)
 DAY = 86400
 PERIODS = st.sampled_from([1, 9, 11, 16, 21, 31, 60, 290, 301, 601, 1300])
@@ -30,10 +33,10 @@ class Reporter:
         self.now = 0.0
         self.drafts = []
 
-    def run(self, seconds, *findings, mark=None):
+    def run(self, seconds, *problems, mark=None):
         end = self.now + seconds
         while self.now < end:
-            self.ledger.observe(findings, began=self.now, now=self.now)
+            self.ledger.observe(problems, began=self.now, now=self.now)
             self.ledger.hear({} if mark is None else {OUTAGE.key: frozenset({mark})}, self.now)
             if self.due() <= self.now:
                 self.drafts.append(self.ledger.draft(self.now))
@@ -181,7 +184,7 @@ class StorageTests(SynchronousTestCase):
 
     def test_named_outages_and_the_incident_are_kept(self):
         reporter = Reporter()
-        reporter.run(20, OUTAGE._replace(data=("192.0.2.10",)))
+        reporter.run(20, OUTAGE.with_data(("192.0.2.10",)))
         text = storage.encode({"id": storage.StoredChannel.of(reporter.ledger, None, 0.0, b"key")})
         assert_that(
             text, ends_with('"data":["192.0.2.10"]}],"named":["192.0.2.10"],"incident":"a2V5"}}')
@@ -189,6 +192,15 @@ class StorageTests(SynchronousTestCase):
         assert_that(
             storage.decode(text)["id"].ledger(0.0, 0.0).last_word.named, equal_to({"192.0.2.10"})
         )
+
+    def test_code_of_a_later_version_is_kept(self):
+        code = parse_code("unheard-of")
+        problem = AlertProblem(Alarm(code, "text", action="Do this"), Key(code, "n1"))
+        ledger = AlertLedger()
+        ledger.note_failure(problem, now=0.0)
+        text = storage.encode({"id": storage.StoredChannel.of(ledger, None, 0.0)})
+        restored = storage.decode(text)["id"].ledger(now=0.0, wall_offset=0.0)
+        assert_that(restored.entries[problem.key].problem, equal_to(problem))
 
     def test_hearsay_can_be_dropped_after_a_restart(self):
         ledger = AlertLedger()

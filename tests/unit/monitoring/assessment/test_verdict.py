@@ -70,7 +70,7 @@ class VerdictTests(SynchronousTestCase):
             owner = ServerView(record=excluded("n0", ExclusionCause[name]), claims=claims)
             assert_that(judge(owner, system=system)[0]["unserved"], equal_to(dead), name)
         data = judge(owner, system=system)[0] | {"unserved": ["10.0.0.8", "10.0.0.9"]}
-        alarm = _unserved("ip", data, {"systems": {}})
+        alarm = _unserved("ip", data, {"systems": {}}, alarms=())
         expected = "ip: no node serves 10.0.0.8; n0 holds 10.0.0.9, but a missing route or"
         assert_that(alarm.message[: len(expected)], equal_to(expected))
 

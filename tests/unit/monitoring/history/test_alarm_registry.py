@@ -10,7 +10,8 @@ from twisted.logger import capturedLogs
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.abbreviation import LISTED
-from flip.base.alarms import Alarm, AlarmCode, Severity
+from flip.base.alarms import AlarmCode, Severity
+from flip.base.raised_alarm import OTHERS, Alarm
 from flip.monitoring.history.alarm_registry import DELAY, AlarmRegistry, AlarmsMemory
 from flip.monitoring.history.events import plain
 from flip.monitoring.history.notify import variables
@@ -42,7 +43,7 @@ class AlarmRegistryTests(SynchronousTestCase):
     def test_every_alarm_is_logged_once_at_its_severity(self):
         for code in AlarmCode:
             level = "critical" if code.severity is Severity.CRITICAL else "warn"
-            self.derived = [Alarm(code, "derived", "subject")]
+            self.derived = [Alarm(code, "derived", detail="subject")]
             self.registry.set(code, "reported")
             self.registry.set(code, "reworded")
             assert_that(self.levels(), equal_to([level, "info", level]), code)
@@ -108,6 +109,25 @@ class AlarmRegistryTests(SynchronousTestCase):
         self.registry.set(AlarmCode.REALTIME_DENIED, "text")
         assert_that(self.levels(), equal_to(["info"]))
 
+    def test_remembered_alarms_have_the_fields_on_which_decisions_depend(self):
+        self.derived = [
+            Alarm(AlarmCode.NODE_DOWN, "text", nodes=("n0",)),
+            Alarm(AlarmCode.DISABLED_ACTIVE, "text", "a/b", nodes=("n0",)),
+            Alarm(AlarmCode.SERVICE_DOWN, "text", "a/b"),
+            Alarm(AlarmCode.HOST_SETTING, "text", "a/b", shows_system=False),
+            Alarm(AlarmCode.SUBNET_MISMATCH, "text", detail=OTHERS),
+            Alarm(AlarmCode.ALERT_FAILED, "text", detail="program /bin/page"),
+        ]
+        self.registry.publish()
+        raised, self.derived = self.derived, []
+        self.restart()
+        for alarm in raised:
+            assert_that(self.registry.published(alarm.code), equal_to([alarm]))
+
+    def test_system_with_the_name_of_the_count_is_not_expected(self):
+        self.registry.set(AlarmCode.HOST_SETTING, "text", OTHERS)
+        assert_that(self.levels(), equal_to(["warn"]))
+
     def events(self):
         """Return the events that follow an unrelated one."""
         self.journal.note_event("kind", "text")
@@ -118,9 +138,9 @@ class AlarmRegistryTests(SynchronousTestCase):
 
     def test_alarm_is_identified_by_code_and_subject_not_by_wording(self):
         code = AlarmCode.NODE_CONFIRMED_DOWN
-        self.derived = [Alarm(code, f"{id} is off", id) for id in ("web2", "web3")]
+        self.derived = [Alarm(code, f"{id} is off", nodes=(id,)) for id in ("web2", "web3")]
         assert_that(self.events(), equal_to([("alarm", code, "web2"), ("alarm", code, "web3")]))
-        self.derived = [Alarm(code, "different words", "web3")]
+        self.derived = [Alarm(code, "different words", nodes=("web3",))]
         assert_that(self.events(), equal_to([("alarm-ended", code, "web2")]))
 
     def test_set_alarm_emits_its_legacy_event_once_and_ends_when_cleared(self):
@@ -134,7 +154,7 @@ class AlarmRegistryTests(SynchronousTestCase):
         assert_that(self.registry.active(), empty())
 
     def test_notify_variables_include_code_severity_and_subject(self):
-        self.derived = [Alarm(AlarmCode.LEASE_EXPIRED, "text", "db/one", "db")]
+        self.derived = [Alarm(AlarmCode.LEASE_EXPIRED, "text", "db", datum="one")]
         self.registry.publish()
         assert_that(
             variables(self.journal.events(1)[0], "a", 0),

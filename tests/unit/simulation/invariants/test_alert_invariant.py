@@ -7,7 +7,13 @@ from hamcrest import assert_that, empty, equal_to, has_items, is_not
 
 from flip.cluster.wire.alerts import Mark
 from flip.errors import BadFault
-from flip.monitoring.alerts import on_demand, problem_history, repeated_outages, service, survey
+from flip.monitoring.alerts import (
+    classification,
+    on_demand,
+    problem_history,
+    repeated_outages,
+    service,
+)
 from flip.monitoring.alerts.channel import AlertChannel
 from flip.monitoring.alerts.last_word import LastWord
 from flip.monitoring.alerts.peers import AlertPeers
@@ -128,7 +134,7 @@ class PlantedTests(AlertInvariantCase):
         self.expect_noticed((problem_history, "REMINDER", 90.0), [f"{OUTAGE}@10"], 120)
 
     def test_started_node_that_awaits_quorum_for_too_long(self):
-        patient = survey.ProblemSurvey, "_quorum_patience", lambda *args: 400.0
+        patient = classification.ProblemClassifier, "_quorum_patience", lambda *args: 400.0
         self.expect_noticed(patient, [], 350, [FIRST], pattern="no-quorum")
 
     def test_crashed_node_that_awaits_quorum_like_a_cleanly_started_one(self):
