@@ -36,8 +36,8 @@ def reduce_overhead():
     _synctest._setWarningRegistryToNone = lambda modules: collect_between_tests()
     argparse._ = lambda message: message  # it searches the disk for a translation of each one
     if SMALL:
-        # Hypothesis parses all of flip to draw its constants, in 2.5 % of the values.
-        providers._get_local_constants = lambda: providers._local_constants
+        # Hypothesis parses every module that a test imports, for constants that it rarely draws.
+        providers.constants_from_imports = lambda modules: providers._EMPTY_CONSTANTS
     if Path(sys.argv[0]).name == "workertrial.py":
         forward_only_errors()
 

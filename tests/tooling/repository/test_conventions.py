@@ -2,6 +2,8 @@
 
 import ast
 import re
+import subprocess
+import sys
 from pathlib import Path
 
 from hamcrest import assert_that, empty, equal_to, has_length, none
@@ -22,6 +24,21 @@ UNSEEDED = re.compile(
     re.MULTILINE,
 )
 GLOBAL_GENERATOR = re.compile(r"\brandom\.[a-z]\w*")
+EXAMPLE = """
+import importlib
+import tests
+from hypothesis import given, settings, strategies
+
+@settings(max_examples=300)
+@given(strategies.integers(0, 2**64))
+def draw(number):
+    print(number, end=" ")
+
+draw()
+print()
+importlib.import_module("other")
+draw()
+"""
 
 
 def sources():
@@ -88,6 +105,26 @@ class SeedTests(SynchronousTestCase):
         draw()
         draw()
         assert_that(drawn[:5], equal_to(drawn[5:]))
+
+    def test_generated_examples_do_not_depend_on_which_other_tests_are_loaded(self):
+        """Otherwise a test can fail alone and pass in its suite.
+
+        Hypothesis draws some values from the constants in the source of modules.
+        """
+        directory = Path(self.mktemp())
+        directory.mkdir()
+        (directory / "other.py").write_text(f"NUMBERS = {list(range(1000, 2000))}")
+        (directory / "example.py").write_text(EXAMPLE)
+        done = subprocess.run(
+            [sys.executable, "example.py"],
+            cwd=directory,
+            env={"PYTHONPATH": str(ROOT)},  # and so the whole samples
+            capture_output=True,
+            text=True,
+        )
+        assert_that(done.returncode, equal_to(0), done.stderr)
+        alone, beside_the_other = done.stdout.splitlines()
+        assert_that(beside_the_other, equal_to(alone))
 
     def test_no_example_is_kept_for_the_next_run(self):
         assert_that(settings().database, none())

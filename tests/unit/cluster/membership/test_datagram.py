@@ -35,6 +35,7 @@ from flip.cluster.wire.messages import (
     FEATURES,
     INCARNATIONS,
     Ack,
+    Datagram,
     Gossip,
     Nack,
     Ping,
@@ -52,6 +53,10 @@ from tests.unit.cluster.membership.stack import BIRTH, KEY, ME, PEER, Member, No
 from tests.unit.cluster.wire.samples import nonsense
 
 SOURCE = ("192.0.2.1", 4711)
+
+# Bytes; from this length of its ID, `largest_record` with the longest name of a system does not fit
+# the smallest packet, unless its two versions have only 32 bits.
+OVERSIZED_ID = 61
 
 OWN_LIST = data_digest(system().data)
 
@@ -529,6 +534,17 @@ class HostileMemberTests(NodeTestCase):
         assert_that("".join(self.warnings()).isprintable())
 
 
+def largest_record(member: str, claims: bytes, systems: tuple[str, ...]) -> Record:
+    """Return a record in which every number has its longest encoding."""
+    top = INCARNATIONS - 2
+    digest = claims_hash(claims)
+    return Record(member, top, top, Status.LEFT, top, 2**64 - 1, bytes(8), 2**53, digest, systems)
+
+
+def with_32_bit_versions(own: Record) -> Record:
+    return msgspec.structs.replace(own, version=2**32 - 1, config_version=2**32 - 1)
+
+
 class PacketSizeTests(SynchronousTestCase):
     """Packets stay within `max_packet`."""
 
@@ -552,25 +568,12 @@ class PacketSizeTests(SynchronousTestCase):
         self.addCleanup(node.stop)
         for id in ids[1:]:
             body = bytes(data.draw(st.integers(0, 2 * max_packet)))
-            top = INCARNATIONS - 2
             systems = tuple(data.draw(st.lists(st.text("s", min_size=64, max_size=64), max_size=1)))
-            # The longest ID and system name leave the smallest packet only 32 bits for each of the
-            # two versions. A record with more needs a datagram of its own, as in the next test.
-            is_tightest = max_packet == 512 and len(id.encode()) >= 61 and systems
-            own = Record(
-                id,
-                top,
-                2**32 - 1 if is_tightest else top,
-                Status.LEFT,
-                top,
-                2**64 - 1,
-                bytes(8),
-                2**32 - 1 if is_tightest else 2**53,
-                claims_hash(body),
-                systems,
-            )
+            own = largest_record(id, body, systems)
+            if max_packet == 512 and len(id.encode()) >= OVERSIZED_ID and systems:
+                own = with_32_bit_versions(own)
             voters = tuple(data.draw(st.sets(st.sampled_from(ids))))
-            node.roster.merge((Update(id, own, body, top, voters),), id)
+            node.roster.merge((Update(id, own, body, own.incarnation, voters),), id)
         for _ in range(20):
             for peer in ids[1:]:
                 node.protocol.ping(peer, 2**64 - 1)
@@ -584,6 +587,32 @@ class PacketSizeTests(SynchronousTestCase):
             gets_updates = node.protocol._dissemination.about(id)
             assert gets_updates is not None
             assert_that(gets_updates.record, equal_to(node.roster[id].record))
+
+    def oversized_messages(self, own: Record, claims: bytes) -> list[Datagram]:
+        """Spread a record in the smallest packets, and return the messages that exceed them."""
+        me, third = "x" * 64, "z" * 64
+        node = Node(config(id=me, servers=(me, own.member, third), max_packet=512))
+        self.addCleanup(node.stop)
+        node.roster.merge((Update(own.member, own, claims, own.incarnation, (me,)),), own.member)
+        node.protocol.ack(third, 2**64 - 1, me, INCARNATIONS - 1, 2**64 - 1)
+        sizes = [len(packet) for packet, _ in node.sent]
+        sent = Member(node, third).receive()
+        records = [update.record for message in sent for update in message.updates]
+        assert_that(records, has_item(own))
+        return [message for message, size in zip(sent, sizes, strict=True) if size > 512]
+
+    def test_only_the_gossip_of_an_oversized_record_exceeds_the_packet(self) -> None:
+        """This tries every length of an ID, because a sample can miss those near the limit."""
+        claims = bytes(500)
+        for length in range(1, 65):
+            own = largest_record("y" * length, claims, ("s" * 64,))
+            oversized = [
+                (type(message), [update.record for update in message.updates])
+                for message in self.oversized_messages(own, claims)
+            ]
+            expected = [(Gossip, [own])] if length >= OVERSIZED_ID else []
+            assert_that(oversized, equal_to(expected), f"an ID of {length} bytes")
+            assert_that(self.oversized_messages(with_32_bit_versions(own), claims), empty())
 
     def test_largest_record_is_sent_despite_the_smallest_packet(self) -> None:
         me, peer, third = (letter * 64 for letter in "xyz")
