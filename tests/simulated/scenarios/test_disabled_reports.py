@@ -17,7 +17,8 @@ from hamcrest import (
 from twisted.internet.task import deferLater
 
 from flip.base.alarms import AlarmCode
-from flip.cli.inspection.status import show, show_owners
+from flip.cli.inspection.overview import show
+from flip.cli.inspection.owners import show_owners
 from flip.cli.page import Page
 from flip.monitoring.movement import handovers
 from flip.monitoring.reports.ownership import where

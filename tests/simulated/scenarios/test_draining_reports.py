@@ -8,7 +8,7 @@ from hamcrest import assert_that, close_to, contains_string, empty, equal_to, gr
 from jsonschema import Draft202012Validator
 from twisted.internet.defer import fail
 
-from flip.cli.inspection.status import show
+from flip.cli.inspection.overview import show
 from flip.cli.page import Page
 from flip.control.web import openapi
 from flip.errors import AddressError

@@ -11,7 +11,7 @@ from dataclasses import replace
 from hamcrest import assert_that, contains_string, empty, equal_to, less_than
 from msgspec import structs
 
-from flip.cli.inspection.status import MOST_LINES, MOST_SYSTEMS, show
+from flip.cli.inspection.overview import MOST_LINES, MOST_SYSTEMS, show
 from flip.cli.page import Page
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.monitoring.assessment.problems import find_problems

@@ -5,7 +5,7 @@ from io import StringIO
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_key, is_not
 from twisted.internet.defer import succeed
 
-from flip.cli.inspection.status import show_addresses
+from flip.cli.inspection.overview import show_addresses
 from flip.cli.page import Page
 from flip.monitoring.reports.status import status
 from flip.monitoring.unit_watch import PERIOD

@@ -8,7 +8,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, empty, equal_to, has_length
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli.inspection.status import MOST_LINES, show_addresses
+from flip.cli.inspection.overview import MOST_LINES, show_addresses
 from flip.cli.page import Page
 from flip.kernel import capabilities
 from tests.unit.cli.case import CommandCase

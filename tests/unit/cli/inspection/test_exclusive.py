@@ -9,7 +9,7 @@ from typing import Any
 from hamcrest import assert_that, contains_string, empty, equal_to, less_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cli.inspection.status import MOST_POINTS, show_exclusive
+from flip.cli.inspection.overview import MOST_POINTS, show_exclusive
 from flip.cli.page import Page
 from tests.support.matchers import has_item, is_not
 

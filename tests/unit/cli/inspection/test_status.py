@@ -1,4 +1,4 @@
-"""Tests for `flip.cli.inspection.status`."""
+"""Tests for `flip.cli.inspection.status`, and the pages that it prints."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ import flip.control.client
 from flip.base.alarms import AlarmCode
 from flip.base.raised_alarm import Alarm
 from flip.cli import main
-from flip.cli.inspection.status import show
+from flip.cli.inspection.overview import show
 from flip.cli.page import Page
 from flip.errors import ControlUnavailable
 from tests.support.matchers import has_item, is_not

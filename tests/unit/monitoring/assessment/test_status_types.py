@@ -10,7 +10,7 @@ from hamcrest import assert_that, contains_string, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.alarms import AlarmCode
-from flip.cli.inspection.status import show
+from flip.cli.inspection.overview import show
 from flip.cli.page import Page
 from flip.errors import OldNode, UnknownAnswer
 from flip.monitoring.assessment import status_types
