@@ -15,7 +15,7 @@ from flip.config.declarations import HOOK, ID, NAME, Setting
 from flip.config.editor_schema import schema_text
 from flip.config.sections.address_settings import CONFIG
 from flip.config.sections.alert import ALERT
-from flip.config.sections.checks import CHECK
+from flip.config.sections.check_settings import CHECK
 from flip.config.sections.cloud import CLOUD
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY

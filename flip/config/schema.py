@@ -14,7 +14,7 @@ lazy from jsonschema import ValidationError
 from flip.config.changes.disclosure import quoted
 from flip.config.locations import JsonPath, ValidationIssue, closest, place, suggestion
 from flip.config.sections.alert import ADVICE, ALERT
-from flip.config.sections.checks import CHECK
+from flip.config.sections.check_settings import CHECK
 from flip.config.settings import SERVER, TOP, schema
 from flip.config.system_settings import POINT, SYSTEM
 from flip.config.validator import validator_for

@@ -26,7 +26,7 @@ from flip.config.declarations import (
 )
 from flip.config.sections import cloud
 from flip.config.sections.address_settings import PROVIDERS
-from flip.config.sections.checks import CHECKS, FAILBACK, VERIFY, VERIFY_INTERVAL
+from flip.config.sections.check_settings import CHECKS, FAILBACK, VERIFY, VERIFY_INTERVAL
 from flip.config.sections.keepalived_notify import ENTRIES
 from flip.config.sections.units import CHECK_INTERVAL, UNITS
 from flip.config.unsafe import ACCEPTABLE

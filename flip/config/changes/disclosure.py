@@ -25,7 +25,7 @@ from flip.config.declarations import HOOK, REQUIRED, Setting, whole
 from flip.config.locations import JsonPath, closest, printable, shown
 from flip.config.sections.address_settings import ANNOUNCE, CONFIG
 from flip.config.sections.alert import ALERT, address_problem
-from flip.config.sections.checks import CHECK, DELAYED_FAILBACK, VERIFY
+from flip.config.sections.check_settings import CHECK, DELAYED_FAILBACK, VERIFY
 from flip.config.sections.cloud import CLOUD
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY

@@ -14,7 +14,7 @@ from typing import Any
 
 from flip.config.declarations import Setting
 from flip.config.sections.alert import ALERT
-from flip.config.sections.checks import CHECK
+from flip.config.sections.check_settings import CHECK
 from flip.config.sections.cloud import CLOUD
 from flip.config.sections.http import HTTP
 from flip.config.sections.keepalived_notify import ENTRY

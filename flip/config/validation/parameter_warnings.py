@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 from flip.config.declarations import ONE_OWNER
 from flip.config.locations import JsonPath, ValidationIssue, closest, shown
 from flip.config.sections.address_settings import CONFIG
-from flip.config.sections.checks import CHECK
+from flip.config.sections.check_settings import CHECK
 from flip.config.settings import SERVER, TOP
 from flip.config.system_settings import POINT, SYSTEM
 from flip.config.validation.partial import PartialDocument, Section

@@ -35,7 +35,8 @@ from flip.config import Check
 from flip.config.changes.disclosure import public_address, public_response
 from flip.config.hosts import INVALID_HOST
 from flip.config.locations import shown
-from flip.config.sections.checks import LONGEST_TEXT, host_and_port
+from flip.config.sections.check_settings import LONGEST_TEXT
+from flip.config.sections.checks import host_and_port
 from flip.errors import CheckFailed, CheckTimedOut, NoReaction, StandbyAnswer
 
 ATTEMPT_DELAY = 0.05  # seconds between connection attempts to the addresses of one name

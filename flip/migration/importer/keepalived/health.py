@@ -27,7 +27,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from flip.config.sections.checks import MAX_CHECKS
+from flip.config.sections.check_settings import MAX_CHECKS
 from flip.migration.importer.keepalived.election import AFTER_CHECK, Ranking
 from flip.migration.importer.keepalived.ledger import Ledger
 from flip.migration.importer.keepalived.link_delays import LinkDelay

@@ -18,7 +18,7 @@ from flip.cluster.consensus.acceptor_store import AGREEMENT, AcceptorState, seri
 from flip.cluster.consensus.active_config import read, start, stored, with_former_programs
 from flip.cluster.consensus.revision import Revision, encode, first, shared
 from flip.config.declarations import HOOK
-from flip.config.sections.checks import CHECK
+from flip.config.sections.check_settings import CHECK
 from flip.config.sections.keepalived_notify import ENTRY, SETTING
 from flip.config.system_settings import SYSTEM
 from flip.errors import CannotRestart, ConfigError

@@ -1,4 +1,4 @@
-"""Tests for `flip.config.sections.checks`: the settings of health checks and failback."""
+"""Tests for the declarations, rules and parsing of the health check and failback settings."""
 
 from __future__ import annotations
 
