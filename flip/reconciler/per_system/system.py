@@ -59,7 +59,7 @@ from flip.reconciler.local.point_changes import ended_by_barrier
 from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.per_system.active_units import UnitQuery
-from flip.reconciler.per_system.attempts import Attempts, RunTimes
+from flip.reconciler.per_system.attempts import Attempts
 from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.per_system.decision import Step
 from flip.reconciler.per_system.hook_dispatch import QueuedHooks
@@ -67,6 +67,7 @@ from flip.reconciler.per_system.hook_outcomes import HookOutcomes
 from flip.reconciler.per_system.placement import SystemPlacement
 from flip.reconciler.per_system.planned_stops import PlannedStops
 from flip.reconciler.per_system.release_pacing import ReleasePacing
+from flip.reconciler.per_system.run_times import RunTimes
 from flip.reconciler.per_system.situations import Situations, checks_conflicts
 from flip.reconciler.per_system.system_gates import GivingWay, SystemGates
 from flip.reconciler.per_system.verification import Verification

@@ -9,7 +9,7 @@ from flip.cluster.leases.voter import Voter
 from flip.node.reconfiguration import forecast
 from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.per_system import system as system_module
-from flip.reconciler.per_system.attempts import RunTimes
+from flip.reconciler.per_system.run_times import RunTimes
 from flip.simulation.health import SimulatedProber
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.kernel import SimulatedKernel

@@ -1,4 +1,4 @@
-"""Tests for `flip.reconciler.per_system.attempts`."""
+"""Tests for `flip.reconciler.per_system.hook_log`."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from twisted.logger import LogLevel, capturedLogs, formatEvent
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.abbreviation import LISTED
-from flip.reconciler.per_system.attempts import GAP, HookLog
+from flip.reconciler.per_system.hook_log import GAP, HookLog
 
 SHOWN = (LogLevel.info, LogLevel.error)
 
