@@ -20,7 +20,8 @@ from flip.monitoring.reports.status import status
 from flip.node.reconfiguration.restart_command import decode_ticket, encode_ticket
 from flip.reconciler.candidacy.eligibility import Exclusion
 from flip.reconciler.candidacy.quarantine import Quarantine
-from flip.reconciler.exits.restart import GracefulRestart, must_hand_over
+from flip.reconciler.exits.restart import GracefulRestart
+from flip.reconciler.exits.restart_conditions import must_hand_over
 from flip.reconciler.per_system.system import SystemReconciler
 from flip.simulation.faults import read, schedule_faults
 from flip.simulation.observer import WorldObserver

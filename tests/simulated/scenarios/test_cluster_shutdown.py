@@ -21,7 +21,7 @@ from flip.reconciler.candidacy.lifecycle import Departure
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.cluster.exiting_voters import is_exiting
 from flip.reconciler.exits import voter_exit
-from flip.reconciler.exits.restart import RestartConditions
+from flip.reconciler.exits.restart_conditions import RestartConditions
 from flip.reconciler.exits.shutdown import RetryPolicy
 from tests.simulated.laws.changes import apply
 from tests.simulated.scenarios.case import larger

@@ -5,7 +5,8 @@ from twisted.internet.defer import Deferred, succeed
 
 from flip.addresses.draining.progress import DrainingProgress, DrainingVips
 from flip.errors import CannotRestart
-from flip.reconciler.exits.restart import PREPARE_LIMIT, Stage
+from flip.reconciler.exits.restart import PREPARE_LIMIT
+from flip.reconciler.exits.restart_stages import Stage
 from flip.simulation.distributions import Uniform
 from tests.simulated.scenarios.command_line_case import NOT_SERVED, CommandLineCase
 from tests.simulated.scenarios.draining_case import SECONDS, VIP, DrainingCase, described

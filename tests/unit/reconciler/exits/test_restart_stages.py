@@ -1,11 +1,11 @@
-"""Every transition of `flip.reconciler.exits.restart`."""
+"""Every transition of `flip.reconciler.exits.restart_stages`."""
 
 from itertools import product
 
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.reconciler.exits.restart import Input, Stage, advance
+from flip.reconciler.exits.restart_stages import Input, Stage, advance
 
 # One column per input, in the order of `Input`; a dot leaves the stage as it is.
 TABLE = """
