@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.cluster.wire.messages import Status
 from flip.config.resources import origins
-from flip.reconciler.candidacy import failback, lifecycle
+from flip.reconciler.candidacy import failback_states, lifecycle
 from flip.reconciler.candidacy import quarantine_states as quarantine
 from flip.reconciler.candidacy.drains import DrainState
 
@@ -110,29 +110,31 @@ class FailbackTests(MachineCase):
     """A wait began at time 10."""
 
     STATES = tuple(
-        failback.FailbackState(
-            stage, penalty, *((10.0, PEER) if stage is failback.FailbackStage.WAITING else ())
+        failback_states.FailbackState(
+            stage,
+            penalty,
+            *((10.0, PEER) if stage is failback_states.FailbackStage.WAITING else ()),
         )
-        for stage in failback.FailbackStage
+        for stage in failback_states.FailbackStage
         for penalty in (0, 5)
     )
     SETTINGS = 0, 1, 5, math.inf
 
     def transitions(self, inputs):
         for state, input in product(self.STATES, inputs):
-            after = failback.step(state, input)
+            after = failback_states.step(state, input)
             self.case = state, input, after
             yield state, input, after
 
     def test_health_changes_cause_only_absence_and_return(self):
-        Stage = failback.FailbackStage
+        Stage = failback_states.FailbackStage
         inputs = [
-            failback.OwnHealth(*one)
-            for one in product(EligibilityState, (0, 5), failback.PeerKnowledge)
+            failback_states.OwnHealth(*one)
+            for one in product(EligibilityState, (0, 5), failback_states.PeerKnowledge)
         ]
         for state, health, after in self.transitions(inputs):
             able = health.eligibility < EligibilityState.FAILING
-            self.holds(failback.step(after, health) == after, "repetition changes nothing")
+            self.holds(failback_states.step(after, health) == after, "repetition changes nothing")
             if after.stage is not state.stage:
                 self.holds(
                     health.eligibility is not EligibilityState.UNKNOWN, "no result, no event"
@@ -141,7 +143,7 @@ class FailbackTests(MachineCase):
                     after.stage is (Stage.RETURNING if able else Stage.ABSENT), "no shortcut"
                 )
             if state.stage is Stage.STARTING:
-                early = health.view is failback.PeerKnowledge.STALE
+                early = health.view is failback_states.PeerKnowledge.STALE
                 if early or health.eligibility is EligibilityState.FAILING:
                     self.holds(after.stage is Stage.STARTING, "a slow start is no absence")
             elif able:
@@ -151,19 +153,24 @@ class FailbackTests(MachineCase):
                 self.holds(after.stage is Stage.ABSENT, "a failure is an absence")
 
     def test_node_never_waits_for_its_equals(self):
-        view = failback.PeerKnowledge.CURRENT
-        inputs = [failback.Peers(12.0, one, view, True, *[PEER] * 4) for one in self.SETTINGS]
+        view = failback_states.PeerKnowledge.CURRENT
+        inputs = [
+            failback_states.Peers(12.0, one, view, True, *[PEER] * 4) for one in self.SETTINGS
+        ]
         for _, _, after in self.transitions(inputs):
-            self.holds(after.stage is not failback.FailbackStage.WAITING, "no mutual wait")
+            self.holds(after.stage is not failback_states.FailbackStage.WAITING, "no mutual wait")
 
     def test_wait_follows_current_peers_and_settings(self):
-        Stage, View = failback.FailbackStage, failback.PeerKnowledge
+        Stage, View = failback_states.FailbackStage, failback_states.PeerKnowledge
         inputs = [
-            failback.Peers(12.0, *one)
+            failback_states.Peers(12.0, *one)
             for one in product(self.SETTINGS, View, BOTH, *[(NO_PEERS, PEER)] * 3)
         ]
         for state, peers, after in self.transitions(inputs):
-            if peers.view in (View.STALE, View.UNHEARD) or state.stage not in failback.PENDING:
+            if (
+                peers.view in (View.STALE, View.UNHEARD)
+                or state.stage not in failback_states.PENDING
+            ):
                 self.holds(after == state, "nothing is decided on a stale view")
             elif state.stage is Stage.WAITING:
                 is_complete = peers.failback <= 2 and peers.view is View.CURRENT
@@ -172,30 +179,33 @@ class FailbackTests(MachineCase):
             elif peers.able:
                 served = peers.fit and peers.serving
                 served = served and (peers.senior or state.stage is Stage.RETURNING)
-                waits = failback.excluded_until(after, peers.failback, peers.view) > 12
+                waits = failback_states.excluded_until(after, peers.failback, peers.view) > 12
                 self.holds(waits == bool(served and peers.failback), "it waits if peers serve")
                 if peers.view is View.OUTRANKED:
-                    self.holds(after.stage in failback.PENDING, "a newer setting may follow")
+                    self.holds(after.stage in failback_states.PENDING, "a newer setting may follow")
             else:
                 self.holds(after == state, "a return needs a health check result")
 
     def test_failure_votes_and_commands_take_effect_at_once(self):
-        Stage = failback.FailbackStage
-        for state, event, after in self.transitions(failback.FailbackEvent):
+        Stage = failback_states.FailbackStage
+        for state, event, after in self.transitions(failback_states.FailbackEvent):
             if state.stage is Stage.ABSENT:
                 self.holds(after == state, "the recovery is still to come")
                 continue
             for setting in self.SETTINGS:
                 excluded = (
-                    failback.excluded_until(after, setting, failback.PeerKnowledge.STALE) > 12
+                    failback_states.excluded_until(
+                        after, setting, failback_states.PeerKnowledge.STALE
+                    )
+                    > 12
                 )
-                expected = event is failback.FailbackEvent.VOTED_DOWN and setting > 0
+                expected = event is failback_states.FailbackEvent.VOTED_DOWN and setting > 0
                 self.holds(excluded == expected, "both take effect at once")
 
     def test_merged_systems_inherit_the_highest_stage(self):
         for one, other in product(self.STATES, repeat=2):
             self.case = one, other
-            merged = failback.inherit([one, other], failback.FailbackStage.STARTING)
+            merged = failback_states.inherit([one, other], failback_states.FailbackStage.STARTING)
             self.holds(merged in (one, other), "a change is no event")
             self.holds(merged.stage is max(one.stage, other.stage), "a merger ends no wait")
 
