@@ -9,7 +9,8 @@ from flip.cluster.consensus.service import ConsensusService
 from flip.cluster.consensus.state_loss import may_hold_added_points
 from flip.cluster.journal.journal import Journal
 from flip.cluster.leases.transport import LeaseTransport
-from flip.cluster.membership.service import Membership, remembering
+from flip.cluster.membership.memory import remembering
+from flip.cluster.membership.service import Membership
 from flip.cluster.wire.seal import Seal
 from flip.config import Config
 from flip.node.equipment import Equipment

@@ -20,166 +20,32 @@ from __future__ import annotations
 import math
 import random
 from collections.abc import Callable, Iterable
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
 from flip.base.advice import suspect_firewall
 from flip.base.log import Logger
-from flip.base.timers import Timers
 from flip.cluster.membership.dissemination import SMALL
 from flip.cluster.membership.health import Health
+from flip.cluster.membership.load_shedding import LoadShedding
 from flip.cluster.membership.member import Change, State
 from flip.cluster.membership.probe import PROMPT, TRIES, Probe, Verdict
 from flip.cluster.membership.quorum import QuorumTracker, peers_to_hear
+from flip.cluster.membership.restart_grace import RestartGrace
 from flip.cluster.membership.roster import Roster
 from flip.cluster.membership.rounds import PassiveMonitor, Rotation, RoundTimer
 from flip.cluster.membership.triggered_probes import ProbeRateLimiter, Sweep
-from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState, Status
+from flip.cluster.wire.messages import RESTART_GRACE
 from flip.config import Config, ConfigSource
 from flip.config.quorum import WITNESS
 
 HELPERS = 3  # peers asked to probe a suspect indirectly on each retry
 ROUND_TRIPS = 3  # an ack is not overdue before this many times the latest round trip
 
-HESITATION = 6  # timeouts after a missed probe, before a node that lags casts a first vote
-STARTING = 40  # timeouts in place of `HESITATION`, for a member that has never been seen
-SECONDED = 3  # votes after which a node that lags probes the suspect ahead of its rotation
 
 _log = Logger()
-
-
-class _GracePeriod(NamedTuple):
-    boot: int  # the boot ID of the run that announced the restart
-    deadline: float
-
-
-class RestartGrace:
-    """The members that are exempt from probing, because they announced a graceful restart (R9).
-
-    The exemption ends when the member's next run appears, when it cancels the restart, when any
-    node votes against it, or after `duration`. Each node times it from when it received the record,
-    so it never ends earlier than the member expects.
-
-    :param duration: returns the length of an exemption in seconds.
-    :param changed: called with a member whose exemption began or ended.
-    """
-
-    def __init__(
-        self, clock: IReactorTime, duration: Callable[[], float], changed: Callable[[str], None]
-    ) -> None:
-        self._clock = clock
-        self._duration = duration
-        self._changed = changed
-        self._timers = Timers(clock)
-        self._grace_periods: dict[str, _GracePeriod] = {}  # by member
-
-    def __contains__(self, member: str) -> bool:
-        """Return whether a member is exempt, which it is for as long as its timer runs."""
-        return self._timers.pending(self._changed, member)
-
-    def restarts(self, member: str) -> bool:
-        """Return whether a member is exempt, or is back within its grace period but not active.
-
-        Its new run may need this node for its quorum.
-        """
-        period = self._grace_periods.get(member)
-        return member in self or (period is not None and self._clock.seconds() < period.deadline)
-
-    def learn(self, change: Change) -> None:
-        """Apply a change of a peer's record or state."""
-        member = change.member
-        record = change.record
-        before = change.record_before
-        if self._timers.stopped or record is None:
-            return
-        is_restarting = record.restart == RestartState.RESTARTING and change.state is State.ALIVE
-        if not is_restarting:
-            self._end(member, record)
-        elif before is None or before.stamp != record.stamp:  # a new announcement
-            self._begin(member, record)
-
-    def _begin(self, member: str, record: Record) -> None:
-        duration = self._duration()
-        self._timers.start(duration, self._changed, member)
-        self._grace_periods[member] = _GracePeriod(record.boot, self._clock.seconds() + duration)
-        self._changed(member)
-
-    def _end(self, member: str, record: Record) -> None:
-        """End any exemption; the period is kept for `restarts` while the next run is joining."""
-        period = self._grace_periods.get(member)
-        if period is not None:
-            next_run_is_joining = record.boot != period.boot and record.status == Status.JOINING
-            if not next_run_is_joining:
-                del self._grace_periods[member]
-        if member in self:
-            self._timers.cancel(self._changed, member)
-            self._changed(member)
-
-    def stop(self) -> None:
-        """Cancel all timers."""
-        self._timers.stop()
-
-
-class LoadShedding:
-    """The probes and votes that a node of a large cluster omits, so that an overload can end."""
-
-    def __init__(
-        self, clock: IReactorTime, roster: Roster, quorum_tracker: QuorumTracker, health: Health
-    ) -> None:
-        self._clock = clock
-        self._roster = roster
-        self._quorum_tracker = quorum_tracker
-        self._health = health
-
-    @property
-    def sheds(self) -> bool:
-        """True if this node lags in a large cluster, or the cluster is still starting."""
-        return len(self._roster.others) > SMALL and (
-            not self._health.keeps_up or self._quorum_tracker.starting
-        )
-
-    def per_round(self, configured: int) -> int:
-        """Return the number of members to probe in the next round."""
-        if not self.sheds:
-            return configured
-        if self._quorum_tracker.starting:
-            return 1
-        return max(1, configured // self._health.multiplier)
-
-    def is_unknown(self, id: str) -> bool:
-        """Return whether a member of a large cluster has probably not started yet.
-
-        A node that starts pings every peer, so it does not depend on being found.
-        """
-        return len(self._roster.others) > SMALL and self._roster[id].record is None
-
-    def hesitates(self, id: str, timeout: float, after: float = 0.0) -> bool:
-        """Return whether the first vote against a member must wait for a longer silence.
-
-        A vote makes every node probe, gossip and reconcile, and so does its refutation.
-
-        :param after: the seconds from now at which the vote would be cast.
-        """
-        if not self.sheds or self._roster[id].votes:
-            return False
-        if self._quorum_tracker.starting:
-            return True
-        wait = timeout * (STARTING if self.is_unknown(id) else HESITATION)
-        now = self._clock.seconds()
-        since = self._quorum_tracker.silent_since.get(id)
-        return since is None or now + after - since < wait
-
-    def pings_once(self, id: str, timeout: float) -> bool:
-        """Return whether a probe should make no retries, because it cannot lead to a vote."""
-        if self._quorum_tracker.has_quorum:
-            return self.hesitates(id, timeout, after=timeout * self._health.multiplier)
-        return self.sheds or self.is_unknown(id)
-
-    def follows(self, id: str) -> bool:
-        """Return whether to probe a suspect at once; in an overload, most refute the first vote."""
-        return not self.sheds or len(self._roster[id].votes) >= SECONDED
 
 
 class ProbeTransport(Protocol):

@@ -1,9 +1,9 @@
-"""`flip.cluster.membership.detector`, through the failure detector that it limits."""
+"""`flip.cluster.membership.load_shedding`, through the failure detector that it limits."""
 
 from hamcrest import assert_that, empty, equal_to, greater_than_or_equal_to, has_item, less_than
 
-from flip.cluster.membership.detector import HESITATION, STARTING
 from flip.cluster.membership.health import Health
+from flip.cluster.membership.load_shedding import HESITATION, STARTING
 from flip.cluster.membership.probe import ENOUGH
 from flip.cluster.membership.quorum import STARTUP_GAP
 from tests.unit.cluster.membership.detector_case import TIMEOUT, DetectorTestCase
