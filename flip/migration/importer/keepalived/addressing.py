@@ -22,9 +22,9 @@ from ipaddress import ip_address, ip_network
 from itertools import islice
 from typing import Any
 
+from flip.migration.importer.keepalived.instances import Instance
 from flip.migration.importer.keepalived.ledger import Ledger
 from flip.migration.importer.keepalived.matching import SystemPlan
-from flip.migration.importer.keepalived.reading import Instance
 from flip.migration.importer.keepalived.resources import VirtualAddress
 from flip.migration.importer.keepalived.routing import VirtualRoute
 from flip.migration.importer.model import ImportedSystem

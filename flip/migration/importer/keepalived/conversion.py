@@ -22,10 +22,10 @@ from flip.migration.importer.keepalived import (
 )
 from flip.migration.importer.keepalived.addressing import add_addresses
 from flip.migration.importer.keepalived.election import Ranking
+from flip.migration.importer.keepalived.instances import Election, NodeFile
 from flip.migration.importer.keepalived.ledger import Ledger
 from flip.migration.importer.keepalived.matching import Router, SystemPlan
 from flip.migration.importer.keepalived.nodes import MAX_NODES, Nodes
-from flip.migration.importer.keepalived.reading import Election, NodeFile
 from flip.migration.importer.keepalived.scripts import ScriptConversion
 from flip.migration.importer.keepalived.units import Service
 from flip.migration.importer.model import (

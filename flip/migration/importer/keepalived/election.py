@@ -19,9 +19,9 @@ from ipaddress import ip_address
 from itertools import combinations, product
 from typing import Any
 
+from flip.migration.importer.keepalived.instances import DEFAULT_PRIORITY, OWNER, Instance
 from flip.migration.importer.keepalived.ledger import Ledger
 from flip.migration.importer.keepalived.matching import SystemPlan
-from flip.migration.importer.keepalived.reading import DEFAULT_PRIORITY, OWNER, Instance
 from flip.migration.importer.keepalived.trackers import Tracker
 
 # The topics of the differences in the report.

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import ip_address
 
+from flip.migration.importer.keepalived.instances import Group, Instance, NodeFile
 from flip.migration.importer.keepalived.ledger import Ledger, quoted
-from flip.migration.importer.keepalived.reading import Group, Instance, NodeFile
 from flip.migration.importer.keepalived.resources import VirtualAddress
 from flip.migration.importer.keepalived.trackers import Tracker
 from flip.migration.importer.syntax import Directive

@@ -12,9 +12,9 @@ from collections.abc import Iterator, Sequence
 from ipaddress import ip_address
 
 from flip.base.plurals import quantity
+from flip.migration.importer.keepalived.instances import Instance, NodeFile
 from flip.migration.importer.keepalived.ledger import Ledger
 from flip.migration.importer.keepalived.matching import Router
-from flip.migration.importer.keepalived.reading import Instance, NodeFile
 from flip.migration.importer.model import ImportOptions
 from flip.migration.importer.source import Location
 from flip.migration.importer.syntax import Directive

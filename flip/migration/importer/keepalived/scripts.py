@@ -15,9 +15,9 @@ from functools import cache
 from flip.migration.importer import notify, script_effects, script_review
 from flip.migration.importer.keepalived import corrections, health, probes
 from flip.migration.importer.keepalived.election import AFTER_CHECK
+from flip.migration.importer.keepalived.instances import Group, Instance
 from flip.migration.importer.keepalived.ledger import Ledger
 from flip.migration.importer.keepalived.matching import SystemPlan
-from flip.migration.importer.keepalived.reading import Group, Instance
 from flip.migration.importer.keepalived.trackers import Command, Tracker
 from flip.migration.importer.keepalived.units import Service
 from flip.migration.importer.model import ImportedSystem, ImportOptions, Program

@@ -26,8 +26,8 @@ from fnmatch import fnmatchcase
 
 from flip.config.sections.units import KINDS, NAME
 from flip.migration.importer import shell
+from flip.migration.importer.keepalived.instances import Group, Instance
 from flip.migration.importer.keepalived.matching import SystemPlan
-from flip.migration.importer.keepalived.reading import Group, Instance
 from flip.migration.importer.keepalived.trackers import Command, Tracker
 from flip.migration.importer.source import ImportRefused, read_text
 
