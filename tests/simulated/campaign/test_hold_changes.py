@@ -5,7 +5,7 @@ import gc
 from hamcrest import assert_that, has_properties
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.consensus import service
+from flip.cluster.consensus import steps
 from flip.simulation.scaling import configured
 from flip.simulation.schedules import play
 from flip.simulation.world import Violation
@@ -20,7 +20,7 @@ class HoldScheduleTests(SynchronousTestCase):
                 assert_that(system, has_properties(exclusive=True, on_isolation="hold"))
 
     def test_early_removal_of_a_voter_is_found(self):
-        self.patch(service, "is_awaited", lambda *arguments: False)
+        self.patch(steps, "is_awaited", lambda *arguments: False)
         with self.assertRaises(Violation) as raised:
             for number in (*range(15, 20), *range(15)):  # begins with one that is known to fail
                 play(generate(HOLD_CHANGES + number))

@@ -11,7 +11,7 @@ from flip.cluster.consensus.acceptor_store import NO_BALLOT, AcceptorState, Acce
 from flip.cluster.consensus.barriers import BarrierWatch, blocking_voters
 from flip.cluster.consensus.objections import PendingLease
 from flip.cluster.consensus.revision import encode, first
-from flip.cluster.consensus.service import next_step
+from flip.cluster.consensus.steps import next_step
 from flip.cluster.consensus.successors import with_file
 from flip.cluster.consensus.voters import blockers, longer_leases
 from flip.cluster.leases.lease import kept

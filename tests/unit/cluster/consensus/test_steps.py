@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.cluster.consensus.acceptor_set import AcceptorSet
 from flip.cluster.consensus.acceptor_store import AcceptorState, AcceptorStore
 from flip.cluster.consensus.revision import decode, encode, first
-from flip.cluster.consensus.service import next_step
+from flip.cluster.consensus.steps import next_step
 from flip.cluster.consensus.successors import with_file, with_member
 from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.messages import Record, Status, Update
