@@ -34,6 +34,35 @@ EVERY_INTERFACE = ""  # in place of a name, in the wait for a shared address
 _LINK_LOCAL_IPV6 = ("fe8", "fe9", "fea", "feb")  # how the addresses in fe80::/10 begin
 
 
+class _Interface:
+    """What is known about one interface. Its addresses may be reported before its link.
+
+    :ivar own: the host's own usable addresses as (IP, prefix length), by IP version.
+    :ivar shared: the IPs among those that are shared, by IP version.
+    :ivar usable_singles: by IP, whether each single address is usable as a source.
+    """
+
+    __slots__ = ("link", "own", "shared", "usable_singles")
+
+    def __init__(self) -> None:
+        self.link: Link | None = None
+        self.own: defaultdict[int, set[tuple[str, int]]] = defaultdict(set)
+        self.shared: defaultdict[int, set[str]] = defaultdict(set)
+        self.usable_singles: dict[str, bool] = {}
+
+    def shares_with(self, link: Link, version: int) -> bool:
+        """Return whether it has a shared address in the VRF of `link`."""
+        in_same_vrf = self.link is not None and self.link.table == link.table
+        return in_same_vrf and bool(self.shared.get(version))
+
+    def unshare(self, ip: str) -> bool:
+        """Forget a shared address; return whether it was one."""
+        if ip not in self.shared.get(_version(ip), ()):
+            return False
+        self.shared[_version(ip)].remove(ip)
+        return True
+
+
 class SourceRule:
     """Tracks the host's own global addresses, and how long each interface has lacked one.
 
@@ -51,17 +80,14 @@ class SourceRule:
     def __init__(self, changed: Callable[[], None]) -> None:
         self._changed = changed
         self._timers: Timers | None = None  # only in a daemon; see `supervise`
-        self._links: dict[int, Link] = {}
-        # The host's own usable addresses as (IP, prefix length), by interface index and IP version.
-        self._own: defaultdict[tuple[int, int], set[tuple[str, int]]] = defaultdict(set)
-        # The shared IPs among those, under the same keys. No set is empty.
-        self._shared: dict[tuple[int, int], set[str]] = {}
-        self._ever_had_address: set[tuple[int, int]] = set()  # keys of `_own`; never forgotten
+        self._interfaces: defaultdict[int, _Interface] = defaultdict(_Interface)  # by index
+        # Those that have ever had a shared address, so that `has_shared` need not search all.
+        self._sharing: set[_Interface] = set()
+        # The interface index and IP version of each own address so far, even of a deleted link.
+        self._ever_had_address: set[tuple[int, int]] = set()
         # The lost IPs of each wait, by interface name and IP version. The index would not do,
         # because a network restart may create the interface again.
         self._waits: dict[tuple[str, int], set[str]] = {}
-        # Whether each single address is usable as a source, by interface index and IP.
-        self._usable_singles: defaultdict[int, dict[str, bool]] = defaultdict(dict)
         self._claimed: set[str] = set()  # see `claim`
         self._configured: Collection[str] = ()  # see `expect`
 
@@ -79,21 +105,18 @@ class SourceRule:
         link = self._link_or_parent(number)
         if self._timers is None or link is None or leads_nowhere(link):
             return False
-        if self._own[number, version] or self._own[link.number, version]:
+        if self._own(number, version) or self._own(link.number, version):
             return False
         awaited = (link.name, version) in self._waits or (EVERY_INTERFACE, version) in self._waits
         return not awaited and not self.has_shared(link, version)
 
     def has_own(self, link: Link, version: int) -> bool:
         """Return whether the host has an address of its own to use on an interface."""
-        return bool(self._own[link.number, version]) or self.has_shared(link, version)
+        return bool(self._own(link.number, version)) or self.has_shared(link, version)
 
     def has_shared(self, link: Link, version: int) -> bool:
         """Return whether an interface can use an address of the host on `lo` or a dummy."""
-        holders = (
-            self._links[number] for number, of_version in self._shared if of_version == version
-        )
-        return any(holder.table == link.table for holder in holders)
+        return any(interface.shares_with(link, version) for interface in self._sharing)
 
     def is_vip(self, message: AddressMessage) -> bool:
         """Return whether an address is known to be a VIP, an anchor or the cutover's copy."""
@@ -110,8 +133,8 @@ class SourceRule:
     def expect(self, ips: Collection[str]) -> None:
         """Never take these IPs for the host's own single or shared addresses."""
         self._configured = ips
-        for (number, _), own in list(self._own.items()):
-            for ip in {ip for ip, _ in own if ip in ips}:
+        for number, interface in list(self._interfaces.items()):
+            for ip in {ip for own in interface.own.values() for ip, _ in own if ip in ips}:
                 self._reclassify(number, ip)
 
     def prefers(self, number: int, ip: str) -> bool:
@@ -121,7 +144,7 @@ class SourceRule:
     def misjudged(self, number: int) -> list[str]:
         """Return flip's IPv6 addresses on an interface whose deprecation has to change."""
         wanted = self.needs_vip(number, 6)
-        singles = self._usable_singles.get(number, {}).items()
+        singles = self._interfaces[number].usable_singles.items()
         return [
             ip for ip, usable in singles if usable != wanted and ":" in ip and ip in self._claimed
         ]
@@ -139,13 +162,13 @@ class SourceRule:
         """Return whether an address is present before its first claim, and cannot be a source."""
         if ip in self._claimed:
             return False
-        usable = self._usable_singles[number]
+        usable = self._interfaces[number].usable_singles
         return ip in usable and not usable[ip]
 
     def claim_all(self, number: int, ips: Collection[str]) -> None:
         """Like `claim`, for many IPv4 addresses, of which this host has usually seen none."""
-        seen = {ip for ip, _ in self._own[number, 4]}.union(*self._waits.values())
-        usable = self._usable_singles[number]
+        seen = {ip for ip, _ in self._own(number, 4)}.union(*self._waits.values())
+        usable = self._interfaces[number].usable_singles
         for ip in ips:
             if ip in seen or ip in usable:  # for any other, `claim` would only add to `_claimed`
                 self.claim(number, ip)
@@ -174,31 +197,34 @@ class SourceRule:
         usable = _is_usable(message)
         is_single = message.prefix == (32 if version == 4 else 128)
         if is_single:
-            self._usable_singles[message.number][message.ip] = usable
-        own = self._own[message.number, version]
+            self._interfaces[message.number].usable_singles[message.ip] = usable
         if is_single and self.is_vip(message):
             # Linux reports a new IPv6 address late, so the decision may have changed since then.
             if version == 6 and usable != self.needs_vip(message.number, 6):
                 self._changed()
-        elif usable and (message.ip, message.prefix) not in own:
+        elif usable and (message.ip, message.prefix) not in self._own(message.number, version):
             self._add_own(message, version)
 
     def _add_own(self, message: AddressMessage, version: int) -> None:
         """Record a new address of the host, which is shared if it is on `lo` or a dummy."""
-        key = (message.number, version)
-        self._own[key].add((message.ip, message.prefix))
-        self._ever_had_address.add(key)
-        link = self._links.get(message.number)
+        interface = self._interfaces[message.number]
+        interface.own[version].add((message.ip, message.prefix))
+        self._ever_had_address.add((message.number, version))
+        link = interface.link
         is_link_local = message.ip.startswith("169.254.")
         if link and leads_nowhere(link) and not (is_link_local or self.is_vip(message)):
-            self._shared.setdefault(key, set()).add(message.ip)
+            interface.shared[version].add(message.ip)
+            self._sharing.add(interface)
         self._changed()
 
     def remove(self, number: int, ip: str, prefix: int) -> None:
         """Forget an address."""
+        interface = self._interfaces.get(number)
+        if interface is None:
+            return
         if prefix == (128 if ":" in ip else 32):
-            self._usable_singles[number].pop(ip, None)
-        own = self._own[number, _version(ip)]
+            interface.usable_singles.pop(ip, None)
+        own = interface.own[_version(ip)]
         if (ip, prefix) in own:
             own.remove((ip, prefix))
             self._lost(number, ip)
@@ -206,19 +232,30 @@ class SourceRule:
 
     def update_link(self, link: Link) -> None:
         """Record an interface; a wait begins again when it comes up."""
-        before = self._links.get(link.number)
-        self._links[link.number] = link
+        interface = self._interfaces[link.number]
+        before = interface.link
+        interface.link = link
         if link.up and not (before and before.up):
             self._restart_waits(link.name)
 
     def forget(self, number: int) -> None:
         """Forget an interface."""
+        interface = self._interfaces[number]
         for version in (4, 6):
-            for ip, _ in self._own.pop((number, version), ()):
+            for ip, _ in interface.own[version]:
                 self._lost(number, ip)
-        self._usable_singles.pop(number, None)
-        if link := self._links.pop(number, None):
-            self._restart_waits(link.name)
+        del self._interfaces[number]
+        self._sharing.discard(interface)
+        if interface.link is not None:
+            self._restart_waits(interface.link.name)
+
+    def _link(self, number: int) -> Link | None:
+        interface = self._interfaces.get(number)
+        return None if interface is None else interface.link
+
+    def _own(self, number: int, version: int) -> Collection[tuple[str, int]]:
+        interface = self._interfaces.get(number)
+        return () if interface is None else interface.own.get(version, ())
 
     def _has_had_address(self, number: int, version: int) -> bool:
         """Return whether the host has had an own address that explains why a VIP is no source.
@@ -233,32 +270,25 @@ class SourceRule:
     def _reclassify(self, number: int, ip: str) -> None:
         """Stop taking a VIP for an address of the host."""
         self.disown(number, ip)
-        own = self._own[number, _version(ip)]
+        interface = self._interfaces[number]
+        own = interface.own[_version(ip)]
         single = (ip, 128 if ":" in ip else 32)
-        was_shared = self._unshare(number, ip)
+        was_shared = interface.unshare(ip)
         if was_shared or single in own:
             own.discard(single)
             self._changed()
 
-    def _unshare(self, number: int, ip: str) -> bool:
-        """Forget a shared address; return whether it was one."""
-        key = (number, _version(ip))
-        shared = self._shared.pop(key, set())
-        if rest := shared - {ip}:
-            self._shared[key] = rest
-        return ip in shared
-
     def _lost(self, number: int, ip: str) -> None:
         """Wait for a replacement of an address that the host has lost."""
         self._wait(number, ip, _version(ip))
-        if self._unshare(number, ip):
+        if self._interfaces[number].unshare(ip):
             self._start_wait((EVERY_INTERFACE, _version(ip)), {ip})
 
     def _link_or_parent(self, number: int) -> Link | None:
         """Return an interface, or the parent of a virtual MAC's, which has the host's address."""
-        link = self._links.get(number)
+        link = self._link(number)
         if link is not None and is_macvlan(link.name):
-            return self._links.get(link.lower or 0)
+            return self._link(link.lower or 0)
         return link
 
     def _wait(self, number: int, ip: str, version: int) -> None:
@@ -283,7 +313,8 @@ class SourceRule:
     def _expired(self, key: tuple[str, int]) -> None:
         """End a wait, unless the interface is down; `update_link` then restarts it."""
         name, _ = key
-        if not any(link.name == name and not link.up for link in self._links.values()):
+        links = (interface.link for interface in self._interfaces.values())
+        if not any(link and link.name == name and not link.up for link in links):
             del self._waits[key]
             self._changed()
 
