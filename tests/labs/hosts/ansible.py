@@ -18,6 +18,8 @@ from tests.support.required import require
 from tests.tooling.package import built_package, built_rpm
 from tools.package.layout import PYTHON
 
+MINUTES = 55  # for all tests of this module
+
 KEY, NEW_KEY = "Zmlyc3Qga2V5IG9mIHRoZSBwbGF5Ym9vaw", "c2Vjb25kIGtleSBvZiB0aGUgcGxheWJvb2s"
 # Stands in for ssh, whose last argument is the command.
 SSH = """#!/bin/bash

@@ -19,6 +19,8 @@ from tests.labs.hosts.traffic import Pings, Removals
 from tests.support.waiting import wait_until
 from tests.tooling.package import built_package
 
+MINUTES = 7  # for all tests of this module
+
 PACKAGES = ("firewalld", "netbase", "network-manager")
 VIP = VIPS[0]
 ZONE = "work"  # not the default zone

@@ -13,6 +13,8 @@ from tests.labs.hosts.traffic import Pings
 from tests.support.checkout import ROOT
 from tests.support.waiting import wait_until
 
+MINUTES = 3  # for all tests of this module
+
 PIP_PACKAGES = ("git", "python3-venv")
 FROM_GIT = "/opt/flip/bin/pip install 'flip @ git+file://localhost/mnt/flip.git'"
 

@@ -18,6 +18,8 @@ from tests.real.end_to_end.releases import LAST_RELEASE, VERSIONS
 from tests.support import manual
 from tests.support.waiting import wait_until
 
+MINUTES = 17  # for all tests of this module
+
 LAST = VERSIONS[LAST_RELEASE]
 
 

@@ -23,6 +23,8 @@ from tests.labs.hosts.machines import PREVIOUS_RELEASE, build_base
 from tests.support import manual
 from tests.support.waiting import wait_until
 
+MINUTES = 4  # for all tests of this module
+
 VIP, HOOKED = VIPS[:2]  # of the address provider, and of the bundled hooks
 UNIT = "worker.service"
 INVITATION = re.compile(r"^\s*(flip init .*)$", re.M)

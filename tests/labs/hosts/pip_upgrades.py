@@ -18,6 +18,8 @@ from tests.real.end_to_end.releases import LAST_RELEASE, VERSIONS
 from tests.support import manual
 from tools.package.layout import PYTHON
 
+MINUTES = 10  # for all tests of this module
+
 LAST = VERSIONS[LAST_RELEASE]
 EXCLUSIVE, ORDINARY, HOOKED = VIPS
 MOUNT = "srv-db.mount"

@@ -22,6 +22,8 @@ from tests.support.proxy_guide import listeners
 from tests.support.quiet import quiet_hosts
 from tests.support.waiting import wait_until
 
+MINUTES = 15  # for all tests of this module
+
 KEEPALIVED = f"""\
 vrrp_script proxy {{
     script "/usr/bin/curl -sf http://127.0.0.1/"

@@ -13,6 +13,8 @@ from tests.support.signing import Keyring
 from tests.support.waiting import wait_until
 from tests.tooling.package import built_package
 
+MINUTES = 1  # for all tests of this module
+
 URL = "https://packages.example.org/flip"
 WITHOUT_PYTHON = """
 apt-get -qq update

@@ -11,6 +11,8 @@ from tests.labs.hosts.machines import output
 from tests.support.waiting import wait_until
 from tests.tooling.package import built_rpm
 
+MINUTES = 3  # for all tests of this module
+
 # rpm does not know what dpkg has installed.
 BASE_SYSTEM = """\
 Name: base-system

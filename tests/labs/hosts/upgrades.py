@@ -16,6 +16,8 @@ from tests.support import manual
 from tests.support.waiting import wait_until
 from tools.package.layout import PYTHON
 
+MINUTES = 15  # for all tests of this module
+
 LATER = "dpkg --install /mnt/later.deb"
 REMOVE = "dpkg --remove flip-ha"
 FULL_UPGRADE = (

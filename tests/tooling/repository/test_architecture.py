@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from tests.support.required import require
 from tools.package.sources import ROOT
 
+MAKEFILES = ("Makefile", "tests/labs/labs.mk", "benchmarks/benchmarks.mk")
 PYTHON = (
     "import platform, runpy, sys; platform.machine = lambda: {machine!r}; sys.maxsize = {maxsize}; "
     "runpy.run_path(sys.argv[1], run_name='__main__')"
@@ -42,7 +43,7 @@ class ArchitectureTests(SynchronousTestCase):
         assert_that(ended.stderr, string_contains_in_order(system, "pip", page))
 
     def test_every_build_stops_on_a_32_bit_system_with_a_64_bit_kernel(self):
-        rules = (ROOT / "Makefile").read_text()
+        rules = "".join((ROOT / name).read_text() for name in MAKEFILES)
         dependents = re.findall(r"(?m)^([\w-]+):[^#\n]* (?:deb|rpm|dist|image)\s", rules)
         assert_that(dependents, has_items("test-deb", "pacemaker"))
         for target in ("python", "deb", "rpm", "dist", "image", *dependents):

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.checkout import ROOT
 
-FOLDERS = ("docs", "etc", "flip/control/web/page", "models", "tests")
+FOLDERS = ("benchmarks", "docs", "etc", "flip/control/web/page", "models", "tests")
 
 
 def released() -> Iterator[Path]:
