@@ -14,14 +14,17 @@ permissions:
 
 jobs:
   check:
-    name: ${{ matrix.command }}
+    name: ${{ matrix.stage }}
     strategy:
       fail-fast: false
       matrix:
-        command:
-          # Changes get the first tier. The nightly run, and one that is started by hand, get both.
-          - ${{ contains(fromJSON('["push", "pull_request"]'), github.event_name) && '.ci/run' || '.ci/run --full' }}
-          - make dist
+        # Each stage of .ci/run gets a machine of its own. Changes get the first tier. The nightly
+        # run, and one that is started by hand, get both. `dist` is `make dist`.
+        stage: >-
+          ${{ fromJSON(contains(fromJSON('["push", "pull_request"]'), github.event_name)
+          && '["dist", "slow", "checks", "packages", "quick", "nodes", "deadlines"]'
+          || '["dist", "slow", "checks", "packages", "quick", "nodes", "deadlines",
+          "more-slow", "packaged-python", "more-nodes", "more-deadlines", "clouds", "hosts"]') }}
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
@@ -43,5 +46,9 @@ jobs:
       - uses: actions/setup-node@v6
         with:
           node-version: 26
-      - run: .ci/install-packages binutils-aarch64-linux-gnu # for the arm64 packages of `make dist`
-      - run: ${{ matrix.command }}
+      - if: matrix.stage != 'dist'
+        run: .ci/run ${{ matrix.stage }}
+      - if: matrix.stage == 'dist'
+        run: |
+          .ci/install-packages binutils-aarch64-linux-gnu # for the arm64 packages
+          make dist

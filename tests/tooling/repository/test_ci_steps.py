@@ -1,11 +1,15 @@
-"""The shell functions with which `.ci/run` runs, times and counts its steps."""
+"""The stages of `.ci/run`, and the shell functions that run, time and count their steps."""
 
+import json
+import re
 import subprocess
+from pathlib import Path
 
-from hamcrest import assert_that, contains_string, ends_with, equal_to, matches_regexp
+from hamcrest import assert_that, contains_string, ends_with, equal_to, matches_regexp, starts_with
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.checkout import ROOT
+from tests.support.marks import needs_processes
 from tests.support.required import require
 
 PASSING = "echo 'PASSED (successes=2)'"
@@ -40,6 +44,51 @@ class StepTests(SynchronousTestCase):
         done = run_steps("step_beside sh -c 'kill -INT $$; echo survived'; await_steps")
         assert_that(done.stdout, contains_string("== step failed"))
 
+    @needs_processes
+    def test_step_in_idle_time_is_not_awaited_with_the_steps_beside(self):
+        file = Path(self.mktemp()).resolve()
+        done = run_steps(
+            f"has_cpu_quota() {{ false; }}; "
+            f"step_in_idle_time timeout 60 sh -c 'until [ -e {file} ]; do sleep 0.1; done'; "
+            f"step_beside {PASSING}; await_steps; touch {file}; await_idle_step"
+        )
+        assert_that(done.stdout, ends_with("\n2 passed, 0 failed, 0 skipped\n"))
+
+    @needs_processes
+    def test_failed_step_in_idle_time_fails_the_run(self):
+        for has_quota in ("true", "false"):
+            done = run_steps(
+                f"has_cpu_quota() {{ {has_quota}; }}; "
+                f"step_in_idle_time false; step {PASSING}; await_idle_step"
+            )
+            assert_that(done.stdout, ends_with("\n2 passed, 1 failed, 0 skipped\n"))
+
+    def test_skip_can_count_as_a_failure(self):
+        done = run_steps("step without_skips echo 'PASSED (skips=1, successes=2)'")
+        assert_that(done.stdout, ends_with("\n2 passed, 1 failed, 1 skipped\n"))
+        assert_that(run_steps(f"step without_skips {PASSING}").returncode, equal_to(0))
+
+
+def tiers():
+    """Return the stages of the first and the second tier."""
+    _, first, second = run(".ci/run", "--help").stdout.splitlines()
+    return first.split()[2:], second.split()[2:]
+
+
+class StageTests(SynchronousTestCase):
     def test_unknown_argument_is_refused(self):
-        done = run(".ci/run", "--all")
-        assert_that((done.returncode, done.stderr), equal_to((2, "usage: .ci/run [--full]\n")))
+        for arguments in (["--all"], ["checks", "nonsense"], ["--full", "checks"]):
+            done = run(".ci/run", *arguments)
+            assert_that((done.returncode, done.stdout), equal_to((2, "")))
+            assert_that(done.stderr, starts_with("usage: .ci/run [--full | STAGE...]\n"))
+
+    def test_every_stage_has_a_function_and_a_tier(self):
+        first, second = tiers()
+        defined = re.findall(r"(?m)^stage_([\w-]+)\(\)", (ROOT / ".ci/run").read_text())
+        assert_that(defined, equal_to(first + second))
+
+    def test_workflow_has_a_job_for_every_stage(self):
+        first, second = tiers()
+        workflow = (ROOT / ".github/workflows/ci.yml").read_text()
+        jobs = [json.loads(names) for names in re.findall(r'\["dist".*?\]', workflow, re.S)]
+        assert_that(jobs, equal_to([["dist", *first], ["dist", *first, *second]]))

@@ -134,7 +134,7 @@ class TierTests(SynchronousTestCase):
         assert_that(wanted - {*ids_in(SUITES, "first")}, empty())
 
     def test_ci_runs_every_slow_suite(self):
-        steps = re.findall(r"(?m)^ *step\w* make (\w+)-suite", (ROOT / ".ci" / "run").read_text())
+        steps = re.findall(r"\bstep\w* make (\w+)-suite", (ROOT / ".ci" / "run").read_text())
         assert_that(set(steps), equal_to({*SLOW_SUITES, "package"}))
 
     def test_unknown_tier_is_an_error(self):
