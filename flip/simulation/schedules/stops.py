@@ -9,6 +9,7 @@ import math
 from collections.abc import Callable
 from functools import partial
 
+from flip.node.assembly import Assembly
 from flip.process.programs.call import LONGEST_PAUSE, HookCall
 from flip.reconciler.exits.restart import ACK_LIMIT, BACKOFF, PREPARE_LIMIT
 from flip.simulation.invariants.exits import awaits_peer
@@ -107,7 +108,7 @@ class StopLimit(WorldObserver):
 
 def _stops(machine: Machine) -> bool:
     """Return whether a node that has started is restarting or shutting down."""
-    return _restarts(machine) or (machine.leaving and hasattr(machine.node, "restart"))
+    return _restarts(machine) or (machine.leaving and _parts(machine) is not None)
 
 
 def _does_not_restart(machine: Machine) -> bool:
@@ -115,5 +116,9 @@ def _does_not_restart(machine: Machine) -> bool:
 
 
 def _restarts(machine: Machine) -> bool:
-    restart = getattr(machine.node, "restart", None)  # a node lacks it until it has started
-    return restart is not None and restart.begun
+    parts = _parts(machine)
+    return parts is not None and parts.restart.begun
+
+
+def _parts(machine: Machine) -> Assembly | None:
+    return getattr(machine.node, "parts", None)  # a node lacks them until it has started
