@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
@@ -54,8 +53,6 @@ class NodeParts(Protocol):
     :ivar witness_routes: in a daemon, finds the witnesses that are behind a VIP or a peer.
     :ivar incidents: marks the events that a lasting failure repeats.
     :ivar invited: whether this run began with only the file of an invitation.
-    :ivar paused_outages: the systems whose `service-down` is due to a pause on this node.
-    :ivar failovers: by system, since when `service-down` has waited for a standby to take over.
     """
 
     clock: IReactorTime
@@ -84,8 +81,6 @@ class NodeParts(Protocol):
     invited: bool
     notifiers: list[ProgramControl]
     hooked_addresses: list[HookedAddresses]
-    paused_outages: frozenset[str] = frozenset()
-    failovers: Mapping[str, float] = frozendict()
 
     @property
     def config(self) -> Config:

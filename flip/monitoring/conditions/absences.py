@@ -12,12 +12,16 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import ClassVar
 
+from twisted.internet.interfaces import IReactorTime
+
 from flip.base.alarms import AlarmCode
 from flip.base.durations import PLANNED_WORK
 from flip.base.raised_alarm import Alarm
+from flip.cluster.consensus.service import ConsensusService
+from flip.cluster.journal.journal import Journal
+from flip.cluster.membership.service import Membership
 from flip.cluster.wire.messages import Status
 from flip.monitoring.movement.handovers import previous_run_crashed
-from flip.monitoring.parts import NodeParts
 from flip.process.memories import Memory, RememberingObjects
 from flip.process.part import Part
 
@@ -42,16 +46,28 @@ class AbsencesMemory(Memory, frozen=True):
 
 
 class Absences(Part):
-    """The peers that this node awaits."""
+    """The peers that this node awaits.
 
-    def __init__(self, node: NodeParts) -> None:
-        self._node = node
-        self._peers = {*node.membership.roster.others}  # as of the last update
-        self._since = dict.fromkeys(self._peers, node.started)
+    :param started: the node's start time, on `clock`.
+    """
+
+    def __init__(
+        self,
+        clock: IReactorTime,
+        started: float,
+        membership: Membership,
+        journal: Journal,
+        consensus: ConsensusService | None,
+    ) -> None:
+        self._clock = clock
+        self._membership = membership
+        self._consensus = consensus
+        self._peers = {*membership.roster.others}  # as of the last update
+        self._since = dict.fromkeys(self._peers, started)
         self._stopped: set[str] = set()
         self._urgent: set[str] = set()
         # Until this run has quorum.
-        self._is_recovering = previous_run_crashed(node.journal, node.config.id)
+        self._is_recovering = previous_run_crashed(journal, membership.roster.me)
 
     def remembering(self) -> RememberingObjects:
         """Return this part, under the name of its memory."""
@@ -78,23 +94,22 @@ class Absences(Part):
     def alarms(self) -> Iterator[Alarm]:
         """Yield an alarm for each peer that has been awaited for too long."""
         self._update()
-        now = self._node.clock.seconds()
+        now = self._clock.seconds()
         for id, since in self._since.items():
             if now - since >= PLANNED_WORK or id in self._urgent:
                 yield self._alarm(id, minutes=int((now - since) / 60))
 
     def _update(self) -> None:
-        node = self._node
         peers = self._configured_peers()
-        left = peers & node.membership.roster.left
+        left = peers & self._membership.roster.left
         awaited = (peers & self._since.keys()) | (peers - self._peers) | left
-        now = node.clock.seconds()
+        now = self._clock.seconds()
         self._since = {
             id: self._since.get(id, now) for id in sorted(awaited) if not self._is_accounted_for(id)
         }
         self._stopped = (self._stopped | left) & self._since.keys()
         self._peers = peers
-        if node.membership.has_quorum:
+        if self._membership.has_quorum:
             self._is_recovering = False
         if self._is_recovering:
             self._urgent = {id for id, since in self._since.items() if now - since >= AFTER_CRASH}
@@ -102,17 +117,17 @@ class Absences(Part):
 
     def _configured_peers(self) -> set[str]:
         """Return the other members, and the servers that have yet to join."""
-        consensus = self._node.consensus
-        peers = {*self._node.membership.roster.others}
+        consensus = self._consensus
+        peers = {*self._membership.roster.others}
         if consensus is None or consensus.revision is None:
             return peers
         if consensus.is_removed:
             return set()
-        return peers | (consensus.revision.wanted.keys() - {self._node.config.id})
+        return peers | (consensus.revision.wanted.keys() - {self._membership.roster.me})
 
     def _is_accounted_for(self, id: str) -> bool:
         """Return whether a peer takes part in the cluster, or an operator has declared it down."""
-        membership = self._node.membership
+        membership = self._membership
         roster = membership.roster
         if id in roster.confirmed:
             return True
@@ -132,6 +147,6 @@ class Absences(Part):
             waited = "since a crash" if id in self._urgent else f"for {minutes} minutes"
             text = f"this node has waited for {id} to join the cluster {waited}"
             action += ", the network and the firewall"
-        if not self._node.membership.has_quorum:
+        if not self._membership.has_quorum:
             text += "; this node has no quorum, so it acquires no resources"
         return Alarm(code, text, action=action, nodes=(id,))

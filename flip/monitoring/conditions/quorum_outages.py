@@ -6,43 +6,53 @@ from its own isolation. One alarm covers all systems, so that the doubt costs on
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Mapping
 
 from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import AlarmCode
 from flip.base.raised_alarm import Alarm
+from flip.cluster.membership.service import Membership
 from flip.cluster.wire.messages import Status
-from flip.monitoring.parts import NodeParts
-from flip.monitoring.reports.availability import data_status
+from flip.monitoring.assessment.status_types import DataStatus
+from flip.monitoring.history.alarm_registry import AlarmRegistry
 
 PATIENCE = 10.0  # seconds for which a peer must have been silent
 
 
-def alarms(node: NodeParts) -> Iterator[Alarm]:
-    """Yield `unserved` if a failure has cost the quorum, and data points lack a reachable owner."""
-    if node.membership.knows_all_owners:
+def alarms(
+    now: float,
+    membership: Membership,
+    registry: AlarmRegistry,
+    availability: Callable[[], Mapping[str, DataStatus]],
+) -> Iterator[Alarm]:
+    """Yield `unserved` if a failure has cost the quorum, and data points lack a reachable owner.
+
+    :param availability: returns what is served, which is expensive.
+    """
+    if membership.knows_all_owners:
         return
-    if not (node.alarms.published(AlarmCode.UNSERVED) or _has_lost_peers(node)):
+    if not (registry.published(AlarmCode.UNSERVED) or _has_lost_peers(now, membership, registry)):
         return
-    systems = data_status(node).items()
+    systems = availability().items()
     unserved = [f"{datum} ({name})" for name, system in systems for datum in system["unserved"]]
     if unserved:
+        me = membership.roster.me
         text = (
-            f"no reachable node serves {few(unserved, NAMED)}, and {node.config.id} has no quorum;"
-            f" this is an outage unless {node.config.id} is cut off from the owner"
+            f"no reachable node serves {few(unserved, NAMED)}, and {me} has no quorum;"
+            f" this is an outage unless {me} is cut off from the owner"
         )
         yield Alarm(AlarmCode.UNSERVED, text, action="Restore quorum")
 
 
-def _has_lost_peers(node: NodeParts) -> bool:
+def _has_lost_peers(now: float, membership: Membership, registry: AlarmRegistry) -> bool:
     """Return whether a peer stays silent, and no planned work explains that."""
-    if node.membership.own.record.status in (Status.LEAVING, Status.LEFT):
+    if membership.own.record.status in (Status.LEAVING, Status.LEFT):
         return False
-    tracker = node.membership.quorum_tracker
-    roster = node.membership.roster
+    tracker = membership.quorum_tracker
+    roster = membership.roster
     silent = [id for id in tracker.unreachable() if id not in roster.left]
     # A peer that this run has not seen is awaited; see `flip.monitoring.conditions.absences`.
-    overdue = {id for alarm in node.alarms.published(AlarmCode.NODE_DOWN) for id in alarm.nodes}
+    overdue = {id for alarm in registry.published(AlarmCode.NODE_DOWN) for id in alarm.nodes}
     lost = [id for id in silent if roster[id].record is not None or id in overdue]
-    cutoff = node.clock.seconds() - PATIENCE
+    cutoff = now - PATIENCE
     return any(tracker.silent_since[id] <= cutoff for id in lost)

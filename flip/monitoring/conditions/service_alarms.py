@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 
 from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import AlarmCode
@@ -10,34 +10,45 @@ from flip.base.points import Point
 from flip.base.raised_alarm import Alarm
 from flip.cluster.membership.member import Member
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state, has_failing_check
+from flip.config import Config
 from flip.config.declarations import ONE_OWNER
 from flip.monitoring.assessment.cluster_model import ServerView
 from flip.monitoring.assessment.data_problems import with_shortages
 from flip.monitoring.assessment.status_queries import failing_data
 from flip.monitoring.assessment.status_types import DataStatus
-from flip.monitoring.conditions import paused_outages
+from flip.monitoring.conditions.paused_outages import paused_outages
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.availability import data_status, server_view
 
 FAILOVER = 0.9  # seconds that a healthy standby gets to take over before the alarm is raised
 
 
-def alarms(node: NodeParts) -> Iterator[Alarm]:
-    """Yield `service-down` for each affected system; only a working owner ends it."""
-    raised = [alarm.subject for alarm in node.alarms.published(AlarmCode.SERVICE_DOWN)]
-    paused = {alarm.subject: alarm for alarm in paused_outages.alarms(node)}
-    node.paused_outages = node.paused_outages.intersection(raised).union(paused)
-    yield from paused.values()
-    outages = [alarm for alarm in _from_verdict(node, raised) if alarm.subject not in paused]
-    now = node.clock.seconds()
-    node.failovers = {
-        alarm.subject: node.failovers.get(alarm.subject, now)
-        for alarm in outages
-        if alarm.subject not in raised and _is_failing_over(node, alarm.subject)
-    }
-    for alarm in outages:
-        if alarm.subject not in node.failovers or now >= node.failovers[alarm.subject] + FAILOVER:
-            yield alarm
+class ServiceAlarms:
+    """Derives `service-down` from the verdict, and from this node's pauses."""
+
+    def __init__(self, node: NodeParts) -> None:
+        self._node = node
+        self._due_to_pause: frozenset[str] = frozenset()  # systems, until their alarm ends
+        self._failovers: dict[str, float] = {}  # by system: since when a standby is awaited
+
+    def alarms(self) -> Iterator[Alarm]:
+        """Yield `service-down` for each affected system; only a working owner ends it."""
+        node = self._node
+        now = node.clock.seconds()
+        raised = {alarm.system for alarm in node.alarms.published(AlarmCode.SERVICE_DOWN)}
+        paused = paused_outages(node.config.id, now, node.reconciler, node.health, node.units)
+        self._due_to_pause = self._due_to_pause.intersection(raised).union(paused)
+        yield from paused.values()
+        found = _from_verdict(node, raised, self._due_to_pause)
+        outages = {name: alarm for name, alarm in found.items() if name not in paused}
+        self._failovers = {
+            name: self._failovers.get(name, now)
+            for name in outages
+            if name not in raised and _is_failing_over(node, name)
+        }
+        for name, alarm in outages.items():
+            if name not in self._failovers or now >= self._failovers[name] + FAILOVER:
+                yield alarm
 
 
 def _is_failing_over(node: NodeParts, system: str) -> bool:
@@ -49,14 +60,21 @@ def _is_failing_over(node: NodeParts, system: str) -> bool:
     )
 
 
-def _from_verdict(node: NodeParts, raised: list[str]) -> Iterator[Alarm]:
-    """Yield the outages that the records show; `raised` has the systems that have the alarm."""
+def _from_verdict(
+    node: NodeParts, raised: Set[str | None], due_to_pause: Set[str]
+) -> dict[str, Alarm]:
+    """Return the outages that the records show, by system.
+
+    :param raised: the systems that have the alarm.
+    :param due_to_pause: those that have it because of a pause on this node.
+    """
     views = [server_view(node, member) for member in _troubled_members(node)]
     impaired = {point for view in views for point in _impaired(view)}
     impaired.update(_stopped_replicas(node))
     if not (raised or impaired):
-        return
-    unverified = {point for view in views for point in _unverified(node, view)}
+        return {}
+    unverified = {point for view in views for point in _unverified(node.config, view, due_to_pause)}
+    outages = {}
     for name, system in data_status(node).items():
         # No move event reports these, because the node keeps its claim or they are replicas.
         dead = [datum for datum in system["unserved"] if (name, datum) in impaired]
@@ -69,7 +87,8 @@ def _from_verdict(node: NodeParts, raised: list[str]) -> Iterator[Alarm]:
             text = with_shortages(f"no working owner is known for {few(dead, NAMED)}", system)
         else:
             continue
-        yield Alarm(AlarmCode.SERVICE_DOWN, f"{name}: {text}", name)
+        outages[name] = Alarm(AlarmCode.SERVICE_DOWN, f"{name}: {text}", name)
+    return outages
 
 
 def _stopped_replicas(node: NodeParts) -> Iterator[Point]:
@@ -101,13 +120,13 @@ def _impaired(view: ServerView) -> Iterator[Point]:
             yield from ((name, datum) for datum in claims)
 
 
-def _unverified(node: NodeParts, view: ServerView) -> Iterator[Point]:
+def _unverified(config: Config, view: ServerView, due_to_pause: Set[str]) -> Iterator[Point]:
     """Yield the data points that a member holds without evidence from `verify` that they work."""
     yield from view.impairments.defects.unconfirmed
     if view.impairments.paused:
-        for name, system in node.config.systems.items():
+        for name, system in config.systems.items():
             # The check or unit that has shown an outage during the pause also shows its end.
-            if system.has_verify and name not in node.paused_outages:
+            if system.has_verify and name not in due_to_pause:
                 yield from ((name, datum) for datum in view.claims.get(name, ()))
 
 

@@ -70,13 +70,13 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
 
 def _lost_paths(node: NodeParts) -> Iterator[Alarm]:
     """Yield an alarm for each system with a link on which a peer's probes no longer arrive."""
-    findings: dict[str, list[str]] = {}
+    lost_links: dict[str, list[str]] = {}
     lost = node.addresses.lost_paths() if node.addresses else {}
     for path, (system, datum) in sorted(lost.items()):
-        findings.setdefault(system, []).append(
+        lost_links.setdefault(system, []).append(
             f"{path.peer} no longer reaches {node.config.id} or its VIP {datum} on {path.interface}"
         )
-    for system, texts in findings.items():
+    for system, texts in lost_links.items():
         text = f"{system}: {few(list(dict.fromkeys(texts)))}, so clients may be cut off too"
         yield Alarm(AlarmCode.ADDRESS_UNREACHABLE, text, system)
 
