@@ -46,7 +46,8 @@ class DeliveryTests(AlertCase):
 
     def test_neither_news_nor_new_settings_bypass_retry_after(self):
         refused = self.ask_for_a_pause(60)
-        self.node("n0").parts.alerts.switch()
+        parts = self.node("n0").parts
+        parts.alerts.switch(parts.config)
         self.inject("fail-check n0,n1,n2", then=70)
         assert_that(self.first_own_report().time - refused, close_to(60, 1))
         assert_that(self.delay(), less_than(30))  # a peer has stepped in
