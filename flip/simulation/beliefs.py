@@ -30,10 +30,11 @@ from flip.cluster.wire.eligibility import (
 )
 from flip.cluster.wire.messages import Record
 from flip.cluster.wire.roles import RoleReport, Term, role_report
-from flip.monitoring.assessment.status_queries import failing_data, unknown_routes
+from flip.monitoring.assessment.status_queries import unknown_routes
 from flip.monitoring.reports.status import status
 from flip.node.node import Node
 from flip.reconciler.local.holding import Holding
+from flip.simulation.health_sample import HealthSample
 
 
 class Beliefs:
@@ -386,20 +387,9 @@ class Beliefs:
         alarms = self._parts.alarms.active()
         return any((alarm.code, alarm.subject) == (code, subject) for alarm in alarms)
 
-    def critical_problems(self, further_code: str) -> list[tuple[str, str]]:
-        """Return the code and the subject of each problem that is critical, or has a given code."""
-        problems = status(self._parts)["troubles"]
-        return [
-            (problem["code"], problem["subject"])
-            for problem in problems
-            if problem["severity"] == "critical" or problem["code"] == further_code
-        ]
-
-    def outages(self, systems: Iterable[str]) -> list[str]:
-        """Return the data points of some systems that ``flip health`` counts as not served."""
-        states = status(self._parts)["data"]
-        found = [states[name] for name in systems if name in states]
-        return [datum for state in found for datum in (*state["unserved"], *failing_data(state))]
+    def health(self) -> HealthSample:
+        """Return what ``flip health`` would find now."""
+        return HealthSample(status(self._parts))
 
     def pending_actions(self) -> Iterator[str]:
         """Describe everything that the node will still do without an operator."""

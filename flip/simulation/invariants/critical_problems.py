@@ -9,6 +9,7 @@ from typing import NamedTuple
 
 from flip.base.alarms import AlarmCode
 from flip.simulation.beliefs import Beliefs
+from flip.simulation.health_sample import HealthSample
 from flip.simulation.machine import Machine
 
 QUORUM_WAIT = 300.0  # seconds for which a cleanly started node may await quorum
@@ -55,6 +56,7 @@ class HealthHistory:
     def __init__(self, machine: Machine) -> None:
         self.present: dict[CriticalProblem, Occurrence] = {}
         self._machine = machine
+        self._health: HealthSample | None = None
         self._run: Beliefs | None = None
         self._interrupted: list[Occurrence] = []  # by the end of the previous run
         self._has_stopped_cleanly = machine.started_at in (-math.inf, machine.world.now)
@@ -96,6 +98,11 @@ class HealthHistory:
             self.present[problem].seen = now
         return [self.present[problem] for problem in self.present if problem not in before]
 
+    def outages(self) -> list[str]:
+        """Return the data points that the `present` problems count as not served."""
+        systems = [subject for code, subject in self.present if code == AlarmCode.UNSERVED]
+        return self._health.outages(systems) if self._health else []
+
     def _problems(self) -> list[CriticalProblem]:
         machine = self._machine
         if not machine.running or machine.is_exiting or machine.config.alert is None:
@@ -103,5 +110,6 @@ class HealthHistory:
         if machine.beliefs.has_quorum:
             self._awaits_quorum_until = -math.inf
         awaited = WITHOUT_QUORUM if machine.world.now < self._awaits_quorum_until else ()
-        found = machine.beliefs.critical_problems(AlarmCode.SERVICE_DOUBTFUL)  # as alerts judge it
+        self._health = machine.beliefs.health()
+        found = self._health.critical_problems(AlarmCode.SERVICE_DOUBTFUL)  # as alerts judge it
         return [CriticalProblem.of(code, subject) for code, subject in found if code not in awaited]

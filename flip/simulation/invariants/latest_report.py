@@ -7,7 +7,6 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from flip.base.alarms import AlarmCode
 from flip.simulation.inbox import DeliveredReport, destination_names
 from flip.simulation.invariants.alerts import DEADLINE, SAMPLE, AlertCoverage, CriticalReported
 from flip.simulation.invariants.critical_problems import HealthHistory
@@ -67,10 +66,9 @@ class LatestReportTrue(Invariant):
                 )
 
     def _known_outages(self, machine: Machine, history: HealthHistory) -> Iterable[_Known]:
-        systems = [subject for code, subject in history.present if code == AlarmCode.UNSERVED]
-        if not systems:
+        data = history.outages()
+        if not data:
             return ()
-        data = machine.beliefs.outages(systems)
         return (
             (machine.id, destination, datum)
             for destination in destination_names(machine.config)

@@ -170,7 +170,7 @@ class PlantedLatestReportTests(AlertInvariantCase):
 
 class SamplingTests(AlertInvariantCase):
     def test_no_samples_without_the_setting(self):
-        self.patch(Beliefs, "critical_problems", lambda beliefs: self.fail("health was sampled"))
+        self.patch(Beliefs, "health", lambda beliefs: self.fail("health was sampled"))
         self.play([f"{OUTAGE}@5"], 10, description=CHECKED)
 
     def test_samples_change_no_report(self):
