@@ -16,7 +16,7 @@ import time
 from pathlib import Path
 
 SCRIPT = Path(__file__).resolve()
-ROOT = SCRIPT.parents[1]
+ROOT = SCRIPT.parents[2]
 WATCHDOG = ROOT / "flip" / "guard"
 DATA = ROOT / "build" / "coverage" / "data"
 PACKAGES = DATA.with_name("packages")  # the directories to measure

@@ -11,6 +11,7 @@ from threading import Thread
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from tests.real.tls.certificates import HOST, server_context
+from tests.support.checkout import ROOT
 from tests.unit.monitoring.alerts.destinations.servers import Session
 
 CLIENTS = Path(__file__).with_name("clients.py")
@@ -73,7 +74,7 @@ class TlsCase(SynchronousTestCase):
         Thread(target=self.server.serve_forever, args=(0.01,), daemon=True).start()
         self.addCleanup(self.server.shutdown)
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
-        environ = {"HOME": str(self.root), "PYTHONPATH": str(CLIENTS.parents[2])}
+        environ = {"HOME": str(self.root), "PYTHONPATH": str(ROOT)}
         self.process = self.enterContext(subprocess.Popen(self.command(), env=environ, **pipes))
         self.addCleanup(self.process.kill)
 
