@@ -32,10 +32,10 @@ from typing import Any
 
 from flip.base.log import set_level
 from flip.cluster.membership.member import State
-from flip.simulation.invariants import Invariants
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
+from tests.simulated.oracles.invariants import Invariants
 
 SIZES = (10, 30, 100, 300)
 FULL = (10, 100, 1000, 3000)

@@ -12,12 +12,12 @@ from benchmarks.lifeguard.settings import Settings
 from benchmarks.lifeguard.view import PeerState
 from flip.cluster.membership.member import State
 from flip.simulation.clock import Agenda, Clock
-from flip.simulation.invariants import Invariants
 from flip.simulation.machine import Machine
 from flip.simulation.network import Network
 from flip.simulation.observer import WorldObserver
 from flip.simulation.reactor import BACKLOG, VirtualReactor
 from flip.simulation.world import World
+from tests.simulated.oracles.invariants import Invariants
 
 PORT = 2200
 

@@ -6,7 +6,7 @@ import signal
 import sys
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import contextmanager
 from random import Random
 from types import FrameType
 from typing import NamedTuple, Protocol
@@ -16,17 +16,23 @@ from twisted.python.failure import Failure
 from flip.cluster.journal.journal import Journal
 from flip.simulation.distributions import Distribution
 from flip.simulation.faults import Fault, schedule_faults
-from flip.simulation.invariants import Invariants
+from flip.simulation.invariants.safety import check_safety
 from flip.simulation.placement import counterpart
 from flip.simulation.report.answers import Answers, Traffic
 from flip.simulation.report.failures import detect
 from flip.simulation.report.ownerships import Ownerships
 from flip.simulation.report.recording import Recording
-from flip.simulation.schedules import Schedule, play
-from flip.simulation.schedules.play import collecting_failures
+from flip.simulation.schedules import Schedule
+from flip.simulation.schedules.injection import (
+    checked_run,
+    collecting_failures,
+    inject,
+    start_stopped_nodes,
+)
 from flip.simulation.world import Violation, World
 
 LARGE = 50  # nodes; above this, a cold start and the invariant checks take too long
+RECOVERY = 60  # seconds for which `replay` runs on after the faults have ended
 
 
 Watch = Callable[[World], object]
@@ -58,6 +64,7 @@ def record_run(
     watch: Watch = _no_observers,
     hook_time: Distribution | None = None,
     uplink: str | None = None,
+    invariants: Watch = check_safety,
 ) -> RecordedRun:
     """Start all nodes, inject the faults, and record the run until `schedule.duration`.
 
@@ -69,11 +76,12 @@ def record_run(
     :param watch: called with the world before the run starts, to attach observers.
     :param hook_time: the duration of hooks; defaults to that of flip's bundled hooks.
     :param uplink: the interface on every machine that also carries gossip.
+    :param invariants: called with the world to attach the invariants.
     :raises ConfigError: the schedule's configuration is invalid.
     """
     world = schedule.world()
     if len(world.machines) <= LARGE:
-        Invariants(world, reports=False)
+        invariants(world)
     recording = Recording(world)
     violation = None
     failures: list[Failure] = []
@@ -97,24 +105,25 @@ def record_run(
 
 
 def replay(schedule: Schedule, *, watch: Watch = _no_observers) -> RecordedRun:
-    """Play and record a schedule with exactly the same steps as the search for violations.
+    """Play and record a schedule with the same steps as the tests that save such files.
 
-    After `schedule.duration`, all faults are cleared and the cluster must recover in time.
+    After `schedule.duration`, all faults are cleared and the stopped nodes start. The run ends
+    `RECOVERY` seconds later, or at a safety violation.
     """
-    recordings: list[Recording] = []
+    world = schedule.world()
+    check_safety(world)
+    recording = Recording(world)
+    watch(world)
     violation = None
-    with ExitStack() as stack:
-
-        def begin(world: World) -> None:
-            recordings.append(Recording(world))
-            watch(world)
-            stack.enter_context(interruptible(world))
-
-        try:
-            play(schedule, begin)
-        except Violation as error:
-            violation = str(error)
-    return _recorded_run(recordings[0], schedule, violation)
+    try:
+        with interruptible(world), checked_run(world):
+            inject(world, schedule)
+            for _ in range(RECOVERY):
+                world.run(1.0)
+                start_stopped_nodes(world)
+    except Violation as error:
+        violation = str(error)
+    return _recorded_run(recording, schedule, violation)
 
 
 def _recorded_run(

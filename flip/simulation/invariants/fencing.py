@@ -1,4 +1,4 @@
-"""Invariants for resets and kills; `flip.simulation.invariants.owners.Exclusive` has the rest.
+"""Invariants for resets and kills; `flip.simulation.invariants.exclusive.Exclusive` has the rest.
 
 A system is *fenced* if it has a `fence`: while it has an active data point, the host's watchdog
 device is armed, and resets the host unless the lease is renewed. A *guard* is the lease watchdog

@@ -25,8 +25,9 @@ from flip.process.programs.call import HookCall
 from flip.reconciler.candidacy.role_states import OVERLAP
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.health import role_may_deny, role_passes
-from flip.simulation.invariants.eligibility import begins, diagnosis_bound
+from flip.simulation.invariants.bounds import diagnosis_bound
 from flip.simulation.invariants.invariant import Invariant
+from flip.simulation.invariants.predicates import begins
 from flip.simulation.invariants.slow_machines import CALLS
 from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine

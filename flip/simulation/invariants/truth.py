@@ -20,7 +20,6 @@ from flip.base.points import Point
 from flip.cluster.membership.detector import rotation
 from flip.cluster.membership.health import WORST
 from flip.cluster.membership.member import Change, State
-from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState
 from flip.config.values import System
 from flip.kernel.addressing.narrowing import is_advertisable
@@ -28,18 +27,17 @@ from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import Configurations, resources
 from flip.simulation.invariants.former_leases import FormerLeases
+from flip.simulation.invariants.predicates import holds
 from flip.simulation.invariants.slow_machines import CALLS, SlowMachines
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.reactor import WORK
-from flip.simulation.services import JOB_TIME
 from flip.simulation.world import World
 
 PACE = 0.25  # seconds between periodic checks of long-lasting conditions
 STRETCH = 1 + WORST  # maximum factor by which a node's local health score lengthens its probes
 DRIFT = 0.05  # the most by which a clock runs slow, as a fraction
 _SCHEDULING = 1.0  # seconds of `GroundTruth.settling` that allow for scheduling delays
-_QUEUED_STAGES = 3  # the stages that precede a data point's `alive`; see `queueing`
 _NO_EPOCH = -1  # differs from every `GroundTruth.epoch`, so the first use fills the cache
 
 
@@ -532,13 +530,6 @@ def _has_ipv6_subnet(system: System, datum: str) -> bool:
     return any(is_advertisable(placed(member, "", prefix)) for member in point.members)
 
 
-def holds(machine: Machine, point: Point) -> bool:
-    """Return whether a running node claims to hold a data point, and runs no hook for it."""
-    if not machine.running:
-        return False
-    return machine.beliefs.claim(point) is Phase.HELD and point not in machine.current_hooks
-
-
 class UnleasedHolds(WorldObserver):
     """Records when each machine last had a reason to claim a resource outside exclusive systems."""
 
@@ -578,27 +569,3 @@ class UnleasedHolds(WorldObserver):
             if until > since
             for period in self._configs.periods(machine)
         )
-
-
-def queueing(system: System, machines: Iterable[Machine]) -> float:
-    """Return the maximum seconds that a data point waits for its system's hooks on `machines`.
-
-    `hook_concurrency` hooks run at once, and every other data point may have a hook queued ahead in
-    each of three stages before `alive`: hooks still running, `down` on the previous owner, and
-    `down` for what the new owner must release. `alive` has no stage of its own, but each stage has
-    a spare round. The hooks of a group run in sequence and share one time limit. A system of
-    nothing but VIPs has no hooks.
-    """
-    if not system.runs_programs:
-        return 0.0
-    members = max((len(point.members) for point in system.special.values()), default=1)
-    longest = max((_longest(machine, system) for machine in machines), default=0.0)
-    rounds = 1 + math.ceil(len(system.data) / system.hook_concurrency)
-    return _QUEUED_STAGES * rounds * min(members * longest, system.time_limit)
-
-
-def _longest(machine: Machine, system: System) -> float:
-    """Return the maximum seconds that one hook takes on a machine."""
-    if system.units:  # `alive` may stop each unit before it starts it
-        return machine.hook_time.longest + 2 * len(system.units) * JOB_TIME.longest
-    return system.hook_timeout if machine.slow else machine.hook_time.longest

@@ -1,6 +1,5 @@
-"""Fault schedules: random generation, playback, shrinking and storage."""
+"""Fault schedules: their files, and the injection of their faults."""
 
-from flip.simulation.schedules.play import ScheduleResult, play
 from flip.simulation.schedules.schedule import Schedule
 
-__all__ = ["Schedule", "ScheduleResult", "play"]
+__all__ = ["Schedule"]

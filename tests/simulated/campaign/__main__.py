@@ -1,6 +1,6 @@
 """`python -m tests.simulated.campaign`: a runner for thousands of random fault schedules.
 
-Play random fault schedules, checking the safety invariants of tests/README.md after every step.
+Play random fault schedules, checking the invariants of tests/README.md after every step.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+from collections.abc import Iterable
 from functools import partial
 from pathlib import Path
 
@@ -18,10 +19,9 @@ from rich.progress import BarColumn, MofNCompleteColumn, TextColumn, TimeRemaini
 from flip.base.plurals import quantity
 from flip.config.declarations import MAX_VOTERS
 from flip.errors import FlipError
-from flip.simulation.invariants.alerts import AlertCoverage
 from flip.simulation.invariants.cloud import CloudCoverage
-from flip.simulation.schedules.maintenance_reach import Reached
-from flip.simulation.schedules.play import play
+from flip.simulation.schedules import Schedule
+from flip.simulation.world import Violation
 from tests.simulated.campaign.generator import (
     ALERTS,
     CLOUDS,
@@ -31,6 +31,10 @@ from tests.simulated.campaign.generator import (
     generate,
 )
 from tests.simulated.campaign.runs import Generator, Progress, campaign, keep
+from tests.simulated.oracles.alerts import AlertCoverage
+from tests.simulated.oracles.cloud import RoutingCoverage
+from tests.simulated.oracles.maintenance_reach import Reached
+from tests.simulated.oracles.play import play
 
 INTERRUPTED = 130  # the shell's exit status for a command ended by Ctrl-C
 
@@ -39,6 +43,8 @@ def main(arguments: list[str] | None = None) -> int:
     """Run the command and return its exit status, which is 1 if an invariant was violated."""
     options = _parser().parse_args(arguments)
     generator = partial(generate, servers=options.servers)
+    if options.schedule is not None:
+        return _play_file(options.schedule)
     if options.seed is not None:
         print(generator(options.seed))
         print(play(generator(options.seed)))
@@ -62,6 +68,16 @@ def main(arguments: list[str] | None = None) -> int:
     return 1 if progress.tally.failures else 0
 
 
+def _play_file(path: Path) -> int:
+    """Play a saved schedule until the cluster has converged, and return the exit status."""
+    try:
+        print(play(Schedule.load(path)))
+    except Violation as violation:
+        print(violation)
+        return 1
+    return 0
+
+
 def _parser() -> argparse.ArgumentParser:
     # The description is the module's docstring without its first paragraph.
     parser = argparse.ArgumentParser(
@@ -71,6 +87,7 @@ def _parser() -> argparse.ArgumentParser:
     add("--count", type=int, default=1000, metavar="N", help="number of schedules (%(default)s)")
     add("--first", type=int, default=0, metavar="SEED", help="first seed (%(default)s)")
     add("--seed", type=int, help="print and play only the schedule with this seed")
+    add("--schedule", type=Path, metavar="FILE", help="play only this saved schedule")
     add(
         "--servers",
         type=int,
@@ -135,7 +152,11 @@ def _report(progress: Progress) -> None:
             print(f"    {event}: {count}")
     if progress.next > PLANNED_WORK:
         print("passed schedules that reached each feature:")
-        by_first_seed = {PLANNED_WORK: Reached, ALERTS: AlertCoverage, CLOUDS: CloudCoverage}
+        by_first_seed: dict[int, Iterable[str]] = {
+            PLANNED_WORK: Reached,
+            ALERTS: AlertCoverage,
+            CLOUDS: (*RoutingCoverage, *CloudCoverage),
+        }
         features = by_first_seed[max(first for first in by_first_seed if first < progress.next)]
         for feature in features:
             print(f"{tally.reached.get(feature, 0):8}  {feature}")

@@ -20,12 +20,12 @@ from typing import Any
 
 from flip.cluster.membership.member import State
 from flip.errors import BadSchedule
-from flip.simulation.invariants import Invariants
-from flip.simulation.invariants.detection import detection_bound
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.workers import worker_processes
 from flip.simulation.world import World
+from tests.simulated.oracles.detection import detection_bound
+from tests.simulated.oracles.invariants import Invariants
 
 SIZES = (3, 5, 10)
 LOSS = 0.2

@@ -1,6 +1,6 @@
 """Random changes and faults while an earlier change is slowly stopping a fenced resource.
 
-`flip.simulation.schedules.stop_window` measures whether a run gets there. Nothing is forced, no
+`tests.simulated.oracles.stop_window` measures whether a run gets there. Nothing is forced, no
 disk is lost and no node is confirmed down, so every guarantee applies. The operator repeats a
 refused change until it is committed.
 

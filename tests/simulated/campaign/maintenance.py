@@ -1,7 +1,7 @@
 """Random planned work on a service: `flip disable`, shutdowns, changes and removals.
 
 The events of a schedule are drawn close to each other, so that one often meets the slow stop that
-another has begun. `flip.simulation.schedules.maintenance_reach` measures what a run gets to.
+another has begun. `tests.simulated.oracles.maintenance_reach` measures what a run gets to.
 
 Settings are in milliseconds, and faults in seconds. A seed must keep its schedule, so the order of
 the random draws must not change.

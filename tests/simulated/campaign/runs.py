@@ -12,12 +12,12 @@ from pathlib import Path
 from typing import Any, Self
 
 from flip.errors import BadSchedule
-from flip.simulation.schedules.play import play
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.workers import worker_processes
 from flip.simulation.world import Violation
 from tests.simulated.campaign.generator import generate
 from tests.simulated.campaign.shrinking import shrink
+from tests.simulated.oracles.play import play
 
 CHUNK = 25  # schedules that a worker plays before it reports
 

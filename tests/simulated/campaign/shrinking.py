@@ -14,9 +14,9 @@ from typing import Any
 
 from flip.config.sections.points import id_of
 from flip.errors import BadFault, ConfigError
-from flip.simulation.schedules.play import play
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.world import Violation
+from tests.simulated.oracles.play import play
 
 PLAYS = 600  # maximum schedules to try; each takes a few hundredths of a second
 DIGITS = (0, 1, 2)  # decimal places to round times to, coarsest first

@@ -8,11 +8,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.cluster.consensus import barriers
 from flip.cluster.leases.outgoing import OutgoingClaims
 from flip.simulation.scaling import configured
-from flip.simulation.schedules import Schedule, play, stop_window
+from flip.simulation.schedules import Schedule
 from flip.simulation.world import Violation
 from tests.simulated.campaign.fenced_changes import EDITS, edited, fenced_cluster
 from tests.simulated.campaign.generator import FENCED_CHANGES, generate
 from tests.simulated.campaign.runs import Tally, play_seeds
+from tests.simulated.oracles import stop_window
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.fence_case import without_stop_rule
 
 

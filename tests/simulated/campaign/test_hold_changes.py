@@ -7,9 +7,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.consensus import steps
 from flip.simulation.scaling import configured
-from flip.simulation.schedules import play
 from flip.simulation.world import Violation
 from tests.simulated.campaign.generator import HOLD_CHANGES, generate
+from tests.simulated.oracles.play import play
 
 
 class HoldScheduleTests(SynchronousTestCase):

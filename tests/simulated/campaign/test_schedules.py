@@ -30,7 +30,7 @@ from flip.errors import BadSchedule
 from flip.reconciler.reconciler import Reconciler
 from flip.simulation.faults.changes import Apply
 from flip.simulation.scaling import configured
-from flip.simulation.schedules import Schedule, play
+from flip.simulation.schedules import Schedule
 from flip.simulation.world import Violation
 from tests.simulated.campaign.changing import CHANGES
 from tests.simulated.campaign.generator import (
@@ -47,6 +47,7 @@ from tests.simulated.campaign.runs import CHUNK, Progress, campaign, play_seeds
 from tests.simulated.campaign.shrinking import broken, shrink
 from tests.simulated.mutations.directed import DIRECTED
 from tests.simulated.mutations.rules_off import RULES, switched_off
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.case import larger
 from tests.support.checkout import ROOT
 from tests.support.marks import first_tier

@@ -5,9 +5,9 @@ from twisted.internet.task import deferLater
 
 from flip.reconciler.exits.shutdown import Shutdown
 from flip.simulation.distributions import Uniform
-from flip.simulation.schedules.stops import LEAVING, StopLimit
 from flip.simulation.world import Violation
 from tests.simulated.campaign.clusters import STATE_HOOKS
+from tests.simulated.oracles.stops import LEAVING, StopLimit
 from tests.simulated.scenarios.case import ONE, TWO, ClusterTestCase, larger
 
 

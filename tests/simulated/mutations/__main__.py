@@ -20,12 +20,13 @@ from pathlib import Path
 from rich.console import Console
 from rich.table import Table
 
-from flip.simulation.schedules import Schedule, play
+from flip.simulation.schedules import Schedule
 from flip.simulation.workers import worker_processes
 from flip.simulation.world import Violation
 from tests.simulated.campaign.generator import generate
 from tests.simulated.campaign.shrinking import broken, shrink
 from tests.simulated.mutations.rules_off import RULES, switched_off
+from tests.simulated.oracles.play import play
 
 
 def survived(rule: str, most: int, first: int) -> tuple[int, Schedule | None, str]:

@@ -13,9 +13,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.wire.claims import Phase
 from flip.control.commands import commands
-from flip.simulation.invariants import Invariants
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
+from tests.simulated.oracles.invariants import Invariants
 
 ONE, TWO = "192.168.0.1", "192.168.0.2"
 EXAMPLE_CONFIG: dict[str, Any] = {

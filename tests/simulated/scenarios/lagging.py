@@ -8,7 +8,7 @@ from flip.cluster.membership.sync import TIME_LIMIT, Sync
 from flip.errors import SyncFailed
 from flip.reconciler.cluster.summary_exchange import SummarySender
 from flip.simulation.faults import read, schedule_faults
-from flip.simulation.invariants.outdated import QuorumSide
+from tests.simulated.oracles.quorum_side import QuorumSide
 from tests.simulated.scenarios.case import holdings, larger
 from tests.simulated.scenarios.command_line_case import CommandLineCase
 

@@ -7,7 +7,7 @@ from hamcrest import assert_that, equal_to, is_not, same_instance
 from flip.monitoring.reports.status import status
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
-from flip.simulation.invariants.convergence import Convergence
+from tests.simulated.oracles.convergence import Convergence
 from tests.simulated.scenarios.case import SETTLING, holdings, larger
 from tests.simulated.scenarios.reload_case import ReloadTestCase
 

@@ -8,8 +8,8 @@ from hamcrest import assert_that, equal_to, less_than, less_than_or_equal_to
 
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
-from flip.simulation.invariants import Invariants
 from flip.simulation.world import World
+from tests.simulated.oracles.invariants import Invariants
 from tests.simulated.scenarios.case import ClusterTestCase
 from tests.support.marks import first_tier
 

@@ -14,11 +14,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.reconciler.local.holding import Holding
 from flip.reconciler.per_system.decision import Step
 from flip.reconciler.per_system.situations import Situations
-from flip.simulation.schedules.play import play
 from flip.simulation.world import World
 from tests.simulated.campaign.clusters import crowded
 from tests.simulated.campaign.generator import CHANGING, generate
 from tests.simulated.laws import changes, states
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.case import ADDRESSES, system
 from tests.support.marks import quick
 from tests.support.samples import sampled

@@ -23,9 +23,9 @@ from flip.monitoring.movement import handovers
 from flip.reconciler.cluster import summary_exchange
 from flip.reconciler.cluster.mismatch import ROLLOUT
 from flip.simulation.distributions import Uniform
-from flip.simulation.schedules import play
 from flip.simulation.world import Violation
 from tests.simulated.campaign.generator import generate
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.case import SETTLING, holdings, larger
 from tests.simulated.scenarios.lagging import CHECK, LaggingCase
 from tests.support.marks import first_tier, quick

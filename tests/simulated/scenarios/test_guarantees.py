@@ -8,8 +8,8 @@ from flip.cluster.leases.lease import kept
 from flip.cluster.membership.detector import rotation
 from flip.config.kernel_expiry import lateness
 from flip.simulation.faults import read, schedule_faults
-from flip.simulation.invariants.detection import detection_bound, missed_bound
 from flip.simulation.invariants.truth import STRETCH
+from tests.simulated.oracles.detection import detection_bound, missed_bound
 from tests.simulated.scenarios.case import ClusterTestCase
 from tests.simulated.scenarios.witness_pair import FOUR, OWNER, STANDBY, described
 from tests.support.checkout import ROOT

@@ -11,9 +11,9 @@ from flip.cluster.wire.eligibility import EligibilityState
 from flip.node.reconfiguration.reload import Reload
 from flip.reconciler.candidacy.quarantine_states import PROVEN
 from flip.simulation.faults import read, schedule_faults
-from flip.simulation.invariants import Invariants
 from flip.simulation.method import Method
 from flip.simulation.world import World
+from tests.simulated.oracles.invariants import Invariants
 from tests.simulated.scenarios.case import ClusterTestCase, larger
 from tests.support.marks import quick
 from tests.unit.control.requests import ask

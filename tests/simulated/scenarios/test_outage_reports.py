@@ -23,9 +23,9 @@ from flip.monitoring.progress.drain_progress import drain_progress
 from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import status
 from flip.reconciler.candidacy import eligibility
-from flip.simulation.schedules import play
 from flip.simulation.world import Violation
 from tests.simulated.campaign.generator import generate
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios import witness_pair
 from tests.simulated.scenarios.case import ADDRESSES, ONE, larger
 from tests.simulated.scenarios.outage_case import CHECK, NODES, OutageCase, described

@@ -3,7 +3,9 @@
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, not_
 
 from flip.simulation.host import SimulatedHost
-from flip.simulation.invariants import FalseDown, NoNeedlessMove, Served
+from tests.simulated.oracles.detection import FalseDown
+from tests.simulated.oracles.eligibility import NoNeedlessMove
+from tests.simulated.oracles.served import Served
 from tests.simulated.scenarios.case import SETTLING, confirm, holdings, larger
 from tests.simulated.scenarios.verdict_case import VerdictCase, codes, troubles
 from tests.simulated.scenarios.witness_pair import OWNER, STANDBY, VIPS, described

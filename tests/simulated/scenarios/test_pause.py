@@ -12,9 +12,9 @@ from flip.monitoring.reports.status import status
 from flip.reconciler.local.hook_state import Activity
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
-from flip.simulation.schedules.play import play
 from flip.simulation.schedules.schedule import Schedule
 from tests.simulated.laws.changes import apply
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.case import holdings, larger
 from tests.simulated.scenarios.command_line_case import CommandLineCase
 from tests.support.marks import first_tier, quick

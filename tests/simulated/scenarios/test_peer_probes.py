@@ -20,8 +20,8 @@ from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import ProbeReport, ProbeRequest
 from flip.kernel.interface import Address
 from flip.simulation import kernel
-from flip.simulation.schedules.play import play
 from tests.simulated.campaign.generator import generate
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.peer_probe_case import (
     FOUND,
     OTHER,

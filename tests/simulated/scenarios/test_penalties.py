@@ -16,7 +16,7 @@ from hamcrest import (
 
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
-from flip.simulation.invariants.convergence import Convergence
+from tests.simulated.oracles.convergence import Convergence
 from tests.simulated.scenarios.case import SETTLING
 from tests.simulated.scenarios.penalty_case import CHECKS, QUIET, TIMING, PenaltyCase
 from tests.support.marks import first_tier, quick

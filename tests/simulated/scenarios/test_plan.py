@@ -11,7 +11,8 @@ from flip.cli import committed
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.control import client
 from flip.errors import ControlUnavailable, RequestRefused
-from flip.simulation.invariants import NoNeedlessMove, Served
+from tests.simulated.oracles.eligibility import NoNeedlessMove
+from tests.simulated.oracles.served import Served
 from tests.simulated.scenarios.case import holdings, larger
 from tests.simulated.scenarios.command_line_case import CommandLineCase
 from tests.simulated.scenarios.witness_pair import OWNER, STANDBY, described

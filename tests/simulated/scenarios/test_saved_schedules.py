@@ -9,8 +9,9 @@ from pathlib import Path
 from hamcrest import assert_that, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.simulation.schedules import Schedule, play
+from flip.simulation.schedules import Schedule
 from tests.simulated.campaign.generator import SERVICES, SILENCE, generate
+from tests.simulated.oracles.play import play
 from tests.support.marks import first_tier
 from tests.support.samples import sampled
 

@@ -4,7 +4,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_entries,
 
 from flip.control.commands import commands
 from flip.simulation.distributions import Uniform
-from flip.simulation.invariants.convergence import state_hook_mismatches
+from tests.simulated.oracles.convergence import state_hook_mismatches
 from tests.simulated.scenarios.case import DETECTION, FLIP1_DOWN, ONE, TWO, ClusterTestCase, system
 from tests.simulated.scenarios.state_hooks import alarms, reconfigure
 from tests.support.marks import first_tier, quick

@@ -15,10 +15,10 @@ from flip.monitoring.reports.status import status
 from flip.process.programs import services
 from flip.simulation import hooks
 from flip.simulation.distributions import Uniform
-from flip.simulation.invariants import Invariants
 from flip.simulation.method import Method
 from flip.simulation.world import World
 from tests.simulated.laws.changes import apply
+from tests.simulated.oracles.invariants import Invariants
 from tests.simulated.scenarios.service_case import (
     DB,
     EXCLUSIVE,

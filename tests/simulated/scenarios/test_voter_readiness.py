@@ -6,9 +6,10 @@ from hamcrest import assert_that, empty, has_item, has_length, not_
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.observer import WorldObserver
-from flip.simulation.schedules import Schedule, play
+from flip.simulation.schedules import Schedule
 from tests.simulated.campaign.fenced_changes import fenced_cluster
 from tests.simulated.campaign.generator import generate
+from tests.simulated.oracles.play import play
 from tests.support.marks import first_tier
 from tests.support.phrases import awaits_leases
 

@@ -18,7 +18,8 @@ from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import health
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
-from flip.simulation.invariants import NoNeedlessMove, Served
+from tests.simulated.oracles.eligibility import NoNeedlessMove
+from tests.simulated.oracles.served import Served
 from tests.simulated.scenarios.case import (
     DETECTION,
     SETTLING,

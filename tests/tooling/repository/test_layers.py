@@ -27,6 +27,7 @@ from tests.support.matchers import has_items
 MARKS = [slow, first_tier]
 
 FLIP = ROOT / "flip"
+ORACLES = ROOT / "tests" / "simulated" / "oracles"  # held to the same rules
 MAX_LINES = 700  # a module this long probably has more than one job
 
 # Processes that run without site-packages: their entry modules, and one indirect import.
@@ -41,9 +42,9 @@ DIVIDED = ("reconciler", "monitoring", "addresses")  # the design page describes
 
 @cache
 def modules() -> list[tuple[str, Path, ast.Module]]:
-    """Return the dotted name, path and syntax tree of every flip module."""
+    """Return the dotted name, path and syntax tree of every module of flip and the oracles."""
     found = []
-    for path in sorted(FLIP.rglob("*.py")):
+    for path in sorted([*FLIP.rglob("*.py"), *ORACLES.rglob("*.py")]):
         parts = path.relative_to(ROOT).with_suffix("").parts
         name = ".".join(parts[:-1] if parts[-1] == "__init__" else parts)
         found.append((name, path, ast.parse(path.read_text(), str(path))))

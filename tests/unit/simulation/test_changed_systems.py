@@ -16,9 +16,9 @@ from flip.reconciler.outdated.caretaking import Caretaking
 from flip.reconciler.per_system.decision import Step
 from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read, schedule_faults
-from flip.simulation.invariants.convergence import state_hook_mismatches
-from flip.simulation.invariants.owners import Exclusive
+from flip.simulation.invariants.exclusive import Exclusive
 from tests.simulated.mutations.rule import nothing
+from tests.simulated.oracles.convergence import state_hook_mismatches
 from tests.simulated.scenarios.case import ALL_ACTIVE, ONE, TWO, system
 from tests.unit.node.reconfiguration.case import renamed
 from tests.unit.simulation.planted_faults import PlantedFaultCase, address, vips

@@ -14,10 +14,10 @@ from flip.base.points import Point
 from flip.cluster.membership.member import State
 from flip.process.programs.call import HookCall
 from flip.simulation.faults import read, schedule_faults
-from flip.simulation.invariants import Invariants
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
+from tests.simulated.oracles.invariants import Invariants
 from tests.simulated.scenarios.case import larger
 from tests.support.checkout import ROOT
 from tests.unit.simulation.log_normal import LogNormal

@@ -10,9 +10,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.reconciler.local.holding import Holding
 from flip.reconciler.per_system.system import SystemReconciler
 from flip.simulation.distributions import Uniform
-from flip.simulation.playback import record_run
 from flip.simulation.report.series import Interval
 from flip.simulation.schedules import Schedule
+from tests.simulated.oracles.recorded_runs import record_run
 from tests.simulated.scenarios.case import TWO, system
 
 SERVERS: dict[str, Any] = {

@@ -8,9 +8,9 @@ from flip.cluster.membership.roster import Roster
 from flip.kernel.interface import AddAddress
 from flip.reconciler.exits.shutdown import Shutdown
 from flip.simulation.faults import read, schedule_faults
-from flip.simulation.schedules.stops import LEAVING, StopLimit
 from flip.simulation.world import Violation
 from tests.simulated.mutations.rule import nothing
+from tests.simulated.oracles.stops import LEAVING, StopLimit
 from tests.simulated.scenarios.case import ONE, TWO, larger, system
 from tests.unit.simulation.planted_faults import PlantedFaultCase, address, vips
 from tests.unit.simulation.violations import violation_of

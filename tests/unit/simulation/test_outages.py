@@ -6,10 +6,10 @@ from hamcrest import assert_that, close_to, contains_string, empty, equal_to, le
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.simulation.picture import draw
-from flip.simulation.playback import record_run
 from flip.simulation.report.series import Interval, total
 from flip.simulation.report.timeline import timeline
 from flip.simulation.schedules import Schedule
+from tests.simulated.oracles.recorded_runs import record_run
 from tests.simulated.scenarios.case import CHECK, ONE, system
 from tests.support.matchers import has_item, has_properties
 

@@ -10,11 +10,12 @@ from flip.node.reconfiguration import config_commands, disable_command, disabled
 from flip.reconciler.exits import shutdown, voter_exit
 from flip.reconciler.per_system.system_gates import SystemGates
 from flip.simulation.scaling import configured
-from flip.simulation.schedules import Schedule, play
-from flip.simulation.schedules.maintenance_reach import Reached
+from flip.simulation.schedules import Schedule
 from flip.simulation.world import Violation
 from tests.simulated.campaign.fenced_changes import edited, fenced_cluster
 from tests.simulated.campaign.generator import PLANNED_WORK, generate
+from tests.simulated.oracles.maintenance_reach import Reached
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.service_case import UNITS
 from tests.support.lazy_imports import patch_source
 from tests.unit.simulation.violations import violation_of

@@ -7,10 +7,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.simulation.playback import record_run
 from flip.simulation.repetition import AnswerDistribution, repeated, spread, spreads
 from flip.simulation.report.answers import Answers
 from flip.simulation.schedules import Schedule
+from tests.simulated.oracles.recorded_runs import record_run
 from tests.simulated.scenarios.case import DETECTION, EXAMPLE_CONFIG
 
 SCHEDULE = Schedule(EXAMPLE_CONFIG, 3, 30, ("kill flip1@10",))

@@ -7,10 +7,10 @@ from typing import Any
 from hamcrest import assert_that, contains_string, empty, equal_to, less_than
 
 from flip.errors import ConfigError
-from flip.simulation.invariants import Invariants
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
+from tests.simulated.oracles.invariants import Invariants
 from tests.simulated.scenarios.case import SETTLING, ClusterTestCase, larger
 from tests.simulated.scenarios.reload_case import planned
 

@@ -3,9 +3,9 @@
 from hamcrest import assert_that, has_item
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.simulation.invariants.alerts import AlertCoverage
-from flip.simulation.schedules.play import play
 from tests.simulated.campaign.generator import generate
+from tests.simulated.oracles.alerts import AlertCoverage
+from tests.simulated.oracles.play import play
 
 
 class AlertScheduleTests(SynchronousTestCase):

@@ -4,10 +4,11 @@ from hamcrest import assert_that, empty, equal_to
 
 from flip.simulation.faults import KINDS, Fault, Span, read, schedule_faults
 from flip.simulation.faults.facts import ALL_FAULTS, FaultFacts, facts_of_text
-from flip.simulation.invariants import Invariants, fencing
+from flip.simulation.invariants import fencing
 from flip.simulation.observer import WorldObserver
-from flip.simulation.schedules.play import clear_faults
+from flip.simulation.schedules.injection import clear_faults
 from flip.simulation.world import World
+from tests.simulated.oracles.invariants import Invariants
 from tests.simulated.scenarios.case import EXAMPLE_CONFIG, ClusterTestCase
 from tests.support.marks import first_tier
 

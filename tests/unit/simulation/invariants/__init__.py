@@ -1,1 +1,1 @@
-"""Tests of `flip.simulation.invariants`."""
+"""Tests of `flip.simulation.invariants` and `tests.simulated.oracles`."""

@@ -20,15 +20,17 @@ from flip.simulation.faults import schedule_faults
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.faults.hooks import FailHook
 from flip.simulation.faults.operators import Drain
-from flip.simulation.invariants.addresses import RESTORE_TIME, SLACK
-from flip.simulation.invariants.convergence import Convergence
-from flip.simulation.invariants.eligibility import NoNeedlessMove, diagnosis_bound
+from flip.simulation.invariants.addresses import SLACK
+from flip.simulation.invariants.bounds import diagnosis_bound
 from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.lifetimes import LATEST
 from flip.simulation.machine import Machine
 from flip.simulation.world import Violation, World
 from tests.simulated.mutations.rule import nothing
 from tests.simulated.mutations.rules_off import switched_off
+from tests.simulated.oracles.addresses import RESTORE_TIME
+from tests.simulated.oracles.convergence import Convergence
+from tests.simulated.oracles.eligibility import NoNeedlessMove
 from tests.simulated.scenarios.case import (
     ALL_ACTIVE,
     ONE,

@@ -21,12 +21,12 @@ from flip.monitoring.alerts.problem_history import ProblemHistory
 from flip.simulation.beliefs import Beliefs
 from flip.simulation.faults import check, read, schedule_faults
 from flip.simulation.inbox import SimulatedDestination
-from flip.simulation.invariants import alerts
-from flip.simulation.invariants.alerts import AlertCoverage
 from flip.simulation.scaling import configured
-from flip.simulation.schedules import play
 from flip.simulation.world import World
 from tests.simulated.campaign.generator import ALERTS, generate
+from tests.simulated.oracles import alerts
+from tests.simulated.oracles.alerts import AlertCoverage
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.case import CHECK, system
 from tests.support.marks import first_tier
 from tests.unit.monitoring.alerts.case import systems_with

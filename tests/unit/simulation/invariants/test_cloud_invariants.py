@@ -10,10 +10,11 @@ from flip.cloud.route import CloudRoute
 from flip.cloud.session import CloudSession
 from flip.cloud.system import CloudSystem, Withheld
 from flip.monitoring.assessment import data_service
-from flip.simulation.schedules import Schedule, play
+from flip.simulation.schedules import Schedule
 from flip.simulation.world import Violation
 from tests.simulated.campaign.generator import CLOUDS, generate
 from tests.simulated.mutations.rule import false, nothing
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.case import ClusterTestCase
 from tests.simulated.scenarios.cloud_case import in_cloud, pair_in_cloud
 from tests.simulated.scenarios.service_case import VIP

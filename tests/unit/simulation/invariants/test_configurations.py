@@ -9,9 +9,9 @@ from hamcrest import assert_that, empty, equal_to
 import flip.reconciler.per_system.situations
 from flip.reconciler.per_system.decision import Step
 from flip.simulation.invariants.configurations import Configurations
-from flip.simulation.schedules.play import play
 from flip.simulation.schedules.schedule import Schedule
 from flip.simulation.world import Violation, World
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.case import ClusterTestCase, holdings, larger
 from tests.unit.simulation.violations import violation_of
 

@@ -23,18 +23,21 @@ from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_state import Activity, HookState
 from flip.reconciler.per_system.decision import Step
 from flip.simulation.distributions import Uniform
+from flip.simulation.invariants.bounds import queueing
 from flip.simulation.invariants.claims import BreakBeforeMake
-from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
-from flip.simulation.invariants.detection import SLACK
-from flip.simulation.invariants.owners import SCHEDULING, Exclusive
-from flip.simulation.invariants.served import Served
+from flip.simulation.invariants.exclusive import Exclusive
+from flip.simulation.invariants.overlaps import SCHEDULING
 from flip.simulation.invariants.slow_machines import CALLS
-from flip.simulation.invariants.truth import PACE, GroundTruth, queueing
+from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import HOOK_TIME, Machine
-from flip.simulation.playback import record_run
-from flip.simulation.schedules import Schedule, play
+from flip.simulation.schedules import Schedule
 from flip.simulation.world import Violation, World
 from tests.simulated.mutations.rules_off import switched_off
+from tests.simulated.oracles.convergence import Convergence, ConvergenceLimit
+from tests.simulated.oracles.detection import SLACK
+from tests.simulated.oracles.play import play
+from tests.simulated.oracles.recorded_runs import record_run
+from tests.simulated.oracles.served import Served
 from tests.simulated.scenarios.case import (
     ALL_ACTIVE,
     EXAMPLE_CONFIG,

@@ -21,11 +21,12 @@ from twisted.trial.unittest import SynchronousTestCase
 from flip.simulation.picture import draw, page
 from flip.simulation.picture.palette import PROBLEM, colour, on, pale
 from flip.simulation.picture.svg import Canvas, fitted_name
-from flip.simulation.playback import RecordedRun, answer, record_run
+from flip.simulation.playback import RecordedRun, answer
 from flip.simulation.report.recording import FaultMark, ProcessState, Recording
 from flip.simulation.report.timeline import timeline
 from flip.simulation.schedules import Schedule
 from flip.simulation.world import World
+from tests.simulated.oracles.recorded_runs import record_run
 from tests.simulated.scenarios.case import EXAMPLE_CONFIG, ONE, TWO, larger
 from tests.support.matchers import has_item, has_items, is_not
 

@@ -16,14 +16,29 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.membership.detector import Detector
 from flip.simulation.distributions import Uniform
-from flip.simulation.playback import LARGE, RecordedRun, record_run, replay
+from flip.simulation.observer import WorldObserver
+from flip.simulation.playback import LARGE, RECOVERY, RecordedRun, replay
 from flip.simulation.report.answers import Ownership
 from flip.simulation.report.recording import ProcessState
 from flip.simulation.report.series import Interval, total
 from flip.simulation.report.timeline import timeline
-from flip.simulation.schedules import Schedule, play
+from flip.simulation.schedules import Schedule
+from tests.simulated.oracles.play import play
+from tests.simulated.oracles.recorded_runs import record_run
 from tests.simulated.scenarios.case import DETECTION, EXAMPLE_CONFIG, ONE, TWO, larger, system
 from tests.support.matchers import contains_exactly, has_item, has_properties, is_not
+
+
+class StepTimes(WorldObserver):
+    """Records the time of each step up to `end`."""
+
+    def __init__(self, end: float) -> None:
+        self.end = end
+        self.times: list[float] = []
+
+    def stepped(self, now: float) -> None:
+        if now <= self.end:
+            self.times.append(now)
 
 
 class RecordingTests(SynchronousTestCase):
@@ -210,7 +225,10 @@ class RecordingTests(SynchronousTestCase):
 
     def test_replay_runs_like_a_campaign_and_ends_faults_at_the_end(self) -> None:
         schedule = Schedule(EXAMPLE_CONFIG, 5, 30, ("kill flip1@10", "loss 10%@5"))
-        found = replay(schedule)
-        assert_that(found.answers.duration, equal_to(play(schedule).simulated))
+        replayed, played = StepTimes(schedule.duration), StepTimes(schedule.duration)
+        found = replay(schedule, watch=lambda world: world.observe(replayed))
+        play(schedule, lambda world: world.observe(played))
+        assert_that(replayed.times, equal_to(played.times))
+        assert_that(found.answers.duration, equal_to(schedule.duration + RECOVERY))
         assert_that(found.answers.violation, none())
         assert_that(self.point(found, TWO).owners, equal_to(["flip1"]))

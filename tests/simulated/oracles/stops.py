@@ -12,10 +12,10 @@ from functools import partial
 from flip.node.assembly import Assembly
 from flip.process.programs.call import LONGEST_PAUSE, HookCall
 from flip.reconciler.exits.restart import ACK_LIMIT, BACKOFF, PREPARE_LIMIT
-from flip.simulation.invariants.exits import awaits_peer
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
+from tests.simulated.oracles.exits import awaits_peer
 
 LEAVING = 10.5  # seconds that a graceful shutdown may take apart from slow or failed hooks
 RESTARTING = PREPARE_LIMIT + ACK_LIMIT + BACKOFF  # seconds before a restarting node stops

@@ -18,7 +18,6 @@ from flip.cluster.wire.claims import Phase
 from flip.process.programs.call import HookCall
 from flip.reconciler.local.hook_state import Activity
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.owners import Exclusive
 from flip.simulation.invariants.slow_machines import CALLS
 from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
@@ -236,51 +235,6 @@ def _remembers(machine: Machine) -> bool:
     return not machine.disks_lost or (
         machine.node is not None and machine.beliefs.journal_was_complete
     )
-
-
-class ExclusiveParts(Invariant):
-    """In an exclusive system, a unit never runs on two hosts, and neither does a VIP above one.
-
-    A unit is known by its name, whatever the system, the data point and the other units are called.
-    It does not count if an operator has started it, and it has both exemptions of `Exclusive`: a
-    host that ran neither flip nor a guard, and a hold from before the system became exclusive. A
-    VIP has only the second, because the kernel expires it.
-    """
-
-    def __init__(self, world: World, truth: GroundTruth, exclusive: Exclusive) -> None:
-        super().__init__(world, truth)
-        self._exclusive = exclusive
-
-    def unit_changed(
-        self, machine: Machine, unit: SimulatedUnit, point: Point | None, call: HookCall | None
-    ) -> None:
-        """Check the other hosts when flip starts a unit."""
-        if call is None or unit.state is not UnitState.ACTIVATING:
-            return
-        hosts = [
-            host.id
-            for host in self.world.machines.values()
-            if self._runs_without_exemption(host, unit.name)
-        ]
-        if len(hosts) > 1:
-            raise self.violated(f"split brain: {' and '.join(hosts)} run {unit.name}")
-
-    def _runs_without_exemption(self, host: Machine, unit: str) -> bool:
-        point = host.services[unit].point  # None unless flip has started the unit
-        return point is not None and self._exclusive.binds(host.id, point)
-
-    def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
-        """Check the other hosts when a VIP comes up above a service."""
-        if has and machine.services.of(point):
-            hosts = [
-                host.id
-                for host in self.world.machines.values()
-                if point in host.addressed
-                and not host.placement.gone(point)
-                and self._exclusive.leases(host.id, point)
-            ]
-            if len(hosts) > 1:
-                raise self.violated(f"split brain: {' and '.join(hosts)} have {point[1]}")
 
 
 class PatientStart(Invariant):

@@ -27,28 +27,19 @@ from flip.simulation.health import (
     true_health,
     unimpaired,
 )
+from flip.simulation.invariants.bounds import SLACK, diagnosis_bound
 from flip.simulation.invariants.fencing import lacks_device
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.lost_voters import has_given_way
 from flip.simulation.invariants.outdated import rank_of, supersedes
+from flip.simulation.invariants.predicates import begins
 from flip.simulation.invariants.slow_machines import CALLS
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
-from flip.simulation.placement import provided
 from flip.simulation.world import World
+from tests.simulated.oracles.lost_voters import has_given_way
 
-SLACK = 1.0  # seconds allowed for scheduling delays
 DRAIN_INTERVAL = 0.25  # seconds between checks of the drains, and of the pauses
 CHANCES = 3  # handovers allowed to a node that cannot hold the data point
-PACE = 1.1  # maximum ratio of the actual to the nominal time between health check results
-
-
-def diagnosis_bound(check: Check) -> float:
-    """Return the seconds within which a node notices that its check has failed or recovered."""
-    if check.kind == "link":
-        return max(check.rise_after, check.fall_after) + SLACK
-    runs = max(check.rise, check.fall) + 1  # the first run may have started before the change
-    return runs * PACE * max(check.interval, check.timeout) + SLACK
 
 
 def _bounds(config: Config) -> dict[str, float]:
@@ -409,19 +400,6 @@ class HealthyOwnerKept(Invariant):
         if machine.node is None:
             return False  # the guard is releasing on its own
         return releases_alone(machine, point) and unimpaired(machine, call.system)
-
-
-def begins(machine: Machine, call: HookCall) -> bool:
-    """Return whether this is the first hook of a call; a group runs one hook per member."""
-    system = machine.config.systems.get(call.system)
-    is_listed = system is not None and call.datum in system.points
-    if system and provided(system) and system.runs_programs:  # the service is a call of its own
-        # A release begins with the provider's VIPs, and an acquisition with the service.
-        is_provider = call.hook.provided
-        return is_provider if call.event == "down" else not is_provider
-    members = system.points[call.datum].members if system and is_listed else call.members
-    first = members[-1] if call.event == "down" else members[0]  # a release goes in reverse
-    return call.members in (members, (first,))  # one hook for the whole group, or its first
 
 
 def releases_alone(machine: Machine, point: Point) -> bool:

@@ -14,11 +14,11 @@ from enum import StrEnum
 from flip.base.raised_alarm import OTHERS
 from flip.monitoring.alerts.report import ReportedProblem
 from flip.simulation.inbox import DeliveredReport, destination_names
-from flip.simulation.invariants.critical_problems import CriticalProblem, HealthHistory, Occurrence
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
+from tests.simulated.oracles.critical_problems import CriticalProblem, HealthHistory, Occurrence
 
 # All in seconds.
 SAMPLE = 1.0

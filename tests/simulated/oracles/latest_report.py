@@ -8,12 +8,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 
 from flip.simulation.inbox import DeliveredReport, destination_names
-from flip.simulation.invariants.alerts import DEADLINE, SAMPLE, AlertCoverage, CriticalReported
-from flip.simulation.invariants.critical_problems import HealthHistory
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
+from tests.simulated.oracles.alerts import DEADLINE, SAMPLE, AlertCoverage, CriticalReported
+from tests.simulated.oracles.critical_problems import HealthHistory
 
 # Both in seconds.
 CORRECTION = 20.0  # from a report that omits a lasting outage to the one that names it again

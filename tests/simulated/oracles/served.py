@@ -26,14 +26,15 @@ from flip.process.programs.call import HookCall
 from flip.reconciler.cluster.mismatch import ROLLOUT, VACANCY
 from flip.reconciler.outdated.caretaking import virtual_mac
 from flip.simulation.health import advertised_penalty
+from flip.simulation.invariants.bounds import queueing
 from flip.simulation.invariants.claims import CALM
 from flip.simulation.invariants.configurations import resources
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.outdated import QuorumSide
-from flip.simulation.invariants.truth import PACE, GroundTruth, queueing
+from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.lifetimes import longest_delay
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
+from tests.simulated.oracles.quorum_side import QuorumSide
 
 UNSERVED = "unserved"
 

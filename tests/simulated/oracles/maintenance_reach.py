@@ -15,12 +15,12 @@ from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
 from flip.process.programs.call import HookCall
 from flip.simulation.invariants.disabled import is_disabled
-from flip.simulation.invariants.exits import awaits_peer
 from flip.simulation.invariants.truth import PACE
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.services import SimulatedUnit, UnitState
 from flip.simulation.world import World
+from tests.simulated.oracles.exits import awaits_peer
 
 STAY = 0.5  # seconds of waiting from which a voter counts as having stayed
 

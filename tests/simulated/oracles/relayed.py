@@ -8,8 +8,9 @@ from flip.base.points import Point
 from flip.cluster.membership.detector import rotation
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState
+from flip.simulation.invariants.bounds import queueing
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import PACE, STRETCH, GroundTruth, queueing
+from flip.simulation.invariants.truth import PACE, STRETCH, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
 

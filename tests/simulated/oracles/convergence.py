@@ -16,11 +16,11 @@ from flip.config import System
 from flip.simulation.health import advertised_penalty, misjudged_penalty, misjudged_role
 from flip.simulation.invariants.cloud_truth import cloud_systems
 from flip.simulation.invariants.fencing import lacks_device
-from flip.simulation.invariants.owners import Neighbours
 from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import Violation, World
+from tests.simulated.oracles.neighbours import Neighbours
 
 _DIGESTS_DIFFER = "the membership digests differ"
 

@@ -3,32 +3,28 @@
 from __future__ import annotations
 
 import math
-import traceback
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import contextmanager
+from collections.abc import Callable
 from dataclasses import dataclass, replace
-
-from twisted.logger import ILogObserver, LogEvent, globalLogPublisher
-from twisted.python.failure import Failure
-from zope.interface import provider
 
 from flip.cloud.route import FIRST_BAR
 from flip.cluster.membership.detector import rotation
 from flip.config import Config
-from flip.errors import BadFault
 from flip.process.programs.call import LONGEST_PAUSE
 from flip.reconciler.candidacy.damping import LONGEST_WAIT
-from flip.simulation.faults import Fault, schedule_faults
-from flip.simulation.faults.facts import ALL_FAULTS
-from flip.simulation.invariants import Invariants
-from flip.simulation.invariants.convergence import Convergence, ConvergenceLimit
-from flip.simulation.invariants.eligibility import diagnosis_bound
+from flip.simulation.invariants.bounds import diagnosis_bound
 from flip.simulation.invariants.truth import STRETCH
-from flip.simulation.schedules.maintenance_reach import MaintenanceReach
+from flip.simulation.schedules.injection import (
+    checked_run,
+    inject,
+    start_stopped_nodes,
+)
 from flip.simulation.schedules.schedule import Schedule
-from flip.simulation.schedules.stop_window import StopWindow
-from flip.simulation.schedules.stops import StopLimit
-from flip.simulation.world import Violation, World
+from flip.simulation.world import World
+from tests.simulated.oracles.convergence import Convergence, ConvergenceLimit
+from tests.simulated.oracles.invariants import Invariants
+from tests.simulated.oracles.maintenance_reach import MaintenanceReach
+from tests.simulated.oracles.stop_window import StopWindow
+from tests.simulated.oracles.stops import StopLimit
 
 SIGNAL = 0.2  # seconds within which a slow process handles a signal or a check result
 CHECK_FAULTS = {"fail-check", "hang-check", "flap-check", "promote", "demote"}
@@ -45,8 +41,8 @@ class ScheduleResult:
         neither flip nor a guard.
     :ivar simulated: the total simulated seconds.
     :ivar window_events: the kinds of event that happened while a change stopped a fenced resource.
-    :ivar reached: the features that the run has reached; see `Reached`, `AlertCoverage` and
-        `CloudCoverage`.
+    :ivar reached: the features that the run has reached; see `Reached`, `AlertCoverage`,
+        `RoutingCoverage` and `CloudCoverage`.
     """
 
     recovery: float
@@ -99,55 +95,14 @@ def play(
     stops = StopLimit(world)
     window = StopWindow(world)
     reach = MaintenanceReach(world)
-    failures: list[Failure] = []
-    with collecting_failures(failures):
-        try:
-            watch(world)
-            world.state_hooks_flaky_until = schedule.duration
-            world.script = schedule.faults
-            schedule_faults(world, schedule.parsed)
-            world.start()
-            world.run(schedule.duration)
-            clear_faults(world, schedule.parsed)
-            world.run(_notice_delay(world, {fault.kind for fault in schedule.parsed}))
-            outcome = _recover(world, invariants, stops)
-            if failures:
-                raise world.violation(f"a node failed: {failures[0].getTraceback()}", "Error")
-            features = *reach.features, *invariants.alerts.coverage, *invariants.cloud.coverage
-            reached = tuple(sorted(map(str, features)))
-            return replace(outcome, window_events=tuple(sorted(window.events)), reached=reached)
-        except Violation, BadFault:
-            raise
-        except Exception as error:  # raised by a node's timer or datagram callback
-            raise world.violation(f"a node failed: {traceback.format_exc()}", "Error") from error
-        finally:
-            world.close()
-
-
-@contextmanager
-def collecting_failures(failures: list[Failure]) -> Iterator[None]:
-    """Collect the exceptions that nodes log and survive; each one is a bug."""
-
-    @provider(ILogObserver)
-    def observe(event: LogEvent) -> None:
-        failure = event.get("log_failure")
-        if failure is not None:
-            failures.append(failure)
-
-    globalLogPublisher.addObserver(observe)
-    try:
-        yield
-    finally:
-        globalLogPublisher.removeObserver(observe)
-
-
-def clear_faults(world: World, faults: Iterable[Fault]) -> None:
-    """Clear the faults that have no end time; a shutdown in progress may still complete."""
-    world.fault("all faults", began=False, facts=ALL_FAULTS)
-    for fault in faults:
-        can_end = "[-TIME]" in fault.form  # otherwise it is a single event
-        if fault.span.end is None and can_end:
-            fault.lift(world, ())
+    with checked_run(world):
+        watch(world)
+        inject(world, schedule)
+        world.run(_notice_delay(world, {fault.kind for fault in schedule.parsed}))
+        outcome = _recover(world, invariants, stops)
+        features = *reach.features, *invariants.alerts.coverage, *invariants.cloud.coverage
+        reached = tuple(sorted(map(str, features)))
+        return replace(outcome, window_events=tuple(sorted(window.events)), reached=reached)
 
 
 def _notice_delay(world: World, kinds: set[str]) -> float:
@@ -191,7 +146,7 @@ def _settle(world: World, convergence: Convergence, limit: ConvergenceLimit) -> 
     """Run the world until it converges, and return the time at which it did."""
 
     def settled() -> bool:
-        _start_all(world)
+        start_stopped_nodes(world)
         if convergence.reached():
             return True
         # This ends the wait like a timeout of `run_until`, whose `Violation` is an AssertionError.
@@ -214,10 +169,3 @@ def _slow_jobs(world: World) -> float:
 def _delays_failback(world: World) -> bool:
     """Return whether `failback` is set, so a node may learn late that it was down and wait."""
     return any(system.failback for system in world.base.systems.values())
-
-
-def _start_all(world: World) -> None:
-    """Start every stopped node; a process may have handled its stop signal only just now."""
-    for machine in world.machines.values():
-        if machine.node is None:
-            machine.start()
