@@ -61,7 +61,7 @@ def release(reactor: Any, state_dir: Path, id: str) -> None:
     reactor.run()
 
 
-def rehearse_release(reactor: Any, id: str) -> None:
+def try_release(reactor: Any, id: str) -> None:
     """Start the node of `release` with nothing to release. The process must exit afterwards.
 
     `flip.startup_check` calls this before a restart, while the running node can still refuse it. A

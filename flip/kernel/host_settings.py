@@ -83,7 +83,7 @@ def for_parent(read: Sysctls, parent: str, number: int) -> dict[str, int]:
     return changes
 
 
-def obstacle(
+def setting_obstacle(
     read: Sysctls, vips: InterfaceVips, link: Link, present: Iterable[Address]
 ) -> str | None:
     """Return the setting that keeps VIPs from working although flip makes its own, or None.
@@ -106,7 +106,7 @@ def obstacle(
     return reason
 
 
-def flaw(read: Sysctls, vips: InterfaceVips) -> str | None:
+def setting_warning(read: Sysctls, vips: InterfaceVips) -> str | None:
     """Return the setting under which VIPs answer, but not only from their virtual MAC, or None."""
     if vips.macvlan is None or 4 not in vips.versions:
         return None
@@ -164,7 +164,7 @@ def _virtual_arp_obstacle(read: Sysctls, vips: InterfaceVips, own: Iterable[Addr
     filters = read(4, "all", "arp_filter")
     parent_ignore = _effective(read, vips.interface, "arp_ignore")
     if _answers_for_all(parent_ignore) and _answers_for_all(ignore):
-        return None  # the parent answers if the macvlan does not; see `flaw`
+        return None  # the parent answers if the macvlan does not; see `setting_warning`
     if ignore not in (OWN_SUBNET, NEVER) and not filters:
         return None
     addresses = vips.of(4)

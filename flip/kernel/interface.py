@@ -437,7 +437,7 @@ class Kernel(Protocol):
     def sharing_obstacle(self, vips: InterfaceVips) -> str | None:
         """Return why VIPs would not answer ARP if they had an anchor, or None."""
 
-    def setting_flaw(self, vips: InterfaceVips) -> str | None:
+    def setting_warning(self, vips: InterfaceVips) -> str | None:
         """Return the host setting under which VIPs work, but not as configured, or None."""
 
     def replacement(self, interface: str) -> str | None:

@@ -39,7 +39,7 @@ from flip.kernel.connections import TcpConnections
 from flip.kernel.fib.interface_routes import InterfaceRoutes
 from flip.kernel.fib.routes import LinuxRouting
 from flip.kernel.fib.routing import Routing
-from flip.kernel.host_settings import Sysctls, flaw, obstacle, sharing_obstacle
+from flip.kernel.host_settings import Sysctls, setting_obstacle, setting_warning, sharing_obstacle
 from flip.kernel.interface import (
     AddAddress,
     Address,
@@ -380,7 +380,7 @@ class LinuxKernel:
         """Return the host setting that would keep VIPs from working, or None."""
         link = self._table.links.get(vips.interface)
         present = self._table.addresses
-        if link is not None and (reason := obstacle(self._sysctl, vips, link, present)):
+        if link is not None and (reason := setting_obstacle(self._sysctl, vips, link, present)):
             return reason
         if vips.macvlan is None:
             return None
@@ -393,9 +393,9 @@ class LinuxKernel:
             return None
         return sharing_obstacle(self._sysctl, vips, self._table.addresses)
 
-    def setting_flaw(self, vips: InterfaceVips) -> str | None:
+    def setting_warning(self, vips: InterfaceVips) -> str | None:
         """Return the host setting under which VIPs work, but not as configured, or None."""
-        return flaw(self._sysctl, vips)
+        return setting_warning(self._sysctl, vips)
 
     def replacement(self, interface: str) -> str | None:
         """Return why this process has just deleted a macvlan with its addresses, or None."""

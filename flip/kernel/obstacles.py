@@ -11,7 +11,7 @@ from collections.abc import Container, Iterable
 from flip.kernel.addressing.scope import sysctl
 from flip.kernel.addressing.table import Table
 from flip.kernel.arp_ndp.frames import BROADCAST
-from flip.kernel.host_settings import obstacle
+from flip.kernel.host_settings import setting_obstacle
 from flip.kernel.interface import AddAddress, Address, InterfaceVips, Macvlan
 
 
@@ -48,7 +48,7 @@ def _interface_obstacle(table: Table, vips: InterfaceVips) -> str | None:
         return None
     if vips.macvlan is not None and (reason := _macvlan_obstacle(table, vips.macvlan)):
         return f"{link.name} cannot carry a virtual MAC, because {reason}"
-    return obstacle(sysctl, vips, link, table.addresses)
+    return setting_obstacle(sysctl, vips, link, table.addresses)
 
 
 def _macvlan_obstacle(table: Table, macvlan: Macvlan) -> str | None:

@@ -1,8 +1,8 @@
 """``python -m flip.node.cloud_trial FILE [ID]``: whether a node could fail over in its cloud.
 
 It reads and rehearses through the daemon's worker, and moves no address, so the node may be
-running. It prints a `Rehearsal` as JSON. Its `problems` need an operator: those at `data` are the
-cloud's own verdict on an address. Its `failures` are calls that may pass later.
+running. It prints a `ServiceTrial` as JSON. Its `problems` need an operator: those at `data` are
+the cloud's own verdict on an address. Its `failures` are calls that may pass later.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from flip.cluster.membership.witness import Echo
 from flip.config import Config, Problem, System, load
 from flip.config.locations import ValidationIssue
 from flip.errors import ConfigError
-from flip.units.rehearsal import CHECK_LIMIT, FailedCheck, Rehearsal, own_user
+from flip.units.service_trial import CHECK_LIMIT, FailedCheck, ServiceTrial, own_user
 
 PINGS = 6
 PING_INTERVAL = 0.5  # seconds
@@ -41,14 +41,14 @@ class CloudTrial:
         self._problems: list[Problem] = []
         self._failures: list[FailedCheck] = []
 
-    async def run(self, connect: Callable[[Access], CloudLink], echo: Echo) -> Rehearsal:
+    async def run(self, connect: Callable[[Access], CloudLink], echo: Echo) -> ServiceTrial:
         """Try everything at once, for at most `CHECK_LIMIT`."""
         trials = [defer.ensureDeferred(self._try_witness(echo))]
         for key, systems in systems_by_cloud(self._config).items():
             link = connect(trial_access(self._config, key, systems))
             trials.append(defer.ensureDeferred(self._try_in_time(link, systems)))
         await defer.gatherResults(trials)
-        return Rehearsal(tuple(self._problems), tuple(self._failures), own_user())
+        return ServiceTrial(tuple(self._problems), tuple(self._failures), own_user())
 
     async def _try_in_time(self, link: CloudLink, systems: Sequence[System]) -> None:
         trial = defer.ensureDeferred(self._try_api(link, systems))

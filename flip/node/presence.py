@@ -21,7 +21,7 @@ from flip.reconciler.reconciler import Reconciler
 from flip.reconciler.restart_ticket import RestartTicket
 
 
-class Gossip(Part):
+class GossipSockets(Part):
     """The cluster's sockets, with their keys, peers and packet size. It announces nothing."""
 
     def __init__(

@@ -1,7 +1,7 @@
 """``python -m flip.node.service_check FILE [ID]``: what a node would find with these rights.
 
-It prints a `Rehearsal` as JSON. It opens none of the node's sockets and changes none of its state,
-so the node may be running.
+It prints a `ServiceTrial` as JSON. It opens none of the node's sockets and changes none of its
+state, so the node may be running.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ lazy from flip.reconciler.checks.prober import Prober, by_probe
 lazy from flip.reconciler.checks.probes import Probes
 lazy from flip.reconciler.checks.resolver import ThreadedResolver
 lazy from flip.units.findings import UnitFault
-lazy from flip.units.rehearsal import CHECK_LIMIT, FailedCheck, Rehearsal, own_user
+lazy from flip.units.service_trial import CHECK_LIMIT, FailedCheck, ServiceTrial, own_user
 lazy from flip.units.survey import survey
 
 
@@ -121,7 +121,7 @@ async def failed_checks(config: Config, prober: Prober, clock: IReactorTime) -> 
     return failures
 
 
-async def examine(reactor: Any, file: str, id: str | None) -> Rehearsal:
+async def examine(reactor: Any, file: str, id: str | None) -> ServiceTrial:
     """Load a file as the daemon does, and test what it needs."""
     try:
         loaded = read(file, id)
@@ -131,14 +131,14 @@ async def examine(reactor: Any, file: str, id: str | None) -> Rehearsal:
         placed = (
             Problem(problem.place or error.path, problem.message) for problem in error.problems
         )
-        return Rehearsal(tuple(placed), (), own_user())
+        return ServiceTrial(tuple(placed), (), own_user())
     issues += (issue for issue, _ in unit_faults(config, Systemd(), permissions=True))
     issues += alert_warnings(config, os.environ.get("PATH", os.defpath))
     problems = tuple(issue.problem for issue in issues)
     prober = Probes(config, reactor, HookRunner(reactor, os.environ), loaded.hooks)
     failures = await failed_checks(config, prober, reactor)
     explained = (_with_sudo(failure, config, loaded.hooks) for failure in failures)
-    return Rehearsal(problems, tuple(explained), own_user())
+    return ServiceTrial(problems, tuple(explained), own_user())
 
 
 def _with_sudo(

@@ -134,8 +134,8 @@ class SimulatedHost:
     def obstacles(self, puts: Iterable[AddAddress], ours: Container[str]) -> Mapping[Address, str]:
         return {}
 
-    def draining_survey(self, vips: Collection[str]) -> _DrainingSurvey:
-        return _DrainingSurvey(self._machine)
+    def draining_snapshot(self, vips: Collection[str]) -> _DrainingSnapshot:
+        return _DrainingSnapshot(self._machine)
 
     def stopped_with(self, units: Sequence[str]) -> dict[str, frozenset[str]]:
         return {unit: frozenset((unit,)) for unit in units}  # simulated units are independent
@@ -176,8 +176,8 @@ class SimulatedHost:
         ]
 
 
-class _DrainingSurvey(SimulatedDraining):
-    """A `flip.kernel.draining_survey.DrainingSurvey` of a simulated machine."""
+class _DrainingSnapshot(SimulatedDraining):
+    """A `flip.kernel.draining_snapshot.DrainingSnapshot` of a simulated machine."""
 
     def __init__(self, machine: Machine) -> None:
         super().__init__()

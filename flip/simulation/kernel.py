@@ -214,7 +214,7 @@ class StackClient:
     def sharing_obstacle(self, vips: InterfaceVips) -> str | None:
         return None
 
-    def setting_flaw(self, vips: InterfaceVips) -> str | None:
+    def setting_warning(self, vips: InterfaceVips) -> str | None:
         return None
 
     def replacement(self, interface: str) -> str | None:

@@ -25,7 +25,7 @@ PROPERTIES = ",".join(
 )
 
 Units = dict[str, Unit]  # the listed ones, and the loaded instances of templates
-Findings = Iterator[tuple[str, str]]  # each a unit and a message
+UnitMessages = Iterator[tuple[str, str]]  # each a unit and a message
 
 
 def unsafe_units(systemd: Systemd, systems: Sequence[System]) -> list[UnsafeSetup]:
@@ -43,7 +43,7 @@ def unsafe_units(systemd: Systemd, systems: Sequence[System]) -> list[UnsafeSetu
     ]
 
 
-def _unfenced_disks(systemd: Systemd, system: System, units: Units) -> Findings:
+def _unfenced_disks(systemd: Systemd, system: System, units: Units) -> UnitMessages:
     if system.type == "replicate" or system.fence is not None:
         return
     for name in listed_disks(systemd, system):
@@ -59,7 +59,7 @@ def _unfenced_disks(systemd: Systemd, system: System, units: Units) -> Findings:
         yield name, f"two hosts can mount {name} at once {cause}, which corrupts the disk; {remedy}"
 
 
-def _unlisted_mounts(systemd: Systemd, system: System, units: Units) -> Findings:
+def _unlisted_mounts(systemd: Systemd, system: System, units: Units) -> UnitMessages:
     if system.type == "replicate":
         return
     for name, starter in kept_mounts(systemd, system).items():
@@ -75,7 +75,7 @@ def _unlisted_mounts(systemd: Systemd, system: System, units: Units) -> Findings
         yield name, message
 
 
-def _unlisted_triggers(systemd: Systemd, system: System, units: Units) -> Findings:
+def _unlisted_triggers(systemd: Systemd, system: System, units: Units) -> UnitMessages:
     """Yield each trigger that its own service starts, but a release does not stop."""
     if system.type == "replicate":
         return
@@ -99,7 +99,7 @@ def _installed(system: System, units: Units) -> list[Unit]:
     return [units[name] for name in system.units if units[name]["LoadState"] == "loaded"]
 
 
-def _boot_starts(systemd: Systemd, system: System, units: Units) -> Findings:
+def _boot_starts(systemd: Systemd, system: System, units: Units) -> UnitMessages:
     if system.type == "replicate":
         return
     names = (instance(name, datum) for name in system.units for datum in system.data)
@@ -141,7 +141,7 @@ def _boot_remedy(unit: Unit, starter: str) -> str:
     return f"keep {starter} from starting it"
 
 
-def _wrappers(systemd: Systemd, system: System, units: Units) -> Findings:
+def _wrappers(systemd: Systemd, system: System, units: Units) -> UnitMessages:
     """Yield the units that stay active when their service crashes, unless a test notices that."""
     if system.verify or system.verify_check:
         return
@@ -163,7 +163,7 @@ def _wrappers(systemd: Systemd, system: System, units: Units) -> Findings:
             yield name, f"{danger}; unset that, {test}"
 
 
-def _sockets_of_unlisted_services(systemd: Systemd, units: list[Unit]) -> Findings:
+def _sockets_of_unlisted_services(systemd: Systemd, units: list[Unit]) -> UnitMessages:
     """Yield each socket that stays active while its unlisted service keeps crashing."""
     listed = {unit["Id"] for unit in units}
     sockets = {

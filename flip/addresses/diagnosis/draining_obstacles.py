@@ -14,7 +14,7 @@ from flip.addresses.draining.interfaces import ReleaseCheck, configured_vips
 from flip.addresses.vips.view import AddressView
 from flip.base.abbreviation import few
 from flip.config import Config, System
-lazy from flip.kernel.draining_survey import DrainingSurvey
+lazy from flip.kernel.draining_snapshot import DrainingSnapshot
 
 
 class DrainingObstacle(NamedTuple):
@@ -26,13 +26,13 @@ class DrainingObstacle(NamedTuple):
 
 
 def draining_obstacles(
-    survey_host: Callable[[Collection[str]], DrainingSurvey | None],
+    take_snapshot: Callable[[Collection[str]], DrainingSnapshot | None],
     config: Config,
     systems: Iterable[System],
 ) -> Iterator[DrainingObstacle]:
     """Yield an obstacle for each VIP that is to drain, and could not.
 
-    :param survey_host: see `HostAccess.draining_survey`.
+    :param take_snapshot: see `HostAccess.draining_snapshot`.
     :param systems: this node's systems, with the interfaces that the host detects.
     """
     managed = {system.name: system for system in systems if system.provider}
@@ -40,11 +40,11 @@ def draining_obstacles(
     if not draining:
         return
     view = AddressView(config, managed)
-    survey = survey_host(view.vips)
-    if survey is None:
+    snapshot = take_snapshot(view.vips)
+    if snapshot is None:
         return
-    check = ReleaseCheck(survey, survey, view)
-    forwarding_obstacle = cache(survey.forwarding_obstacle)
+    check = ReleaseCheck(snapshot, snapshot, view)
+    forwarding_obstacle = cache(snapshot.forwarding_obstacle)
     for system in draining:
         for vip in configured_vips(system):
             if not vip.interface:

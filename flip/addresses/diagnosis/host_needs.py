@@ -46,7 +46,7 @@ class HostNeeds:
         """Return the systems on the interfaces that have a harmful setting or lack a route."""
         interfaces = {need.interface for need in self.merged_routes if is_unmet(kernel, need)}
         for vips in self._merged_vips:
-            if kernel.setting_obstacle(vips) or kernel.setting_flaw(vips):
+            if kernel.setting_obstacle(vips) or kernel.setting_warning(vips):
                 interfaces.add(vips.interface)
         return {name for interface in interfaces for name in self._users[interface]}
 

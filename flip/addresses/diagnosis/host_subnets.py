@@ -44,8 +44,8 @@ class HostSubnets:
         self._view = view
         self._publish = publish
         self._learned: Callable[[], None] = lambda: None
-        # The inputs of the last `survey`, which is skipped while they stay the same.
-        self._surveyed: tuple[frozenset[Address], HostNeeds] | None = None
+        # The inputs of the last `update`, which is skipped while they stay the same.
+        self._last_inputs: tuple[frozenset[Address], HostNeeds] | None = None
 
     def start(self, learned: Callable[[], None]) -> None:
         """Read the peers' records, and call `learned` whenever a later one adds a subnet."""
@@ -62,13 +62,13 @@ class HostSubnets:
         """Add the subnets that the previous run knew."""
         self.known.update(map(ip_network, subnets))
 
-    def survey(self, needs: HostNeeds) -> None:
+    def update(self, needs: HostNeeds) -> None:
         """Publish the subnets of this host's addresses that contain a VIP of the same interface."""
         vips = self._view.current.cluster_vips
         host_addresses = attachments(self._kernel.addresses(), self._kernel.links(), vips)
-        if (host_addresses, needs) == self._surveyed:
+        if (host_addresses, needs) == self._last_inputs:
             return
-        self._surveyed = host_addresses, needs
+        self._last_inputs = host_addresses, needs
         relied_on = set()
         with_vips = set()
         for address in host_addresses:

@@ -114,11 +114,11 @@ class LinksMemory(Memory, frozen=True):
 
 
 class _HostSettings:
-    """The part of `LinkMonitor` that finds obstacles and flaws in the host's settings and routes.
+    """The part of `LinkMonitor` that finds what is wrong with the host's settings and routes.
 
     The arguments are those of `LinkMonitor`.
 
-    :ivar obstacles: the message of each system from which an obstacle excludes this node.
+    :ivar exclusion_reasons: the message of each system from which an obstacle excludes this node.
     """
 
     def __init__(
@@ -142,8 +142,8 @@ class _HostSettings:
         self._alarm = alarm
         self._subnets = subnets
         self._reply_routes = ReplyRoutes(clock, kernel, subnets.known if subnets else (), owns)
-        self.obstacles: dict[str, str] = {}
-        self._flaws: dict[str, str] = {}  # the flaw of each system that has an alarm
+        self.exclusion_reasons: dict[str, str] = {}
+        self._warnings: dict[str, str] = {}  # the warning of each system that has an alarm
         # Two caches, which `check` fills and `switch` invalidates.
         self._vips: dict[str, list[InterfaceVips]] = {}
         self._needs: HostNeeds | None = None
@@ -157,10 +157,10 @@ class _HostSettings:
         }
         self._systems = systems
         self._needs = None
-        for system in self.obstacles.keys() - systems.keys():
-            self.update_obstacle(system, None)
-        for system in self._flaws.keys() - systems.keys():
-            self._update_flaw(system, None)
+        for system in self.exclusion_reasons.keys() - systems.keys():
+            self.update_exclusion(system, None)
+        for system in self._warnings.keys() - systems.keys():
+            self._update_warning(system, None)
 
     def without_route(self, systems: Mapping[str, System]) -> set[str]:
         """Return the systems of a future configuration for whose VIPs no route would exist."""
@@ -171,11 +171,11 @@ class _HostSettings:
             return {name for name in needs if self._reply_routes.would_exclude(needs[name])}
 
     def check(self) -> None:
-        """Update each system's obstacle and flaw from the host's settings and routes."""
+        """Update each system's exclusion and warning from the host's settings and routes."""
         needs = self.current_needs()
         if self._subnets is not None:
-            self._subnets.survey(needs)
-        may_recover = {*self.obstacles, *self._flaws, *self._reply_routes.waiting()}
+            self._subnets.update(needs)
+        may_recover = {*self.exclusion_reasons, *self._warnings, *self._reply_routes.waiting()}
         with self._kernel.cached_settings(), self._eligibility.batch():
             for name in sorted(needs.doubtful(self._kernel) | may_recover):
                 if name in self._systems:
@@ -191,33 +191,37 @@ class _HostSettings:
         return self._needs
 
     def _judge(self, name: str, needs: list[RouteNeed]) -> None:
-        """Update the obstacle and the flaw of one system."""
+        """Update the exclusion and the warning of one system."""
         system = self._systems[name]
-        no_route = self._reply_routes.obstacle(system, needs, excluded=name in self.obstacles)
+        no_route = self._reply_routes.exclusion_reason(
+            system, needs, excluded=name in self.exclusion_reasons
+        )
         obstacles = map(self._kernel.setting_obstacle, self._vips[name])
-        self.update_obstacle(name, _first(obstacles) or no_route)
-        flaws = map(self._kernel.setting_flaw, self._vips[name])
-        route_flaw = self._reply_routes.flaw(system, needs)
-        self._update_flaw(name, _first(flaws) or route_flaw)
+        self.update_exclusion(name, _first(obstacles) or no_route)
+        warnings = map(self._kernel.setting_warning, self._vips[name])
+        route_warning = self._reply_routes.warning(system, needs)
+        self._update_warning(name, _first(warnings) or route_warning)
 
-    def _update_flaw(self, system: str, flaw: str | None) -> None:
-        """Raise a system's alarm for a flaw, or clear it for None."""
-        if flaw != self._flaws.pop(system, None):
-            self._alarm(AlarmCode.HOST_SETTING, f"{system}: {flaw}" if flaw else flaw, system)
-        if flaw is not None:
-            self._flaws[system] = flaw
+    def _update_warning(self, system: str, warning: str | None) -> None:
+        """Raise a system's alarm for a warning, or clear it for None."""
+        if warning != self._warnings.pop(system, None):
+            self._alarm(
+                AlarmCode.HOST_SETTING, f"{system}: {warning}" if warning else warning, system
+            )
+        if warning is not None:
+            self._warnings[system] = warning
 
-    def update_obstacle(self, system: str, obstacle: str | None) -> None:
+    def update_exclusion(self, system: str, obstacle: str | None) -> None:
         """Exclude this node from a system because of an obstacle, or end that for None."""
-        if obstacle == self.obstacles.get(system):
+        if obstacle == self.exclusion_reasons.get(system):
             return
         if obstacle is not None:
-            self.obstacles[system] = obstacle
+            self.exclusion_reasons[system] = obstacle
             report = self._events.note if self._systems[system].disabled else self._events.warn
             report("link", f"{system}: {obstacle}")
             self._eligibility.add(ExclusionCause.SETTING, (system,), message=obstacle)
         else:
-            del self.obstacles[system]
+            del self.exclusion_reasons[system]
             self._eligibility.remove(ExclusionCause.SETTING, system)
             if system in self._systems:
                 self._events.note(
@@ -313,7 +317,7 @@ class LinkMonitor:
     def _warn_of_exclusions(self, system: str) -> None:
         """Report the problems that drew no warning while a system was disabled."""
         problems = [problem for (name, _), problem in self._exclusions.items() if name == system]
-        for problem in filter(None, [*problems, self._settings.obstacles.get(system)]):
+        for problem in filter(None, [*problems, self._settings.exclusion_reasons.get(system)]):
             self._events.warn("link", f"{system}: {problem}")
 
     def memory(self) -> LinksMemory:
@@ -321,7 +325,7 @@ class LinkMonitor:
         return LinksMemory(
             causes=tuple((*key, cause) for key, cause in self._exclusions.items()),
             problems=tuple((name, *problem) for name, problem in self._logged_problems.items()),
-            obstacles=tuple(self._settings.obstacles.items()),
+            obstacles=tuple(self._settings.exclusion_reasons.items()),
             lost=tuple(self._lost_at.items()),
             subnets=tuple(sorted(map(str, self._subnets.known))) if self._subnets else (),
         )
@@ -344,7 +348,7 @@ class LinkMonitor:
                 self._update_eligibility((system, name), cause)
         for system, obstacle in memory.obstacles:
             if system in self._systems:
-                self._settings.update_obstacle(system, obstacle)
+                self._settings.update_exclusion(system, obstacle)
 
     def stop(self) -> None:
         """Cancel the pending delays."""
@@ -371,7 +375,9 @@ class LinkMonitor:
 
     def _poll(self) -> None:
         self._settings.check()
-        excluded = {system for system, _ in self._exclusions} | self._settings.obstacles.keys()
+        excluded = {
+            system for system, _ in self._exclusions
+        } | self._settings.exclusion_reasons.keys()
         self._checked(self._settings.current_needs(), excluded)
 
     def _restore_lost(self) -> dict[str, float]:

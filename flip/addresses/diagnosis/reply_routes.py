@@ -100,25 +100,27 @@ class ReplyRoutes:
         self._subnets = subnets
         self._owns = owns
         self._missing_since: dict[str, float] = {}  # by system
-        self._flawed_since: dict[str, float] = {}  # by system
+        self._warning_since: dict[str, float] = {}  # by system
 
     def waiting(self) -> set[str]:
         """Return the systems that lacked a route when they were last judged."""
-        return self._missing_since.keys() | self._flawed_since.keys()
+        return self._missing_since.keys() | self._warning_since.keys()
 
     def would_exclude(self, needs: Iterable[RouteNeed]) -> bool:
-        """Return whether a system with these needs would have an `obstacle`."""
+        """Return whether a system with these needs would have an `exclusion_reason`."""
         return any(is_unmet(self._kernel, need) and self._expects_address(need) for need in needs)
 
-    def obstacle(self, system: System, needs: Iterable[RouteNeed], *, excluded: bool) -> str | None:
+    def exclusion_reason(
+        self, system: System, needs: Iterable[RouteNeed], *, excluded: bool
+    ) -> str | None:
         """Return why this node could not reply for a system's VIPs, or None.
 
-        A missing route is an obstacle at once, unless this node owns the VIPs and is not excluded.
+        A missing route counts at once, unless this node owns the VIPs and is not excluded.
         It then must be missing for `GRACE`, or for as long as a link check lets the interface be
         down (`fall_after`). Each call updates the system's one clock, which runs while any of its
         needs is unmet.
 
-        :param excluded: whether an obstacle excludes the node already.
+        :param excluded: whether the node is excluded already.
         """
         now = self._clock.seconds()
         since = self._missing_since.pop(system.name, None)  # put back if a need is still unmet
@@ -138,15 +140,15 @@ class ReplyRoutes:
                 return _describe(need)
         return None
 
-    def flaw(self, system: System, needs: Iterable[RouteNeed]) -> str | None:
-        """Return a warning if this node has VIPs without an `obstacle`, but no way to reply."""
+    def warning(self, system: System, needs: Iterable[RouteNeed]) -> str | None:
+        """Return a warning if this node keeps its VIPs, but has no way to reply."""
         now = self._clock.seconds()
-        since = self._flawed_since.pop(system.name, now)  # put back if the flaw persists
+        since = self._warning_since.pop(system.name, now)  # put back if the problem persists
         for need in filter(self._holds, needs):
             if not is_unmet(self._kernel, need):
                 continue
             if not self._expects_address(need) and not self._has_detour(need):
-                self._flawed_since[system.name] = since
+                self._warning_since[system.name] = since
                 return _describe(need) if now - since >= SCRIPT_GRACE else None
         return None
 

@@ -83,17 +83,17 @@ PACE = 0.1  # seconds between updates of the bar
 STEPS = 64  # simulation steps between checks of the real clock
 
 
-def show(page: Page, rehearsal: RecordedRun) -> None:
+def show(page: Page, run: RecordedRun) -> None:
     """Print the timeline of a run, followed by its results."""
-    answers = rehearsal.answers
-    lines = timeline(rehearsal.recording)
+    answers = run.answers
+    lines = timeline(run.recording)
     width = max((len(line.when) for line in lines), default=0)
     for line in lines[:MOST_LINES]:
         page.paragraph(Cell(f"{line.when:>{width}} ", STYLES[line.tone]), line.text)
     if len(lines) > MOST_LINES:
         page.line(f"and {quantity(len(lines) - MOST_LINES, 'more line')}; --json shows all")
     page.line()
-    _show_assumption(page, rehearsal)
+    _show_assumption(page, run)
     _show_failures(page, answers)
     _show_data(page, answers)
     _show_traffic(page, answers.traffic)

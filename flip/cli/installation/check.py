@@ -63,7 +63,7 @@ lazy from flip.process.programs.hooks import alert_warnings, find_hooks
 lazy from flip.units.hazards import hazards
 lazy from flip.units.kills import denied_kills
 lazy from flip.units.mount_guard.coverage import exclusive_mounts, installed
-lazy from flip.units.rehearsal import rehearse, testable_service
+lazy from flip.units.service_trial import testable_service, try_service
 
 ELSEWHERE = "To check the file without its key, or on a host that is no server, add --file-only."
 
@@ -282,15 +282,15 @@ def service_warnings(config: Config, reported: Collection[Problem]) -> Iterator[
     # flip@ID.service is told its ID, whereas flip.service must find it by itself.
     given_id = config.id if "@" in unit else None
     try:
-        rehearsal = rehearse(unit, config.path, given_id)
+        trial = try_service(unit, config.path, given_id)
     except SystemdUnavailable as error:
         yield Problem("", f"cannot be tested as {unit}: {error.details}")
         return
-    context = rehearsal.context(unit)
-    for problem in rehearsal.problems:
+    context = trial.context(unit)
+    for problem in trial.problems:
         if problem not in reported:
             yield Problem(problem.place, f"{context}: {problem.message}")
-    for system, name, reason in rehearsal.failures:
+    for system, name, reason in trial.failures:
         check = f"check {name}" if name else "check"
         message = f"{context}, the {check} fails: {reason}"
         yield ValidationIssue(("cluster", "system", system, "check"), message).problem
@@ -399,7 +399,8 @@ def draining_problems(config: Config) -> Iterator[ValidationIssue]:
         return
     host = LocalHost(str(config.path))
     systems = [system for system, _ in detected_systems(host, config).values()]
-    for name, text in draining_warnings(draining_obstacles(host.draining_survey, config, systems)):
+    obstacles = draining_obstacles(host.draining_snapshot, config, systems)
+    for name, text in draining_warnings(obstacles):
         yield ValidationIssue(("cluster", "system", name, "config", "connection_draining"), text)
 
 

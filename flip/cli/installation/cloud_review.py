@@ -15,7 +15,7 @@ from flip.config.identity import is_local
 from flip.config.locations import ValidationIssue
 from flip.config.sections.cloud import uses_cloud
 from flip.errors import ConfigError, SystemdUnavailable
-from flip.units.rehearsal import rehearse, testable_service
+from flip.units.service_trial import testable_service, try_service
 
 PROGRAM = "flip.node.cloud_trial"
 
@@ -39,16 +39,16 @@ def review(config: Config) -> CloudReview:
     """Try the cloud as the service would, if this user can, and else as this user. Blocks."""
     unit = testable_service(config.path, config.id)
     try:
-        rehearsal = rehearse(unit, config.path, config.id, program=PROGRAM)
+        trial = try_service(unit, config.path, config.id, program=PROGRAM)
     except SystemdUnavailable as error:
         return CloudReview([], [_untried(error.details)], [], "")
-    placed = [problem for problem in rehearsal.problems if problem.place]
+    placed = [problem for problem in trial.problems if problem.place]
     takeovers = [problem for problem in placed if FOREIGN in problem.message]
     mistakes = [problem for problem in placed if problem not in takeovers]
-    doubts = [_untried(problem.message) for problem in rehearsal.problems if not problem.place]
-    for system, _, reason in rehearsal.failures:
+    doubts = [_untried(problem.message) for problem in trial.problems if not problem.place]
+    for system, _, reason in trial.failures:
         doubts.append(ValidationIssue(("cluster", "system", system, "cloud"), reason).problem)
-    return CloudReview(mistakes, doubts, takeovers, rehearsal.context(unit))
+    return CloudReview(mistakes, doubts, takeovers, trial.context(unit))
 
 
 def _untried(reason: str) -> Problem:

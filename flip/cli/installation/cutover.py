@@ -41,7 +41,7 @@ lazy from flip.migration.cutover.host import LinuxHost
 lazy from flip.migration.cutover.peers import CutoverPeers, CutoverState
 lazy from flip.migration.cutover.preflight import CutoverScope
 lazy from flip.migration.cutover.procedure import Cutover, vet
-lazy from flip.units.rehearsal import service_of
+lazy from flip.units.service_trial import service_of
 
 OTHERS = ("keepalived", "vippy")
 TIMEOUT = 100  # seconds; more than the TimeoutStartSec of flip's unit

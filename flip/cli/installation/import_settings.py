@@ -1,7 +1,7 @@
 """The validated settings of a new cluster, from the files and options of ``flip import``.
 
 `flip.migration.importer` converts the files. This module adds the servers and the witness, and
-checks the result on this host. An `Obstacle` is a reason to refuse the import.
+checks the result on this host. An `ImportObstacle` is a reason to refuse the import.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ from flip.migration.importer.model import Conversion, ImportedSystem, ImportOpti
 from flip.migration.importer.script_effects import why_closed
 from flip.migration.importer.source import (
     FileFormat,
+    ImportObstacle,
     ImportRefused,
     Location,
-    Obstacle,
     importable_format,
 )
 from flip.process.programs.hooks import find_hook
@@ -70,7 +70,7 @@ class ImportedCluster:
     comments: Comments
     here: str | None
     config: Config
-    unsafe: tuple[Obstacle, ...]
+    unsafe: tuple[ImportObstacle, ...]
 
 
 def convert(args: argparse.Namespace, file: Path) -> ImportedCluster:
@@ -129,7 +129,7 @@ def _validated(
     except ConfigError as error:
         obstacles = [*_located(error.problems, conversion)]
         if error.omitted:
-            obstacles.append(Obstacle(None, f"and {error.omitted} more"))
+            obstacles.append(ImportObstacle(None, f"and {error.omitted} more"))
         raise ImportRefused(obstacles) from None
 
 
@@ -159,7 +159,7 @@ def _this_host(nodes: Mapping[str, str]) -> str | None:
 def _format(files: Sequence[str]) -> FileFormat:
     """Return the format that all files have."""
     formats: dict[str, FileFormat] = {}  # by real path
-    obstacles: list[Obstacle] = []
+    obstacles: list[ImportObstacle] = []
     for file in files:
         try:
             file_format = importable_format(file)
@@ -168,10 +168,12 @@ def _format(files: Sequence[str]) -> FileFormat:
             continue
         first = next(iter(formats.values()), file_format)
         if os.path.realpath(file) in formats:
-            obstacles.append(Obstacle(Location(file), "is given twice; give each node's file once"))
+            obstacles.append(
+                ImportObstacle(Location(file), "is given twice; give each node's file once")
+            )
         elif first is not file_format:
             problem = f"is for {file_format.value}, but the first file is for {first.value}"
-            obstacles.append(Obstacle(Location(file), f"{problem}; import them separately"))
+            obstacles.append(ImportObstacle(Location(file), f"{problem}; import them separately"))
         formats[os.path.realpath(file)] = file_format
     if obstacles:
         raise ImportRefused(obstacles)
@@ -209,7 +211,7 @@ def _comments(conversion: Conversion) -> Comments:
     return comments
 
 
-def _located(problems: Iterable[Problem], conversion: Conversion) -> Iterator[Obstacle]:
+def _located(problems: Iterable[Problem], conversion: Conversion) -> Iterator[ImportObstacle]:
     """Yield the errors in the new settings, each at the origin of its system."""
     for problem in problems:
         # The final dots keep the system "a" from matching a problem of the system "ab".
@@ -219,10 +221,10 @@ def _located(problems: Iterable[Problem], conversion: Conversion) -> Iterator[Ob
             if f"{problem.place}.".startswith(f"{place(('cluster', 'system', name))}.")
         )
         lead = "" if problem.is_advice else "the configuration would be invalid: "
-        yield Obstacle(next(origins, None), f"{lead}{problem}")
+        yield ImportObstacle(next(origins, None), f"{lead}{problem}")
 
 
-def _shared_addresses(settings: Mapping[str, Any]) -> Iterator[Obstacle]:
+def _shared_addresses(settings: Mapping[str, Any]) -> Iterator[ImportObstacle]:
     """Yield an obstacle for each node or witness whose address serves a second purpose."""
     # Pairs of an address and its purpose.
     uses = [
@@ -240,10 +242,14 @@ def _shared_addresses(settings: Mapping[str, Any]) -> Iterator[Obstacle]:
             continue
         other = first_uses.setdefault(address.packed, use)
         if other != use:
-            yield Obstacle(None, f"{text} is both {other} and {use}; each needs its own address")
+            yield ImportObstacle(
+                None, f"{text} is both {other} and {use}; each needs its own address"
+            )
 
 
-def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> Iterator[Obstacle]:
+def _missing_programs(
+    conversion: Conversion, here: str | None, file: Path
+) -> Iterator[ImportObstacle]:
     """Yield an obstacle for each program for which ``flip check`` would fail on this host."""
     path = os.environ.get("PATH", os.defpath)
     base = file.absolute().parent
@@ -259,7 +265,7 @@ def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> I
         try:
             find_hook(program.name, base=base, hook_dir=None, path=path, user=user)
         except HookNotFound as error:
-            yield Obstacle(
+            yield ImportObstacle(
                 program.location,
                 f"this host, {here}, cannot run this script. {error.details} Repair that, or"
                 " remove the script from the file",
@@ -267,7 +273,7 @@ def _missing_programs(conversion: Conversion, here: str | None, file: Path) -> I
         else:
             # Root has found it, but the service would run it as flip's unprivileged user.
             if access_problem and is_service and not program.user:
-                yield Obstacle(
+                yield ImportObstacle(
                     program.location,
                     f"flip's user cannot run {program.name}, because {access_problem}. Change"
                     f" that, or add --script-users; {COST}",

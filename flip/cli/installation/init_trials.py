@@ -24,7 +24,7 @@ from flip.errors import DeliveryFailed, SystemdUnavailable, UnusableOption
 from flip.monitoring.alerts.destinations.attempt import LONGEST_REASON, short_line
 from flip.monitoring.alerts.destinations.courier.smtp import submit
 from flip.monitoring.alerts.destinations.mail import mail_job
-from flip.units.rehearsal import rehearse, testable_service
+from flip.units.service_trial import testable_service, try_service
 
 MAIL_TIMEOUT = 10.0  # seconds for the whole trial of a mail server
 WITHOUT_WITNESS = (
@@ -145,14 +145,14 @@ def try_programs(config: Config) -> ProgramTrial:
         return ProgramTrial()
     unit = testable_service(config.path, config.id)
     try:
-        rehearsal = rehearse(unit, config.path, config.id)
+        trial = try_service(unit, config.path, config.id)
     except SystemdUnavailable as error:
         return ProgramTrial([escape_line(f"warning: nothing can be tried here: {error.details}")])
-    context = rehearsal.context(unit)
-    problems = [problem for problem in rehearsal.problems if _is_relevant(problem, unit)]
+    context = trial.context(unit)
+    problems = [problem for problem in trial.problems if _is_relevant(problem, unit)]
     lines = [f"warning: {context}: {problem}" for problem in problems]
     retry = "'flip check'" if unit else "repeating this command"
-    for _system, name, reason in rehearsal.failures:
+    for _system, name, reason in trial.failures:
         check = f"check {name}" if name else "check"
         lines.append(
             f"warning: {context}, the {check} fails: {reason}. This node gets no VIP until it"
@@ -160,7 +160,7 @@ def try_programs(config: Config) -> ProgramTrial:
         )
     if any(system.checks for system in systems) and not lines:
         lines.append(f"  the check passes {context}")
-    unrunnable = [problem for problem in rehearsal.obstacles if problem.place.endswith(".run")]
+    unrunnable = [problem for problem in trial.obstacles if problem.place.endswith(".run")]
     return ProgramTrial([*map(escape_line, lines)], unrunnable)
 
 

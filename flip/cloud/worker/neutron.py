@@ -31,7 +31,7 @@ LASTING = (*DENIED, 400, 404)  # Neutron also answers 404 if no router leads to 
 NEVER_MET = {"If-Match": f"revision_number={2**31 - 1}"}
 
 
-class _Survey(NamedTuple):
+class _Inventory(NamedTuple):
     """The project's floating IPs, and the private address on this host for each VIP; by address.
 
     :ivar unused: the port's private addresses that this host lacks.
@@ -47,7 +47,7 @@ class Neutron:
 
     def __init__(self, access: Access) -> None:
         self._access = access
-        self._last: _Survey | None = None
+        self._last: _Inventory | None = None
         try:
             self._connection: Any = openstack.connect(api_timeout=access.timeout)
         except (AuthPluginException, ConfigException) as error:
@@ -59,22 +59,23 @@ class Neutron:
 
     def read(self) -> CloudReply:
         """See `CloudDriver.read`."""
-        survey = self._survey()
-        found = {address: self._fault(address, survey) for address in self._access.addresses}
+        inventory = self._take_inventory()
+        found = {address: self._fault(address, inventory) for address in self._access.addresses}
         routed = [
             address
             for address, fault in found.items()
-            if fault is None and self._is_here(survey.floating_ips[address], survey.chosen[address])
+            if fault is None
+            and self._is_here(inventory.floating_ips[address], inventory.chosen[address])
         ]
         faults = {address: fault for address, fault in found.items() if fault}
         return CloudReply(routed=routed, faults=faults)
 
     def assign(self, address: str, confirm: Callable[[], None]) -> None:
         """See `CloudDriver.assign`. Neutron never displaces an address, so no read comes first."""
-        survey = self._usable(address)
-        target = {"port_id": self._port.id, "fixed_ip_address": survey.chosen[address]}
+        inventory = self._usable(address)
+        target = {"port_id": self._port.id, "fixed_ip_address": inventory.chosen[address]}
         confirm()
-        self._update(survey.floating_ips[address].id, target)
+        self._update(inventory.floating_ips[address].id, target)
 
     def rehearse(self, address: str) -> None:
         """Write the description again, on a condition that fails.
@@ -146,7 +147,7 @@ class Neutron:
     def _ports_with(self, ips: Iterable[str]) -> Any:
         return self._connection.network.ports(fixed_ips=[f"ip_address={ip}" for ip in sorted(ips)])
 
-    def _survey(self) -> _Survey:
+    def _take_inventory(self) -> _Inventory:
         host = host_identity(self._access)
         if self._last is not None and self._has_fault(self._last):
             self._port = self._connection.network.get_port(self._port.id)  # for a new fixed IP
@@ -163,27 +164,27 @@ class Neutron:
         attached = {ip: public.get(ip) for ip in private}
         chosen = private_addresses(existing, attached, host)
         unused = unconfigured(attached, host, self._access.vips)
-        self._last = survey = _Survey(floating_ips, chosen, unused)
-        return survey
+        self._last = inventory = _Inventory(floating_ips, chosen, unused)
+        return inventory
 
-    def _has_fault(self, survey: _Survey) -> bool:
-        return any(self._fault(address, survey) for address in self._access.addresses)
+    def _has_fault(self, inventory: _Inventory) -> bool:
+        return any(self._fault(address, inventory) for address in self._access.addresses)
 
-    def _fault(self, address: str, survey: _Survey) -> str | None:
-        if address not in survey.floating_ips:
+    def _fault(self, address: str, inventory: _Inventory) -> str | None:
+        if address not in inventory.floating_ips:
             return "the project has no such floating IP"
         if address in self._access.role_addresses:
             return ROLE_FAULT
-        if address in survey.chosen:
+        if address in inventory.chosen:
             return None
-        return lacks_private_address(f"port {self._port.id}", survey.unused)
+        return lacks_private_address(f"port {self._port.id}", inventory.unused)
 
-    def _usable(self, address: str) -> _Survey:
-        """Return the last survey, or raise the fault of an address."""
-        survey = self._last or self._survey()
-        if fault := self._fault(address, survey):
+    def _usable(self, address: str) -> _Inventory:
+        """Return the last inventory, or raise the fault of an address."""
+        inventory = self._last or self._take_inventory()
+        if fault := self._fault(address, inventory):
             raise CloudError(fault, is_lasting=True)
-        return survey
+        return inventory
 
     def _is_here(self, floating_ip: Any, private: str) -> bool:
         # Not every backend sets the status ACTIVE.

@@ -127,7 +127,7 @@ class Founders:
             obstacle = self._first_obstacle()
             if obstacle is not None:
                 del self._sightings[obstacle]  # which makes it due
-        self._survey()
+        self._start_asking()
 
     def _first_obstacle(self) -> str | None:
         """Return a peer that was silent or ran a different file when it was asked."""
@@ -140,7 +140,7 @@ class Founders:
     def heard(self, id: str) -> None:
         """Ask a peer whose record has changed, if it has restarted or changed its file."""
         if not (self._acceptor_store.state.number or self._asking) and self._is_due(id):
-            self._survey()
+            self._start_asking()
 
     def _is_due(self, id: str) -> bool:
         """Return whether a present peer has yet to be asked in its current run and file."""
@@ -152,7 +152,7 @@ class Founders:
             sighting is None or sighting.run_and_file != _run_and_file(record)
         )
 
-    def _survey(self) -> None:
+    def _start_asking(self) -> None:
         self._asking = True
         asking = Deferred.fromCoroutine(self._ask_peers())
         asking.addErrback(lambda failure: _log.failure("cannot compare the files", failure))

@@ -28,7 +28,7 @@ lazy from flip.guard.device import device_path, host_problems, inspect
 lazy from flip.guard.fence import short_leases
 lazy from flip.kernel import capabilities
 lazy from flip.kernel.blocking import listed, outgoing
-lazy from flip.kernel.draining_survey import DrainingSurvey, LinuxSurvey
+lazy from flip.kernel.draining_snapshot import DrainingSnapshot, LinuxSnapshot
 lazy from flip.kernel.fib.table_names import table_number
 lazy from flip.kernel.obstacles import obstacles
 lazy from flip.kernel.sockets import HostSockets
@@ -121,7 +121,7 @@ class HostAccess(Protocol):
         :param ours: the IP addresses that this node manages under its active configuration.
         """
 
-    def draining_survey(self, vips: Collection[str]) -> DrainingSurvey | None:
+    def draining_snapshot(self, vips: Collection[str]) -> DrainingSnapshot | None:
         """Return what connection draining would find on the host; None if that is unknown.
 
         :param vips: the IP addresses that are not the host's own.
@@ -267,9 +267,9 @@ class LocalHost:
         except AddressError:
             return {}
 
-    def draining_survey(self, vips: Collection[str]) -> DrainingSurvey | None:
+    def draining_snapshot(self, vips: Collection[str]) -> DrainingSnapshot | None:
         try:
-            return LinuxSurvey(vips)
+            return LinuxSnapshot(vips)
         except AddressError:
             return None
 

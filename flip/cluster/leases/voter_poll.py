@@ -4,9 +4,9 @@ A renewal needs no disk, but a new grant does (E1). An owner that released while
 hang would thus end a working service. The poll only postpones a release, so safety does not depend
 on it. `flip.cluster.leases.lease_server` answers it.
 
-A *survey* is the same poll on this node's own behalf (`flip.reconciler.supervision.voter_watch`).
-All systems with the same voters share one. It tests no disk, because that would delay the grants of
-a slow one.
+A *roll call* is the same poll on this node's own behalf
+(`flip.reconciler.supervision.voter_watch`). All systems with the same voters share one. It tests no
+disk, because that would delay the grants of a slow one.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class _Poll:
     :ivar answered: when each voter has answered.
     :ivar wanted: whether `confirm` was called since the last review.
     :ivar overdue: whether it has been open for `PATIENCE` or longer.
-    :ivar systems: those that a survey names in turn, because a voter may not know them all.
+    :ivar systems: those that a roll call names in turn, because a voter may not know them all.
     """
 
     nonce: int
@@ -88,7 +88,7 @@ class VoterPoll(Part):
         self._clock = clock
         self._transport = transport
         self._roster = roster
-        self._surveys: dict[Voters, _Poll] = {}
+        self._roll_calls: dict[Voters, _Poll] = {}
         self._nonces = count(boot // 2)  # halved, so that counting up stays within 64 bits
         self._polls: dict[str, _Poll] = {}  # by system
         self._valid_until: dict[str, float] = {}  # by system: until when `confirm` returns True
@@ -114,24 +114,24 @@ class VoterPoll(Part):
             return []
         return poll.silent(self._clock.seconds())
 
-    def survey(self, voters: Voters, systems: Sequence[str]) -> None:
+    def start_roll_call(self, voters: Voters, systems: Sequence[str]) -> None:
         """Ask the voters of these systems until a majority has answered."""
-        if voters not in self._surveys:
-            self._surveys[voters] = _Poll(next(self._nonces), voters)
-            self._timers.start(0, self._repeat_survey, voters)
-        survey = self._surveys[voters]
-        if set(survey.systems) != set(systems):
-            survey.systems = systems
+        if voters not in self._roll_calls:
+            self._roll_calls[voters] = _Poll(next(self._nonces), voters)
+            self._timers.start(0, self._repeat_roll_call, voters)
+        roll_call = self._roll_calls[voters]
+        if set(roll_call.systems) != set(systems):
+            roll_call.systems = systems
 
     def unanswered(self, voters: Voters) -> list[str]:
-        """Return the voters for which a survey is waiting; none if it has ended."""
-        survey = self._surveys.get(voters)
-        return [] if survey is None else survey.silent(self._clock.seconds())
+        """Return the voters for which a roll call is waiting; none if it has ended."""
+        roll_call = self._roll_calls.get(voters)
+        return [] if roll_call is None else roll_call.silent(self._clock.seconds())
 
-    def end_survey(self, voters: Voters) -> None:
-        """End a survey, if it is open."""
-        self._surveys.pop(voters, None)
-        self._timers.cancel(self._repeat_survey, voters)
+    def end_roll_call(self, voters: Voters) -> None:
+        """End a roll call, if it is open."""
+        self._roll_calls.pop(voters, None)
+        self._timers.cancel(self._repeat_roll_call, voters)
 
     def stop(self) -> None:
         """Stop asking."""
@@ -142,18 +142,18 @@ class VoterPoll(Part):
         self._timers.start(RETRY, self._ask, system)
         self._ask_silent(self._polls[system], system)
 
-    def _repeat_survey(self, voters: Voters) -> None:
-        self._timers.start(RETRY, self._repeat_survey, voters)
-        survey = self._surveys[voters]
-        system, *others = survey.systems
-        survey.systems = [*others, system]
-        self._ask_silent(survey, system, is_survey=True)
+    def _repeat_roll_call(self, voters: Voters) -> None:
+        self._timers.start(RETRY, self._repeat_roll_call, voters)
+        roll_call = self._roll_calls[voters]
+        system, *others = roll_call.systems
+        roll_call.systems = [*others, system]
+        self._ask_silent(roll_call, system, is_roll_call=True)
 
-    def _ask_silent(self, poll: _Poll, system: str, *, is_survey: bool = False) -> None:
+    def _ask_silent(self, poll: _Poll, system: str, *, is_roll_call: bool = False) -> None:
         # Ask again well before an answer is too old.
         for voter in poll.silent(self._clock.seconds(), _ANSWER_LIFETIME / 2):
             if voter in self._roster:
-                request = GrantPoll(0, 0, poll.nonce, system, skip_sync=is_survey)
+                request = GrantPoll(0, 0, poll.nonce, system, skip_sync=is_roll_call)
                 self._transport.send(voter, request)
 
     def _answered(self, sender: str, answer: CanGrant) -> None:
@@ -162,11 +162,11 @@ class VoterPoll(Part):
     def _count(self, voter: str, system: str, nonce: int) -> None:
         """Count a voter's answer, and close its poll once a majority has answered recently."""
         now = self._clock.seconds()
-        for survey in list(self._surveys.values()):
-            if survey.nonce == nonce:
-                survey.answered[voter] = now
-                if survey.has_majority(now):
-                    self.end_survey(survey.voters)
+        for roll_call in list(self._roll_calls.values()):
+            if roll_call.nonce == nonce:
+                roll_call.answered[voter] = now
+                if roll_call.has_majority(now):
+                    self.end_roll_call(roll_call.voters)
         poll = self._polls.get(system)
         if poll is None or poll.nonce != nonce:
             return

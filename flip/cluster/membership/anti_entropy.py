@@ -22,7 +22,7 @@ from typing import Protocol
 from twisted.internet.interfaces import IReactorTime
 
 from flip.cluster.membership.dissemination import SMALL
-from flip.cluster.membership.health import Health
+from flip.cluster.membership.health import LocalHealth
 from flip.cluster.membership.member import Change, Member
 from flip.cluster.membership.quorum import QuorumTracker
 from flip.cluster.membership.roster import Roster
@@ -74,7 +74,7 @@ class AntiEntropy:
         rng: random.Random,
         roster: Roster,
         quorum_tracker: QuorumTracker,
-        health: Health,
+        health: LocalHealth,
         *,
         digests: Digests,
         exchanges: StateExchanges,

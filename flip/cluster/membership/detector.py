@@ -28,7 +28,7 @@ from twisted.python.failure import Failure
 from flip.base.advice import suspect_firewall
 from flip.base.log import Logger
 from flip.cluster.membership.dissemination import SMALL
-from flip.cluster.membership.health import Health
+from flip.cluster.membership.health import LocalHealth
 from flip.cluster.membership.load_shedding import LoadShedding
 from flip.cluster.membership.member import Change, State
 from flip.cluster.membership.probe import PROMPT, TRIES, Probe, Verdict
@@ -76,7 +76,7 @@ class Detector:
         rng: random.Random,
         roster: Roster,
         quorum_tracker: QuorumTracker,
-        health: Health,
+        health: LocalHealth,
         transport: ProbeTransport,
         *,
         config: ConfigSource,

@@ -27,7 +27,7 @@ STARTING_BACKOFF = BACKOFF * (1 + WORST)  # seconds, while the members of a clus
 _log = Logger()
 
 
-class Health:
+class LocalHealth:
     """The local health score, from 0 (healthy) to `WORST`, and the multiplier derived from it.
 
     :param seconds: the monotonic clock.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.internet.interfaces import IReactorTime
 
 from flip.cluster.membership.dissemination import SMALL
-from flip.cluster.membership.health import Health
+from flip.cluster.membership.health import LocalHealth
 from flip.cluster.membership.quorum import QuorumTracker
 from flip.cluster.membership.roster import Roster
 
@@ -18,7 +18,11 @@ class LoadShedding:
     """The probes and votes that a node of a large cluster omits, so that an overload can end."""
 
     def __init__(
-        self, clock: IReactorTime, roster: Roster, quorum_tracker: QuorumTracker, health: Health
+        self,
+        clock: IReactorTime,
+        roster: Roster,
+        quorum_tracker: QuorumTracker,
+        health: LocalHealth,
     ) -> None:
         self._clock = clock
         self._roster = roster

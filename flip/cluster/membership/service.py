@@ -28,7 +28,7 @@ from flip.cluster.membership.datagram import GossipProtocol, piggyback_room
 from flip.cluster.membership.detector import Detector
 from flip.cluster.membership.dissemination import Dissemination, GossipBatcher
 from flip.cluster.membership.exchange import Exchange
-from flip.cluster.membership.health import STARTING_BACKOFF, Health, LagMonitor, lag_period
+from flip.cluster.membership.health import STARTING_BACKOFF, LagMonitor, LocalHealth, lag_period
 from flip.cluster.membership.member import Change, voter_names
 from flip.cluster.membership.own_address import OwnAddress
 from flip.cluster.membership.own_record import OwnRecord
@@ -96,7 +96,7 @@ class Membership(Service):
         addresses = _addresses(config)
         self.own_address = OwnAddress(self._active, is_local, lambda: self.refusals.starting)
         barred = self.own_address.is_awaited
-        self.health = Health(reactor.seconds)
+        self.health = LocalHealth(reactor.seconds)
         self.lag_monitor = LagMonitor(reactor, lag_period(config), self._late)
         self.roster = Roster(config.id, config.servers, config.quorum, _lists(config))
         self.witness = Witnesses.of(config, reactor, rng, echo, self.judge)

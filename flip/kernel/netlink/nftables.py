@@ -251,7 +251,7 @@ def commit(sock: Sock, requests: Iterable[Request]) -> None:
     _send(sock, [*requests, Request(END, 0, _BATCH)])
 
 
-def rehearse(sock: Sock, requests: Iterable[Request]) -> None:
+def dry_run(sock: Sock, requests: Iterable[Request]) -> None:
     """Let the kernel validate requests; it rolls back a transaction that has no end.
 
     :raises AddressError: the kernel would refuse.

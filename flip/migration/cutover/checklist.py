@@ -30,7 +30,7 @@ from flip.migration.cutover.vrrp import Advertisers, VrrpListener
 from flip.migration.importer.keepalived.installed import Installed, read_installed
 from flip.migration.importer.source import ImportRefused
 from flip.process.programs.hooks import find_hooks
-from flip.units.rehearsal import Rehearsal, rehearse
+from flip.units.service_trial import ServiceTrial, try_service
 
 LISTENING = 2.5  # seconds to wait for the advertisement of a VRRP master
 VIRTUAL_SERVERS = Path("/proc/net/ip_vs")  # the kernel's LVS table
@@ -104,9 +104,9 @@ class Checklist:
         """Check that flip's service can start, and that the scripts work there as they do now."""
         config = self._config
         scripts.check_failovers()  # before the next two steps, which run the scripts
-        service = self._rehearse(by_unit)
-        rehearse_as_root = partial(rehearse, None, config.path, config.id)  # without a unit
-        scripts.check_health(service, rehearse_as_root, self._say)
+        service = self._try_service(by_unit)
+        try_as_root = partial(try_service, None, config.path, config.id)  # without a unit
+        scripts.check_health(service, try_as_root, self._say)
         if not unprivileged:
             scripts.check_privileges(service.user)
 
@@ -218,20 +218,20 @@ class Checklist:
                 return read_installed(DEFAULT_FILES[0])
         return None
 
-    def _rehearse(self, by_unit: bool) -> Rehearsal:
+    def _try_service(self, by_unit: bool) -> ServiceTrial:
         """Try flip's start and checks as its service would run them, or else as root."""
         path = self._config.path
         id = self._config.id
         unit = self._new.unit
         if by_unit:
-            # Pass the node ID only if the unit does, so that the rehearsal finds it in the same
+            # Pass the node ID only if the unit does, so that the trial finds it in the same
             # way.
             named = " --id" in self._new.unit_property("ExecStart")
-            return rehearse(f"{unit}.service", path, id if named else None)
+            return try_service(f"{unit}.service", path, id if named else None)
         self._say(
             "Testing flip as root. If --start-flip starts a systemd unit, name it with --unit."
         )
-        return rehearse(None, path, id)
+        return try_service(None, path, id)
 
     def _check_sources(self) -> None:
         """Report the VIPs that cease to be source addresses; fail if the host may masquerade.

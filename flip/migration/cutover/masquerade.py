@@ -9,7 +9,7 @@ ports, for the original and the reply direction. In a masqueraded entry, the des
 reply tuple is the VIP. Entries and their parts are handled as netlink attributes, by type.
 
 An entry is replaced by deleting it and adding it again, so a refused addition would lose the
-connection. A *rehearsal* therefore first adds a copy to a spare zone (a separate part of the
+connection. A dry run therefore first adds a copy to a spare zone (a separate part of the
 table), and deletes it again.
 """
 
@@ -89,12 +89,12 @@ class _Replacement(NamedTuple):
 
     :ivar requests: those that delete the entry and add it again.
     :ivar kind: equal for entries that the kernel accepts or refuses alike.
-    :ivar rehearsal: the requests that add and delete a copy in `SPARE_ZONE`.
+    :ivar dry_run: the requests that add and delete a copy in `SPARE_ZONE`.
     """
 
     requests: list[Request]
     kind: Hashable
-    rehearsal: list[Request]
+    dry_run: list[Request]
 
 
 def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: float) -> None:
@@ -110,7 +110,7 @@ def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: 
     packed = {pack(ip) for ip in ips}
     due = 0.0  # when to call `attend` next; the first time, at once
     deadline = time.monotonic() + seconds
-    rehearsed: dict[Hashable, RequestResult] = {}
+    dry_runs: dict[Hashable, RequestResult] = {}
 
     def pace() -> None:
         """Call `attend` if that is due, and fail at the time limit."""
@@ -133,22 +133,22 @@ def keep_masqueraded(ips: Collection[str], attend: Callable[[], None], seconds: 
         for key in kernel.listing(Request(GET, DUMP, bytes(HEADER)), read_key):
             pace()
             for replacement in _current(kernel, packed, key):
-                _replace(kernel, replacement, rehearsed)
-    for result in rehearsed.values():  # only now, so that one refused kind does not stop the others
+                _replace(kernel, replacement, dry_runs)
+    for result in dry_runs.values():  # only now, so that one refused kind does not stop the others
         _check(result)
 
 
 def _replace(
-    kernel: BlockingRequests, replacement: _Replacement, rehearsed: dict[Hashable, RequestResult]
+    kernel: BlockingRequests, replacement: _Replacement, dry_runs: dict[Hashable, RequestResult]
 ) -> None:
-    """Replace an entry, unless the kernel refuses the rehearsal for its kind.
+    """Replace an entry, unless the kernel refuses the dry run for its kind.
 
-    :param rehearsed: the result of each kind's rehearsal so far; this adds to it.
+    :param dry_runs: the result of each kind's dry run so far; this adds to it.
     """
-    if replacement.kind not in rehearsed:
-        copy_added, _copy_deleted = kernel.execute(replacement.rehearsal)
-        rehearsed[replacement.kind] = copy_added
-    if rehearsed[replacement.kind].errno:
+    if replacement.kind not in dry_runs:
+        copy_added, _copy_deleted = kernel.execute(replacement.dry_run)
+        dry_runs[replacement.kind] = copy_added
+    if dry_runs[replacement.kind].errno:
         return
     # If the deletion fails and the entry remains, the addition reports EEXIST.
     _deleted, added = kernel.execute(replacement.requests)
@@ -215,12 +215,12 @@ def _replacement(ips: Collection[bytes], message: Message) -> _Replacement | Non
 
     spare_key = _spare_key(message, original)
     spare_reply = attribute(REPLY | NESTED, untranslated)
-    rehearsal = [create(spare_key + spare_reply + state), Request(DELETE, ACK, spare_key)]
+    dry_run = [create(spare_key + spare_reply + state), Request(DELETE, ACK, spare_key)]
 
     protocol = bytes(attributes(reply[PORTS])[PROTOCOL])
     # Entries of one kind differ only in values such as addresses, ports and timeouts.
     kind = (family, protocol, bytes(entry[STATUS]), *entry.keys())
-    return _Replacement(requests, kind, rehearsal)
+    return _Replacement(requests, kind, dry_run)
 
 
 def _spare_key(message: Message, original: dict[int, memoryview]) -> bytes:

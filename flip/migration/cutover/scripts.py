@@ -31,7 +31,7 @@ from flip.migration.importer.script_review import (
 )
 from flip.process.programs.hooks import find_hook, script_users
 from flip.process.programs.users import launcher
-from flip.units.rehearsal import FailedCheck, Rehearsal
+from flip.units.service_trial import FailedCheck, ServiceTrial
 
 UNPRIVILEGED = "nobody"  # a script that ran as this user has no privileges to lose
 SCRIPT_USERS = "Move flip.json away and import again with --script-users"
@@ -104,7 +104,7 @@ class ScriptComparison:
         return programs
 
     def check_health(
-        self, service: Rehearsal, as_root: Callable[[], Rehearsal], say: Callable[[str], None]
+        self, service: ServiceTrial, as_root: Callable[[], ServiceTrial], say: Callable[[str], None]
     ) -> None:
         """Check that the service can start, and that it fails no check which keepalived passes.
 
@@ -263,8 +263,7 @@ def _unnumbered(name: str) -> str:
     return stem if number.isdigit() else name
 
 
-def _is_among(failure: FailedCheck, rehearsal: Rehearsal) -> bool:
+def _is_among(failure: FailedCheck, trial: ServiceTrial) -> bool:
     return any(
-        failed.system == failure.system and failed.name == failure.name
-        for failed in rehearsal.failures
+        failed.system == failure.system and failed.name == failure.name for failed in trial.failures
     )

@@ -20,7 +20,7 @@ from flip.migration.importer import script_control, script_status, shell
 from flip.migration.importer.model import ReportNote
 from flip.migration.importer.script_effects import Effects, Source, effects
 from flip.migration.importer.shell import Compound, SimpleCommand, Statement
-from flip.migration.importer.source import Obstacle
+from flip.migration.importer.source import ImportObstacle
 
 GUARD = '[ -z "${FLIP_NODE-}" ] || exit'  # flip sets the variable, and keepalived does not
 
@@ -223,20 +223,20 @@ def causes_failover(found: Effects) -> bool:
     return any(mention.verb in ("stops", "restarts") for mention in mentions(found))
 
 
-def lost_failovers(argv: Sequence[str]) -> list[Obstacle]:
+def lost_failovers(argv: Sequence[str]) -> list[ImportObstacle]:
     """Return the places at which a check controls keepalived, and must not under flip.
 
     flip sees only the exit status, so a check has to fail where it stopped keepalived. It must
     never start keepalived, which would claim the VIPs.
     """
     seen: set[Source | Compound] = set()
-    obstacles: list[Obstacle] = []
+    obstacles: list[ImportObstacle] = []
     for mention in mentions(effects(argv)):
         obstacles += _obstacles(mention, seen)
     return [*dict.fromkeys(obstacles)]
 
 
-def unwanted_starts(argv: Sequence[str]) -> list[Obstacle]:
+def unwanted_starts(argv: Sequence[str]) -> list[ImportObstacle]:
     """Return the places at which a notify script would start keepalived beside flip."""
     return [
         _unwanted_start(mention)
@@ -276,12 +276,14 @@ def _note(note: ReportNote, source: Source, at: int) -> ReportNote:
     return replace(note, locations=(location,) if location else ())
 
 
-def _unwanted_start(mention: Mention) -> Obstacle:
+def _unwanted_start(mention: Mention) -> ImportObstacle:
     problem = f"{mention.place} {mention.verb} keepalived, which would claim the VIPs beside flip"
-    return Obstacle(mention.source.location(mention.statement), f"{problem}. {mention.remedy(0)}")
+    return ImportObstacle(
+        mention.source.location(mention.statement), f"{problem}. {mention.remedy(0)}"
+    )
 
 
-def _obstacles(mention: Mention, seen: set[Source | Compound]) -> Iterator[Obstacle]:
+def _obstacles(mention: Mention, seen: set[Source | Compound]) -> Iterator[ImportObstacle]:
     """Yield what must change so that a mention in a check has the right effect under flip.
 
     A guard keeps the statement from running under flip. Only a stop may run there without one,
@@ -311,13 +313,13 @@ def _failover_rule(mention: Mention) -> str:
     return f"{subject}, but flip fails over only if the script exits with a status other than 0"
 
 
-def _missing_failure(mention: Mention) -> Obstacle:
+def _missing_failure(mention: Mention) -> ImportObstacle:
     rule = _failover_rule(mention)
     problem = f"{rule}, and it must exit with 0 while the service is healthy. {mention.remedy(1)}"
-    return Obstacle(mention.source.location(mention.statement), problem)
+    return ImportObstacle(mention.source.location(mention.statement), problem)
 
 
-def _lost_statuses(mention: Mention, seen: set[Source | Compound]) -> Iterator[Obstacle]:
+def _lost_statuses(mention: Mention, seen: set[Source | Compound]) -> Iterator[ImportObstacle]:
     """Yield an obstacle for each subshell or call that hides the failure at a mention from flip."""
     for source, at in script_status.ignoring_statements(mention.source, mention.at, seen):
         statement = source.statements[at]
@@ -325,7 +327,7 @@ def _lost_statuses(mention: Mention, seen: set[Source | Compound]) -> Iterator[O
         hint = ""
         if script_status.hides_substituted_status(source, at):
             hint = " If the call is in $(...), first assign its output to a variable: x=$(CALL)."
-        yield Obstacle(
+        yield ImportObstacle(
             source.location(statement),
             f"{_failover_rule(mention)}, and {source.place(statement)} ignores that status."
             f"{hint} On every node, {first_step}follow the command or subshell there directly"

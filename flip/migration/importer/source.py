@@ -1,7 +1,7 @@
 """Reads the files to import and detects their format.
 
 This module also defines how all parts of the importer name a line (`Location`) and refuse an import
-(`Obstacle`, `ImportRefused`).
+(`ImportObstacle`, `ImportRefused`).
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ class Location:
 
 
 @dataclass(frozen=True, slots=True)
-class Obstacle:
+class ImportObstacle:
     """One reason to refuse an import.
 
     :ivar location: None if the cause is in no file, such as a missing flag.
@@ -54,14 +54,14 @@ class Obstacle:
 class ImportRefused(FlipError):
     """Nothing was imported."""
 
-    def __init__(self, obstacles: Iterable[Obstacle]) -> None:
+    def __init__(self, obstacles: Iterable[ImportObstacle]) -> None:
         self.obstacles = tuple(dict.fromkeys(obstacles))
         super().__init__("\n".join(map(str, self.obstacles)))
 
     @classmethod
     def at(cls, location: Location | None, message: str) -> ImportRefused:
         """Return the error for a single obstacle."""
-        return cls([Obstacle(location, message)])
+        return cls([ImportObstacle(location, message)])
 
     def __str__(self) -> str:
         return "\n  ".join(("Nothing was imported.", *map(str, self.obstacles)))

@@ -75,7 +75,7 @@ class IncludeFinder:
         skipped: list[str] = []
         missing: list[str] = []
         for alternative in self._alternatives(pattern, location):
-            start, rest = self._anchor(alternative, location)
+            start, rest = self._split_directory(alternative, location)
             wildcard = _WILDCARD.search(rest)
             # The file, or the directory above the first wildcard, must exist.
             required = os.path.dirname(rest[: wildcard.start()]) if wildcard else rest
@@ -107,7 +107,7 @@ class IncludeFinder:
                 finished.append(text)
         return list(dict.fromkeys(finished))
 
-    def _anchor(self, pattern: str, location: Location) -> tuple[str, str]:
+    def _split_directory(self, pattern: str, location: Location) -> tuple[str, str]:
         """Split a pattern into a literal directory and a pattern relative to it.
 
         For the copy /tmp/a/keepalived.conf, /etc/keepalived/*.conf is *.conf in /tmp/a. A relative

@@ -19,9 +19,9 @@ from dataclasses import dataclass
 
 from flip.migration.importer.source import (
     MAX_SIZE,
+    ImportObstacle,
     ImportRefused,
     Location,
-    Obstacle,
     has_byte_order_mark,
     read_text,
 )
@@ -125,7 +125,7 @@ class Preprocessor:
     def __init__(self, path: str, host: str | None) -> None:
         self.hosts: dict[str, None] = {}
         self.consumed: dict[ConsumedLine, None] = {}
-        self.obstacles: dict[Obstacle, None] = {}
+        self.obstacles: dict[ImportObstacle, None] = {}
         self.files: list[str] = []
         self.password_hash: int | None = None
         self._path = path
@@ -358,7 +358,7 @@ class Preprocessor:
 
     def _refuse(self, location: Location, message: str) -> None:
         if len(self.obstacles) < MAX_OBSTACLES:
-            self.obstacles[Obstacle(location, message)] = None
+            self.obstacles[ImportObstacle(location, message)] = None
 
 
 def _content(text: str, path: str) -> _Lines:

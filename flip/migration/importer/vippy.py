@@ -23,7 +23,12 @@ from flip.migration.importer.model import (
     ReportEntry,
     ReportNote,
 )
-from flip.migration.importer.source import ImportRefused, Location, Obstacle, interface_mistake
+from flip.migration.importer.source import (
+    ImportObstacle,
+    ImportRefused,
+    Location,
+    interface_mistake,
+)
 from flip.migration.importer.vippy_syntax import Located, parse_literal
 
 # flip's setting for each of vippy's durations.
@@ -190,9 +195,9 @@ def _nodes(file: VippyFile, options: ImportOptions) -> dict[str, str]:
     if missing := [name for name, address in nodes.items() if not address]:
         flags = " ".join(f"--node {name}=ADDRESS" for name in missing)
         problem = f"vippy finds its nodes by multicast, but flip needs their addresses; add {flags}"
-        obstacles = [Obstacle(file.keys["nodes"].location, problem)]
+        obstacles = [ImportObstacle(file.keys["nodes"].location, problem)]
         if tiebreaker := options.witness_problem(len({*nodes, *options.nodes})):
-            obstacles.append(Obstacle(None, tiebreaker))
+            obstacles.append(ImportObstacle(None, tiebreaker))
         raise ImportRefused(obstacles)
     return nodes | dict(options.nodes)
 
@@ -418,7 +423,7 @@ class _Reader:
     """Validates the top-level keys of a file, and collects its mistakes in `obstacles`."""
 
     def __init__(self, path: str, keys: dict[str, Located]) -> None:
-        self.obstacles: list[Obstacle] = []
+        self.obstacles: list[ImportObstacle] = []
         self._keys = keys
         self._absent = Located(Location(path), None)
         self._first_seen: dict[str, Location] = {}
@@ -494,7 +499,7 @@ class _Reader:
         return VippyAddress(address, interface.value or None, element.value)
 
     def _refuse(self, where: Located, message: str) -> None:
-        self.obstacles.append(Obstacle(where.location, message))
+        self.obstacles.append(ImportObstacle(where.location, message))
 
 
 def _number(value: object) -> float:

@@ -131,9 +131,9 @@ def _simultaneous_readdressing(change: Proposal) -> Iterator[str]:
     """Yield a reason if several servers change their address, and too few others keep theirs."""
     common = [id for id in change.before.servers if id in change.after.servers]
     moved = _readdressed(change)
-    anchors = [id for id in common if id not in moved and id in change.present]
+    unmoved = [id for id in common if id not in moved and id in change.present]
     # A node learns of the change at its old address, or by asking a peer at that peer's old one.
-    if len(moved) > 1 and len(anchors) < majority(len(common)):
+    if len(moved) > 1 and len(unmoved) < majority(len(common)):
         yield (
             f"servers: {few(moved, LISTED)} would change their address at once and could lose"
             " contact; change one server at a time"

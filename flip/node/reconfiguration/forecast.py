@@ -3,7 +3,7 @@
 Each host that is asked to review a change calls `foresee`, and sends the `Forecast` to the
 reviewing node, which runs the placement on all of them (`prediction.py`). There are four steps:
 
-1. `_inspect` reads the host in a thread, and returns `Findings`.
+1. `_inspect` reads the host in a thread, and returns `HostFindings`.
 2. `failing_checks` finds the health checks that would fail.
 3. `_Exclusions` lists the causes that would make the node ineligible for each system.
 4. `_Forecaster` makes an `Outlook` for each system: the state and penalty that the node would
@@ -84,7 +84,7 @@ INSURMOUNTABLE = ExclusionCause.KERNEL, ExclusionCause.UNGUARDED, ExclusionCause
 FailedChecks = Mapping[tuple[str, Check], FailingCheck]  # by system and check
 
 
-class Findings(NamedTuple):
+class HostFindings(NamedTuple):
     """The state of the host, compared with the active and the new configuration.
 
     :ivar faults_before: the faults of interfaces under the active configuration.
@@ -128,7 +128,7 @@ async def foresee(
     """
     before = parts.config
     after = loaded.config
-    findings: Findings = await in_thread(_inspect, host, before, after)
+    findings: HostFindings = await in_thread(_inspect, host, before, after)
     if parts.admission.refused_setups:
         findings = findings._replace(unsafe=await in_thread(evident_setups, host, after))
     failed = await failing_checks(parts, after, findings.links, prober, PROBE_LIMIT)
@@ -137,7 +137,7 @@ async def foresee(
 
 
 def _unservable(
-    before: Config, after: Config, findings: Findings, failed: FailedChecks
+    before: Config, after: Config, findings: HostFindings, failed: FailedChecks
 ) -> Iterator[Unservable]:
     """Yield each fault of an interface, and for each system the first new check that fails.
 
@@ -153,7 +153,7 @@ def _unservable(
 
 
 @one_listing()
-def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
+def _inspect(host: HostAccess, before: Config, after: Config) -> HostFindings:
     """Collect what the forecast needs from the host; this blocks."""
     detected_before = detected_systems(host, before)
     detected_after = detected_systems(host, after)
@@ -164,7 +164,7 @@ def _inspect(host: HostAccess, before: Config, after: Config) -> Findings:
     checks_links = any(check.kind == "link" for system in systems for check in system.checks)
     uses_provider = any(system.provider for system in systems)
     subnets = host.subnets(()) if _has_routes(after) else None
-    return Findings(
+    return HostFindings(
         faults_before=interface_faults(host, before, before, detected_before),  # with no change
         faults=interface_faults(host, before, after, detected_after),
         outdated=released,
@@ -222,7 +222,7 @@ class _Exclusions:
     """
 
     def __init__(
-        self, parts: NodeParts, loaded: ActiveConfig, findings: Findings, failed: FailedChecks
+        self, parts: NodeParts, loaded: ActiveConfig, findings: HostFindings, failed: FailedChecks
     ) -> None:
         self._parts = parts
         self._reconciler = parts.reconciler
@@ -387,7 +387,7 @@ class _Forecaster:
     """Assembles the forecast from the findings, the failing checks and the node's history."""
 
     def __init__(
-        self, parts: NodeParts, loaded: ActiveConfig, findings: Findings, failed: FailedChecks
+        self, parts: NodeParts, loaded: ActiveConfig, findings: HostFindings, failed: FailedChecks
     ) -> None:
         self._parts = parts
         self._reconciler = parts.reconciler

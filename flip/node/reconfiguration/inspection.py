@@ -245,8 +245,8 @@ def new_draining_hazards(
     :param old: this node's systems in `before`, with the interfaces that the host detects.
     :param new: the same for `after`.
     """
-    obstacles = list(draining_obstacles(host.draining_survey, after, new.values()))
-    former = draining_obstacles(host.draining_survey, before, old.values()) if obstacles else ()
+    obstacles = list(draining_obstacles(host.draining_snapshot, after, new.values()))
+    former = draining_obstacles(host.draining_snapshot, before, old.values()) if obstacles else ()
     existing = {(obstacle.ip, obstacle.reason) for obstacle in former}
     return draining_warnings(
         obstacle for obstacle in obstacles if (obstacle.ip, obstacle.reason) not in existing

@@ -1,6 +1,6 @@
 """The daemon's side of ``flip restart``: check the installed version, then become that version.
 
-The node first has the installed version rehearse its start in a separate process, so that a broken
+The node first has the installed version try its start in a separate process, so that a broken
 upgrade leaves the running one alone. It then stops, and executes the new version in the same
 process. A *ticket* in the environment tells that *run* which resources it may adopt (rule R9).
 """
@@ -112,7 +112,7 @@ class ProcessRestart:
         control = Path()
 
         async def check() -> Callable[[], bool]:
-            """Rehearse the next start; return a test for whether the result is outdated."""
+            """Try the next start; return a test for whether the result is outdated."""
             nonlocal version, control
             self._awaited_by_check = "a write to the state directory"
             await self._refuse_hung_disk()
@@ -261,7 +261,7 @@ def leave_state(config: Config) -> Path:
 
 
 def check_installed(file: str, id: str, running: Predecessor | None = None) -> str:
-    """Return the installed version, after it has rehearsed its start. Blocks.
+    """Return the installed version, after it has tried its start. Blocks.
 
     :raises CannotRestart: it failed to.
     """

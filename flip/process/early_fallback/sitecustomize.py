@@ -1,7 +1,7 @@
 """Releases the resources of a restart whose next run exits before `flip.tap.makeService`.
 
 A wrapper, twistd's options and an application's code all run before flip does, and cannot safely be
-rehearsed beside the running daemon. Python imports this module before any of them. The previous run
+tried beside the running daemon. Python imports this module before any of them. The previous run
 may be of a different version, so the path of this file must not change.
 """
 

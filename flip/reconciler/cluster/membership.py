@@ -11,7 +11,7 @@ from typing import Protocol
 
 from twisted.internet.defer import Deferred
 
-from flip.cluster.membership.health import Health
+from flip.cluster.membership.health import LocalHealth
 from flip.cluster.membership.own_record import OwnRecord
 from flip.cluster.membership.quorum import QuorumTracker
 from flip.cluster.membership.roster import Roster
@@ -30,7 +30,7 @@ class ClusterMembership(Protocol):
     roster: Roster
     own: OwnRecord
     quorum_tracker: QuorumTracker
-    health: Health
+    health: LocalHealth
 
     @property
     def detector(self) -> PeerMonitor: ...

@@ -3,12 +3,12 @@
 Lease messages take no detour, but probes do. Such a node is thus not voted down, and keeps an
 assignment that it cannot serve. For each list of voters:
 
-1. A node that has reason to doubt them starts a *survey*, a poll that lasts until a majority
+1. A node that has reason to doubt them starts a *roll call*, a poll that lasts until a majority
    answers.
 2. If that takes long, it gossips that it *lacks* them. Its peers then hand nothing over to it, and
-   start surveys too.
+   start roll calls too.
 3. Once it has lacked them for a whole lease in which a peer has not, it excludes itself from the
-   system, until the survey is answered.
+   system, until the roll call is answered.
 
 If all nodes lack the voters, no eligibility changes, so placement and failback stay as they were.
 """
@@ -39,7 +39,7 @@ from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.reconciler import Reconciler
 
 PERIOD = 0.5  # seconds between reviews
-REST = 1.0  # the fewest seconds between the starts of two surveys
+REST = 1.0  # the fewest seconds between the starts of two roll calls
 PEER_REPORTS = 3.0  # seconds, beyond `ping_timeout`, for peers to report that they lack voters too
 CAUSE = ExclusionCause.NO_VOTERS
 
@@ -81,7 +81,7 @@ class VoterWatch(Part):
         self._journal = journal
         self._timers = Timers(clock)
         self._excluded: set[str] = set()
-        self._surveyed_at: dict[Voters, float] = {}  # the start of the latest survey
+        self._roll_call_began: dict[Voters, float] = {}  # the start of the latest roll call
         self._worse_since: dict[str, float] = {}  # by system: since when a peer could do better
         self._ready_at = -math.inf  # when this node last became ready
         self._configure(config)
@@ -122,9 +122,9 @@ class VoterWatch(Part):
         self._excluded = heirs
         for name in before.keys() - self._systems.keys():
             self._worse_since.pop(name, None)
-        for voters in self._surveyed_at.keys() - self._by_voters.keys():
-            self._poll.end_survey(voters)
-            del self._surveyed_at[voters]
+        for voters in self._roll_call_began.keys() - self._by_voters.keys():
+            self._poll.end_roll_call(voters)
+            del self._roll_call_began[voters]
         self._continue()
 
     def stop(self) -> None:
@@ -136,7 +136,7 @@ class VoterWatch(Part):
         if name not in self._excluded:
             return {}
         voters = self._systems[name].voters
-        seconds = self._clock.seconds() - self._surveyed_at[voters]
+        seconds = self._clock.seconds() - self._roll_call_began[voters]
         return dict.fromkeys(self._poll.unanswered(voters), seconds)
 
     def outlasts(self, name: str, changed: System) -> bool:
@@ -145,23 +145,23 @@ class VoterWatch(Part):
         return changed.exclusive and not _most(changed.voters, lambda id: id not in silent)
 
     def _continue(self) -> None:
-        """Impose the inherited exclusions, and give the open surveys the present system names."""
+        """Impose the inherited exclusions, and give open roll calls the present system names."""
         for name in sorted(self._excluded):
             if not self._eligibility.has(CAUSE, name):
                 self._eligibility.add(CAUSE, (name,))
         for voters, systems in self._by_voters.items():
             if self._has_given_way(systems) or self._poll.unanswered(voters):
-                self._survey(voters)
+                self._start_roll_call(voters)
         if self._systems or self.lacking:
             self._timers.ensure(PERIOD, self._review)
 
     def _has_given_way(self, systems: Sequence[System]) -> bool:
         return any(system.name in self._excluded for system in systems)
 
-    def _survey(self, voters: Voters) -> None:
+    def _start_roll_call(self, voters: Voters) -> None:
         if not self._poll.unanswered(voters):
-            self._surveyed_at[voters] = self._clock.seconds()
-        self._poll.survey(voters, [system.name for system in self._by_voters[voters]])
+            self._roll_call_began[voters] = self._clock.seconds()
+        self._poll.start_roll_call(voters, [system.name for system in self._by_voters[voters]])
 
     def _quorum_changed(self) -> None:
         """Presume a lack if this node becomes ready through relays, before peers fail back."""
@@ -171,7 +171,7 @@ class VoterWatch(Part):
         self._ready_at = self._clock.seconds()
         for voters in self._by_voters:
             if _most(voters, self._can_grant) and not _most(voters, self._has_direct_link):
-                self._survey(voters)
+                self._start_roll_call(voters)
                 self._publish(self.lacking | {voters})
 
     def _review(self) -> None:
@@ -187,24 +187,24 @@ class VoterWatch(Part):
                 else:
                     self._worse_since.pop(system.name, None)
                     self._consider_returning(system)
-        # First, so that a new survey does not continue the lack of one that was answered.
+        # First, so that a new roll call does not continue the lack of one that was answered.
         self._publish(frozenset(filter(self._lacks, self._by_voters)))
         for voters, systems in self._by_voters.items():
-            self._update_survey(voters, systems)
+            self._update_roll_call(voters, systems)
 
-    def _update_survey(self, voters: Voters, systems: Sequence[System]) -> None:
+    def _update_roll_call(self, voters: Voters, systems: Sequence[System]) -> None:
         if self._has_given_way(systems):
             return
-        rested = self._clock.seconds() >= self._surveyed_at.get(voters, -math.inf) + REST
+        rested = self._clock.seconds() >= self._roll_call_began.get(voters, -math.inf) + REST
         if not _most(voters, self._can_grant):
-            self._poll.end_survey(voters)  # gossip tells every node as much
+            self._poll.end_roll_call(voters)  # gossip tells every node as much
         elif rested and self._doubts(voters, systems):
-            self._survey(voters)
+            self._start_roll_call(voters)
 
     def _lacks(self, voters: Voters) -> bool:
         if not self._poll.unanswered(voters):
             return False
-        waited = self._clock.seconds() - self._surveyed_at[voters]
+        waited = self._clock.seconds() - self._roll_call_began[voters]
         return waited > self._timeout / 2 or voters in self.lacking
 
     def _publish(self, lacking: frozenset[Voters]) -> None:
@@ -213,7 +213,7 @@ class VoterWatch(Part):
             self.lacking_changed()
 
     def _doubts(self, voters: Voters, systems: Sequence[System]) -> bool:
-        """Return whether probes, lease requests or a peer's lack call for a survey."""
+        """Return whether probes, lease requests or a peer's lack call for a roll call."""
         is_cut = self._membership.quorum_tracker.is_cut
         is_in_cluster = self._membership.ready or any(map(self._current_rivals, systems))
         if is_in_cluster and not _most(voters, lambda id: not is_cut(id)):

@@ -202,7 +202,7 @@ def _label(plot: Plot, interval: Interval, text: str, y: float, fill: str, halo:
     x, width = plot.across(interval)
     if width <= width_of(text, _FONT, bold=True) + 6:
         return False
-    _write(plot, x + width / 2, text, y, anchor="middle", fill=fill, halo=halo)
+    _write(plot, x + width / 2, text, y, text_anchor="middle", fill=fill, halo=halo)
     return True
 
 
@@ -214,13 +214,15 @@ def _label_before(
     begin = plot.x(owned.begin) + width_of(owner, _FONT) + 12
     if end - width_of(text, _FONT, bold=True) <= begin:
         return False
-    _write(plot, end, text, y, anchor="end", fill=PROBLEM_TEXT, halo="#ffffff")
+    _write(plot, end, text, y, text_anchor="end", fill=PROBLEM_TEXT, halo="#ffffff")
     return True
 
 
-def _write(plot: Plot, x: float, text: str, y: float, anchor: str, fill: str, halo: str) -> None:
+def _write(
+    plot: Plot, x: float, text: str, y: float, text_anchor: str, fill: str, halo: str
+) -> None:
     plot.canvas.text(
-        x, y + _BASELINE, text, _FONT, text_anchor=anchor, fill=fill,
+        x, y + _BASELINE, text, _FONT, text_anchor=text_anchor, fill=fill,
         font_weight="bold", paint_order="stroke", stroke=halo, stroke_width=3,
     )  # fmt: skip
 

@@ -28,7 +28,7 @@ def obstacles(case):
     if not case["virtual_mac"]:
         return found
     # Linux answers ARP only on the interface that routes to the client, which is the parent.
-    if case.get("all.arp_filter") == 1 and not flaws(case):
+    if case.get("all.arp_filter") == 1 and not warnings(case):
         found["four"] = "all.arp_filter"
     if case.get("all.arp_ignore") == 2 and case.get("prefix") is False:  # the client is outside
         found["four"] = "all.arp_ignore"
@@ -38,14 +38,14 @@ def obstacles(case):
     return found
 
 
-def flaws(case):
+def warnings(case):
     """Return, by system, the setting under which its VIP answers from the host's own MAC too."""
     both = case["virtual_mac"] and case.get("all.arp_ignore") == 3
     return {"four": "all.arp_ignore"} if both else {}
 
 
 def _count_problems(case):
-    return len(obstacles(case)) + len(flaws(case))
+    return len(obstacles(case)) + len(warnings(case))
 
 
 def pairs(case):

@@ -5,7 +5,7 @@ import sys
 from tests.real.network.host import NODE, HostTestCase
 
 # Runs each `ip` command, and then prints the IP versions that have a route through eth1.
-SURVEY = """
+SCRIPT = """
 import socket, subprocess, sys
 from flip.kernel.fib.interface_routes import InterfaceRoutes
 from flip.kernel.sockets import HostSockets
@@ -37,7 +37,7 @@ class ReplyRouteTests(HostTestCase):
             "-6 route del default dev eth1": "4",
             "addr add fd88::1/64 dev eth1": "4 6",
         }
-        printed = self.host.run(sys.executable, "-c", SURVEY, *steps).stdout.splitlines()
+        printed = self.host.run(sys.executable, "-c", SCRIPT, *steps).stdout.splitlines()
         self.assertEqual(dict(zip(steps, printed, strict=True)), steps)
 
     def test_node_is_ineligible_while_its_interface_has_lost_its_address(self):

@@ -78,7 +78,7 @@ class SettingsLan(VirtualMacLan):
 
     def await_reached(self, ip, mac):
         """Wait until an address answers, and resolves to this MAC address if the case allows."""
-        any_mac = ":" not in ip and matrix.flaws(self.case)
+        any_mac = ":" not in ip and matrix.warnings(self.case)
         self.wait(
             lambda: self.reaches(ip) and (any_mac or self.client.neighbour(ip) == mac),
             2,
@@ -133,7 +133,7 @@ class MatrixTests(AddressTestCase):
         for id, (name, setting) in product((FIRST, SECOND), obstacles.items()):
             assert_that(cluster.status(id)["systems"][name]["ineligible"], contains_string(setting))
         for id, (name, setting) in product(
-            (FIRST, SECOND), (obstacles | matrix.flaws(case)).items()
+            (FIRST, SECOND), (obstacles | matrix.warnings(case)).items()
         ):
             texts = [
                 one["text"] for one in cluster.status(id)["troubles"] if one["subject"] == name

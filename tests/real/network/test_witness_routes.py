@@ -9,7 +9,7 @@ from hamcrest import assert_that, contains_string, equal_to
 from tests.real.network.host import NODE, VIP, HostTestCase
 
 # Runs each list of `ip` commands, and prints what the flip command then says, as a JSON string.
-SURVEY = """
+SCRIPT = """
 import contextlib, io, json, subprocess, sys
 from flip.cli import main
 for changes, command in json.loads(sys.argv[1]):
@@ -36,8 +36,8 @@ class WitnessRouteTests(HostTestCase):
         cluster.servers["peer"] = cluster.servers[NODE] | {"ip": PEER}
         cluster.configuration["witness"] = {"ping": [FOUR, SIX]}
 
-    def survey(self, steps):
-        printed = self.host.run(sys.executable, "-c", SURVEY, json.dumps(steps)).stdout
+    def run_steps(self, steps):
+        printed = self.host.run(sys.executable, "-c", SCRIPT, json.dumps(steps)).stdout
         return map(json.loads, printed.splitlines())
 
     def test_alarm_follows_the_route(self):
@@ -76,7 +76,7 @@ class WitnessRouteTests(HostTestCase):
             "addr add fd00::1/64 dev eth1 nodad": [],
         }
         command = ["check", "-c", str(file), "--id", NODE]
-        outputs = self.survey([(changes, command) for changes in steps])
+        outputs = self.run_steps([(changes, command) for changes in steps])
         for (changes, expected), output in zip(steps.items(), outputs, strict=True):
             warnings = [line for line in output.splitlines() if "the witness" in line]
             assert_that(len(warnings), equal_to(len(expected)), f"{changes}: {output}")
@@ -88,6 +88,6 @@ class WitnessRouteTests(HostTestCase):
         options = f"--node a={self.host.address} --node b={PEER} --vip 10.88.0.101/24"
         command = ["init", *options.split(), "--directory", str(directory)]
         changes = f"addr add 10.88.0.101/24 dev eth1; route add default via {FOUR}"
-        refused, warned = self.survey([(changes, command), ("", [*command, "--witness", FOUR])])
+        refused, warned = self.run_steps([(changes, command), ("", [*command, "--witness", FOUR])])
         assert_that(refused, contains_string("--witness IP"))
         assert_that(warned, contains_string(f"{FOUR} {HOLDS}"))

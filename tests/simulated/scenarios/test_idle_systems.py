@@ -115,7 +115,7 @@ class HostSettingTests(IdleCase):
 
     def test_poll_and_change_ask_once_about_each_interface(self):
         world = self.settled(system_each(FEW, FEW[3:]))
-        calls = self.record(SimulatedKernel, "has_route", "setting_obstacle", "setting_flaw")
+        calls = self.record(SimulatedKernel, "has_route", "setting_obstacle", "setting_warning")
         for id in ("n0", "n1"):
             links = world[id].running_node.parts.addresses.remembering()["links"]
             for check in (self.polls[id], links.evaluate):

@@ -135,7 +135,7 @@ class FakeKernel(StackClient):
         self.neighbours: dict[str, str] = {}
         self.cached: dict[str, list[str]] = {}  # the neighbour cache, by MAC address
         self.routes = FakeRoutes()
-        self.flaw: str | None = None
+        self.warning: str | None = None
         self.obstacle: Callable[[InterfaceVips], str | None] = lambda vips: None
         self.out_of_order: list[Address] = []
 
@@ -232,8 +232,8 @@ class FakeKernel(StackClient):
     def setting_obstacle(self, vips: InterfaceVips) -> str | None:
         return self.obstacle(vips)
 
-    def setting_flaw(self, vips: InterfaceVips) -> str | None:
-        return self.flaw
+    def setting_warning(self, vips: InterfaceVips) -> str | None:
+        return self.warning
 
     def watch_settings(self, changed: Callable[[], None]) -> None:
         self.settings_changed = changed

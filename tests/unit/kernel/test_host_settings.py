@@ -8,10 +8,10 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.kernel.host_settings import (
     MEDIA,
-    flaw,
     for_macvlan,
     for_parent,
-    obstacle,
+    setting_obstacle,
+    setting_warning,
     sharing_obstacle,
 )
 from flip.kernel.interface import Address, InterfaceVips
@@ -28,7 +28,9 @@ def addresses(*vips):
 
 
 def found(settings, vips, macvlan=None, link=ETH0):
-    return obstacle(host(settings), InterfaceVips("eth0", macvlan, addresses(*vips)), link, OWN)
+    return setting_obstacle(
+        host(settings), InterfaceVips("eth0", macvlan, addresses(*vips)), link, OWN
+    )
 
 
 class ObstacleTests(SynchronousTestCase):
@@ -69,7 +71,7 @@ class ObstacleTests(SynchronousTestCase):
         ):
             assert_that(found(settings, vips, macvlan), none(), settings)
 
-    def test_arp_ignore_3_with_a_macvlan_is_a_flaw(self):
+    def test_arp_ignore_3_with_a_macvlan_draws_a_warning(self):
         """The host's own MAC address answers too, which clients can live with."""
         for ignore, macvlan, expected in (
             (3, MACVLAN, contains_string("all.arp_ignore is 3")),
@@ -78,7 +80,7 @@ class ObstacleTests(SynchronousTestCase):
             (8, MACVLAN, none()),
         ):
             vips = InterfaceVips("eth0", macvlan, addresses(WIDE))
-            assert_that(flaw(host(f"4.all.arp_ignore={ignore}"), vips), expected)
+            assert_that(setting_warning(host(f"4.all.arp_ignore={ignore}"), vips), expected)
 
     def test_noarp_parent_blocks_only_on_link_vips(self):
         link = ETH0._replace(announces=False)

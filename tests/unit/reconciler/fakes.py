@@ -16,7 +16,7 @@ from flip.cluster.journal.journal import Journal
 from flip.cluster.leases.claim_numbers import ClaimNumberSource
 from flip.cluster.leases.lease_client import LeaseClient
 from flip.cluster.leases.transport import LeaseTransport
-from flip.cluster.membership.health import Health
+from flip.cluster.membership.health import LocalHealth
 from flip.cluster.membership.member import Claims
 from flip.cluster.membership.own_record import OwnRecord
 from flip.cluster.membership.quorum import QuorumTracker
@@ -198,7 +198,7 @@ class FakeMembership:
         self.roster = roster_of(config)
         self.quorum_tracker = QuorumTracker(self.roster, config.ping_timeout, lambda: 0.0)
         self.quorum_tracker.reachable.update(dict.fromkeys(self.roster.others, True))
-        self.health = Health(lambda: 0.0)
+        self.health = LocalHealth(lambda: 0.0)
         self.detector = SimpleNamespace(monitors=lambda id: False)
         self.lag_monitor = SimpleNamespace(is_late=False)
         self.concerned: list[str] = []

@@ -70,7 +70,7 @@ class Digest(WorldObserver):
         self._add(machine.id, member, before.name, after.name)
 
 
-def rehearse(seed: int) -> tuple[str, int]:
+def simulate(seed: int) -> tuple[str, int]:
     """Run ten nodes through many kinds of fault; return the digest and the datagram count."""
     world = World(larger(10, 7), seed)
     Invariants(world)
@@ -94,18 +94,18 @@ class DeterminismTests(SynchronousTestCase):
         """The order of a set of strings differs between processes."""
         runs = {self._run_in_subprocess(hash_seed) for hash_seed in ("1", "2", "3")}
         assert_that(len(runs), equal_to(1))
-        assert_that(runs.pop(), equal_to(repr(rehearse(7))))
+        assert_that(runs.pop(), equal_to(repr(simulate(7))))
 
     def test_run_does_not_depend_on_earlier_runs_in_the_process(self) -> None:
-        first = rehearse(8)
-        rehearse(9)
-        assert_that(rehearse(8), equal_to(first))
+        first = simulate(8)
+        simulate(9)
+        assert_that(simulate(8), equal_to(first))
 
     def test_different_seeds_give_different_digests(self) -> None:
-        assert_that(rehearse(1)[0] == rehearse(2)[0], equal_to(False))
+        assert_that(simulate(1)[0] == simulate(2)[0], equal_to(False))
 
     def _run_in_subprocess(self, hash_seed: str) -> str:
-        script = "from tests.unit.simulation.test_determinism import rehearse; print(rehearse(7))"
+        script = "from tests.unit.simulation.test_determinism import simulate; print(simulate(7))"
         environ = {**os.environ, "PYTHONHASHSEED": hash_seed, "PYTHONPATH": str(ROOT)}
         done = subprocess.run(
             [sys.executable, "-c", script], env=environ, capture_output=True, text=True, check=True

@@ -35,7 +35,7 @@ from flip.migration.importer.model import (
     ImportOptions,
     unique_name,
 )
-from flip.migration.importer.source import ImportRefused, Location, Obstacle
+from flip.migration.importer.source import ImportObstacle, ImportRefused, Location
 
 DEFAULT_TIMING = {"gossip_interval": 1000, "ping_timeout": 1500}  # flip's, and advert_int 1
 FASTEST_TIMING = {"gossip_interval": 100, "ping_timeout": 300}  # reliable on a quiet LAN
@@ -112,7 +112,7 @@ def _plans(
 def _parse(paths: Sequence[str], count: int) -> list[_ParsedFile]:
     """Parse each file, and a file with `@ID` lines once for each of at least `count` hosts."""
     parsed_files: list[_ParsedFile] = []
-    obstacles: list[Obstacle] = []
+    obstacles: list[ImportObstacle] = []
     for path in paths:
         try:
             for host in _hosts(path, len(paths), count):
@@ -140,7 +140,7 @@ def _hosts(path: str, file_count: int, node_count: int) -> list[str | None]:
     return hosts
 
 
-def _shared_includes(parsed_files: Sequence[_ParsedFile]) -> Iterator[Obstacle]:
+def _shared_includes(parsed_files: Sequence[_ParsedFile]) -> Iterator[ImportObstacle]:
     """Yield an obstacle for each file that the configurations of two hosts both read."""
     readers: dict[str, str] = {}
     for path, _, parsed in parsed_files:
@@ -151,7 +151,7 @@ def _shared_includes(parsed_files: Sequence[_ParsedFile]) -> Iterator[Obstacle]:
                     f"reads {file}, and so does {first_reader}, but each host has its own; copy"
                     " each host's /etc/keepalived to a separate directory"
                 )
-                yield Obstacle(Location(path), problem)
+                yield ImportObstacle(Location(path), problem)
 
 
 _WITHOUT_ADDRESS = (
@@ -161,12 +161,12 @@ _WITHOUT_ADDRESS = (
 )
 
 
-def _nothing_to_import(file: NodeFile) -> Obstacle:
+def _nothing_to_import(file: NodeFile) -> ImportObstacle:
     if not file.instances:
         problem = "has no vrrp_instance, so there is nothing to import; flip does not manage LVS"
-        return Obstacle(Location(file.path), problem)
+        return ImportObstacle(Location(file.path), problem)
     problem = "no instance has a virtual_ipaddress, so there is nothing to import"
-    return Obstacle(file.instances[0].directive.location, f"{problem}. {_WITHOUT_ADDRESS}")
+    return ImportObstacle(file.instances[0].directive.location, f"{problem}. {_WITHOUT_ADDRESS}")
 
 
 def _leave_out(ledger: Ledger, plan: SystemPlan) -> None:

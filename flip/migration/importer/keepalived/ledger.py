@@ -14,7 +14,12 @@ from collections.abc import Container, Iterable, Iterator
 from flip.config.locations import closest, shown
 from flip.migration.importer.keepalived.vocabulary import BLOCKS, DIFFERENCES, KEYWORDS, Vocabulary
 from flip.migration.importer.model import Disposition, ReportEntry, ReportNote
-from flip.migration.importer.source import ImportRefused, Location, Obstacle, interface_mistake
+from flip.migration.importer.source import (
+    ImportObstacle,
+    ImportRefused,
+    Location,
+    interface_mistake,
+)
 from flip.migration.importer.syntax import Directive
 
 MAX_OBSTACLES = 50  # after which reading stops
@@ -44,7 +49,7 @@ class Ledger:
         self.actions: list[ReportNote] = []
         self.differences: list[ReportNote] = []
         self._entries: dict[tuple[Location, str], ReportEntry] = {}
-        self._obstacles: dict[Obstacle, None] = {}
+        self._obstacles: dict[ImportObstacle, None] = {}
 
     @property
     def entries(self) -> list[ReportEntry]:
@@ -89,7 +94,7 @@ class Ledger:
 
         :raises ImportRefused: there are `MAX_OBSTACLES`.
         """
-        self._obstacles[Obstacle(location, message)] = None
+        self._obstacles[ImportObstacle(location, message)] = None
         if len(self._obstacles) >= MAX_OBSTACLES:
             self.stop_if_refused()
 

@@ -164,7 +164,7 @@ class ArpTests(DrainingKernelCase):
             for check in (
                 a.kernel.sharing_obstacle,
                 a.kernel.setting_obstacle,
-                a.kernel.setting_flaw,
+                a.kernel.setting_warning,
             ):
                 assert_that(a.call(check, vips), none())
             self.restore()

@@ -35,7 +35,7 @@ class EligibilityTests(AddressesCase):
         alarms, held = [], self.kernel.ips()
         settings = self.addresses.remembering()["links"]._settings
         settings._alarm = lambda *alarm: alarms.append(alarm)
-        for self.kernel.flaw in (REASON, REASON, None):
+        for self.kernel.warning in (REASON, REASON, None):
             self.change(None)
             assert_that((self.reasons(), self.kernel.ips()), equal_to((None, held)))
         expected = [("host-setting", f"ip: {REASON}", "ip"), ("host-setting", None, "ip")]

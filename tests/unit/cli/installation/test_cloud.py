@@ -16,7 +16,7 @@ from flip.config.loading import read_document
 from flip.kernel.interface import Assigned
 from flip.kernel.subnets import Subnets
 from flip.node.cloud_trial import CloudTrial
-from flip.units.rehearsal import CHECK_LIMIT
+from flip.units.service_trial import CHECK_LIMIT
 from tests.real.cloud.lab import hetzner
 from tests.real.cloud.lab.gateway import Gateway
 from tests.support import manual
@@ -76,9 +76,9 @@ class ScriptedTests(CloudCase):
         self.replies = {}  # by verb; None never arrives
         self.calls = []
         self.answering = {"192.0.2.254"}
-        self.patch(cloud_review, "rehearse", self.rehearse)
+        self.patch(cloud_review, "try_service", self.try_service)
 
-    def rehearse(self, unit, path, id, program):
+    def try_service(self, unit, path, id, program):
         clock = task.Clock()
         listeners = []
         link = SimpleNamespace(call=self.call, close=lambda: None)

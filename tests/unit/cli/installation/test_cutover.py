@@ -21,8 +21,8 @@ from flip.migration.cutover import checklist, daemons, firewall, preflight, proc
 from flip.migration.cutover.keepalived import Keepalived
 from flip.migration.importer import script_review
 from flip.process.programs import hooks
-from flip.units import rehearsal
-from flip.units.rehearsal import FailedCheck, Rehearsal
+from flip.units import service_trial
+from flip.units.service_trial import FailedCheck, ServiceTrial
 from tests.support.lazy_imports import patch_source
 from tests.unit.cli.case import CommandCase
 from tests.unit.kernel.fake import on
@@ -72,18 +72,18 @@ class CutoverCase(CommandCase):
         self.patch(daemons.FlipDaemon, "awaited", lambda daemon, points: self.awaited)
         self.patch(checklist, "listed", lambda: self.table)
         self.patch(checklist, "_keepalived", lambda: self.keepalived)
-        self.patch(checklist, "rehearse", self.rehearse)
+        self.patch(checklist, "try_service", self.try_service)
         self.patch(checklist, "unit_of", lambda _: None)
         self.patch(checklist, "processes", lambda _: ())
         self.patch(checklist.Checklist, "_masters", lambda _: self.masters)
-        patch_source(self, rehearsal, "service_of", lambda *_: self.installed)
+        patch_source(self, service_trial, "service_of", lambda *_: self.installed)
         self.patch(daemons, "_systemctl", self.systemctl)
         self.patch(daemons.shutil, "which", lambda name, **_: None if "/" in name else name)
         self.patch(scripts, "launcher", lambda *_: ())
         self.patch(hooks, "launcher", lambda *_: ("/usr/bin/setpriv", "--reuid=0"))
-        self.service, self.root = Rehearsal((), (), "flip"), Rehearsal((), (), "root")
+        self.service, self.root = ServiceTrial((), (), "flip"), ServiceTrial((), (), "root")
         self.table, self.masters, self.awaited, self.installed = host(), [], None, None
-        self.commands, self.rehearsed, self.changes = COMMANDS, [], []
+        self.commands, self.tried, self.changes = COMMANDS, [], []
         self.conf = Path(self.mktemp()).absolute()
         self.keepalived = Keepalived(str(self.conf), None, lvs=True, environ={})
         self.configure()
@@ -98,8 +98,8 @@ class CutoverCase(CommandCase):
         script.chmod(0o755)
         return str(script)
 
-    def rehearse(self, unit, path, id):
-        self.rehearsed.append((unit, id))
+    def try_service(self, unit, path, id):
+        self.tried.append((unit, id))
         return self.service if unit else self.root
 
     def systemctl(self, verb, *words):
@@ -316,9 +316,9 @@ class UnitTests(CutoverCase):
             (None, (*COMMANDS, "--unit=ha"), ("ha.service", None)),
             ("flip.service", COMMANDS, (None, "a")),
         ):
-            self.commands, self.installed, self.rehearsed = words, installed, []
+            self.commands, self.installed, self.tried = words, installed, []
             self.accepted()
-            assert_that(self.rehearsed, equal_to([expected]))
+            assert_that(self.tried, equal_to([expected]))
 
     def test_dependencies_of_the_old_unit_are_checked(self):
         self.commands = ()
@@ -327,12 +327,12 @@ class UnitTests(CutoverCase):
 
     def test_missing_alert_program_is_no_obstacle(self):
         self.commands = ()
-        self.service = Rehearsal((Problem("alert.run", "does not exist"),), (), "flip")
+        self.service = ServiceTrial((Problem("alert.run", "does not exist"),), (), "flip")
         self.accepted()
 
     def test_standby_whose_service_cannot_start_is_refused(self):
         self.commands, self.addresses[:] = (), []
-        self.service = Rehearsal((Problem("key_file", "permission denied"),), (), "flip")
+        self.service = ServiceTrial((Problem("key_file", "permission denied"),), (), "flip")
         self.refused("could not start as flip: key_file: permission denied")
 
 
@@ -341,7 +341,7 @@ class RepetitionTests(CutoverCase):
         super().setUp()
         self.commands, self.installed, self.nodes = (), "flip@a.service", {"b"}
         self.running ^= {"keepalived", "flip"}
-        self.patch(checklist, "rehearse", None)
+        self.patch(checklist, "try_service", None)
         self.patch(select, "select", lambda *_: None)
         self.tables = ["flip_cutover_mute"]
         patch_source(self, firewall, "remove_leftover_tables", self.tables.clear)
@@ -391,7 +391,7 @@ class HealthTests(CutoverCase):
         super().setUp()
         self.commands, self.addresses[:] = (), []
         self.failure = FailedCheck("ip", "web", "exit status 1")
-        self.service = Rehearsal((), (self.failure,), "flip")
+        self.service = ServiceTrial((), (self.failure,), "flip")
         self.system["check"] = [{"name": "web", "run": ["/bin/sh", "-c", "exit 1"]}]
 
     def track(self, name, script):
@@ -426,7 +426,7 @@ class HealthTests(CutoverCase):
         script = self.script("pidof haproxy || systemctl stop keepalived")
         self.system["check"][0]["run"] = [script]
         self.refused("depends on keepalived")
-        assert_that(self.rehearsed, empty())
+        assert_that(self.tried, empty())
 
 
 class DependenceTests(CutoverCase):

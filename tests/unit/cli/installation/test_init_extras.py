@@ -22,7 +22,7 @@ from flip.config import Problem, load
 from flip.config.loading import read_document
 from flip.config.sections.secret_files import secret_files
 from flip.config.values import Alert
-from flip.units.rehearsal import FailedCheck, Rehearsal
+from flip.units.service_trial import FailedCheck, ServiceTrial
 from tests.unit.cli.init_case import THREE, InitCommandCase
 from tests.unit.monitoring.alerts.destinations.servers import SECRET, URLS, Relay, ServersCase
 
@@ -38,9 +38,9 @@ class ExtrasCase(InitCommandCase):
 
     def setUp(self):
         super().setUp()
-        self.rehearsal = Rehearsal((), (), "op")
+        self.trial = ServiceTrial((), (), "op")
         self.mail_problem = ""
-        self.patch(init_trials, "rehearse", lambda unit, path, id: self.rehearsal)
+        self.patch(init_trials, "try_service", lambda unit, path, id: self.trial)
         self.patch(init_trials, "testable_service", lambda path, id: None)
         self.patch(init_trials, "mail_problem", lambda alert: self.mail_problem)
 
@@ -189,11 +189,11 @@ class OutputTests(ExtrasCase):
     def test_check_that_would_keep_the_service_from_starting_is_refused(self):
         hidden = Problem("cluster.system.ip.check.run", "/root/ok does not exist")
         options = f"{THREE} --check true"
-        self.rehearsal = Rehearsal((hidden,), (), "flip")
+        self.trial = ServiceTrial((hidden,), (), "flip")
         self.assert_refused(options, "sees nothing below /root")
-        self.rehearsal = Rehearsal((), (), "flip")
+        self.trial = ServiceTrial((), (), "flip")
         assert_that(self.init(options), equal_to(0))
-        self.rehearsal = Rehearsal((hidden,), (), "flip")
+        self.trial = ServiceTrial((hidden,), (), "flip")
         self.assert_refused(options, "/root/ok does not exist")  # and the earlier files stay
 
     def test_port_gets_a_note_on_proxies(self):
@@ -201,19 +201,19 @@ class OutputTests(ExtrasCase):
         assert_that(remarks, contains_string("a port that a proxy forwards"))
 
     def test_missing_rights_are_reported_only_for_the_service(self):
-        self.rehearsal = Rehearsal((Problem("witness", "cannot be pinged"),), (), "op")
+        self.trial = ServiceTrial((Problem("witness", "cannot be pinged"),), (), "op")
         assert_that(self.remarks(f"--check {URL} --alert root"), empty())
         self.patch(init_trials, "testable_service", lambda path, id: "flip.service")
         assert_that(self.remarks(f"--check {URL} --alert root"), contains_string("be pinged"))
 
     def test_permissions_that_are_granted_afterwards_are_not_reported(self):
         self.patch(init_trials, "testable_service", lambda path, id: "flip.service")
-        self.rehearsal = Rehearsal((Problem("cluster.system.service.units", "denied"),), (), "flip")
+        self.trial = ServiceTrial((Problem("cluster.system.service.units", "denied"),), (), "flip")
         assert_that(self.remarks(f"--unit a.service --check {URL} --alert root"), empty())
 
     def test_failed_trials_are_warnings_on_every_host(self):
         missing = Problem("alert.run", "cannot deliver")
-        self.rehearsal = Rehearsal((missing,), (FailedCheck("ip", "", "Connection refused"),), "op")
+        self.trial = ServiceTrial((missing,), (FailedCheck("ip", "", "Connection refused"),), "op")
         self.mail_problem = "Relay access denied"
         options = f"{THREE} --check {URL} --alert root --alert /missing"
         for address in ("192.0.2.1", "192.0.2.2"):

@@ -22,7 +22,7 @@ from flip.config.sections.check_settings import CHECK
 from flip.config.sections.keepalived_notify import ENTRY, SETTING
 from flip.config.system_settings import SYSTEM
 from flip.errors import CannotRestart, ConfigError
-from flip.node.reconfiguration.rehearsal import rehearse
+from flip.node.reconfiguration.trial_start import try_start
 from flip.process.predecessor import Predecessor
 from tests.simulated.scenarios.case import system
 
@@ -98,7 +98,7 @@ class ActiveConfigTests(SynchronousTestCase):
         config = start(str(self.path), "flip1", str)[0].config
         running = Predecessor(1, str(self.directory), (), serves=("ip",))
         refused = raises(CannotRestart, r"resources.*\bip\b")
-        assert_that(calling(rehearse).with_args(config, None, running), refused)
+        assert_that(calling(try_start).with_args(config, None, running), refused)
 
     def test_missing_local_program_or_unknown_setting_prevents_a_start(self):
         """The operator can fix the first locally, and the node cannot run the second."""

@@ -349,7 +349,7 @@ class PollTests(LeaseServerTestCase):
         write.callback(True)
         assert_that(self.sent(CanGrant), equal_to([("flip1", CanGrant(0, 0, 2, "ip"))]))
 
-    def test_survey_does_not_wait_for_the_disk(self):
+    def test_roll_call_does_not_wait_for_the_disk(self):
         self.disk = Deferred()
         self.wire.deliver("flip1", GrantPoll(0, 0, 1, "ip", skip_sync=True))
         assert_that(self.sent(CanGrant), equal_to([("flip1", CanGrant(0, 0, 1, "ip"))]))

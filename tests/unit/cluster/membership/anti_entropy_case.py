@@ -3,7 +3,7 @@
 import random
 
 from flip.cluster.membership.anti_entropy import AntiEntropy
-from flip.cluster.membership.health import Health
+from flip.cluster.membership.health import LocalHealth
 from flip.cluster.membership.quorum import QuorumTracker
 from flip.cluster.membership.roster import Roster
 from tests.support.configuration import config
@@ -48,7 +48,7 @@ class AntiEntropyTestCase(ClockTestCase):
         """Return an `AntiEntropy` for this roster."""
         self.roster = members
         self.quorum_tracker = QuorumTracker(members, 1.5, self.clock.seconds)
-        self.health = Health(self.clock.seconds)
+        self.health = LocalHealth(self.clock.seconds)
         return AntiEntropy(
             config(gossip_interval=INTERVAL),
             self.clock,

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 from flip.cluster.membership.detector import Detector
 from flip.cluster.membership.dissemination import SMALL
-from flip.cluster.membership.health import Health
+from flip.cluster.membership.health import LocalHealth
 from flip.cluster.membership.probe import Probe
 from flip.cluster.membership.quorum import STARTUP_GAP, QuorumTracker
 from flip.cluster.wire.messages import Update
@@ -69,7 +69,7 @@ class DetectorTestCase(ClockTestCase):
         """Create a detector without starting it."""
         self.roster = roster("a", servers)
         self.quorum_tracker = QuorumTracker(self.roster, TIMEOUT, self.clock.seconds)
-        self.health = Health(self.clock.seconds)
+        self.health = LocalHealth(self.clock.seconds)
         self.network = Network(self)
         self.detector = Detector(
             self.clock,

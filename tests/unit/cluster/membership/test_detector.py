@@ -19,7 +19,7 @@ from hamcrest import (
 )
 
 from flip.cluster.membership.detector import Detector
-from flip.cluster.membership.health import WORST, Health
+from flip.cluster.membership.health import WORST, LocalHealth
 from flip.cluster.membership.member import State
 from flip.cluster.membership.quorum import QuorumTracker
 from flip.cluster.wire.messages import Status, Update
@@ -560,7 +560,7 @@ class WitnessTests(DetectorTestCase):
         self.quorum_tracker = QuorumTracker(
             self.roster, TIMEOUT, self.clock.seconds, lambda since: self.newest >= since
         )
-        self.health = Health(self.clock.seconds)
+        self.health = LocalHealth(self.clock.seconds)
         self.network = Network(self)
         self.detector = Detector(
             self.clock,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from hamcrest import assert_that, equal_to
 
-from flip.cluster.membership.health import CALM, LONGEST_CALM, Health
+from flip.cluster.membership.health import CALM, LONGEST_CALM, LocalHealth
 from tests.unit.cluster.membership.samples import ClockTestCase
 
 
@@ -13,7 +13,7 @@ class HealthTests(ClockTestCase):
 
     def setUp(self) -> None:
         super().setUp()
-        self.health = Health(self.clock.seconds)
+        self.health = LocalHealth(self.clock.seconds)
 
     def test_timeouts_are_not_stretched_initially(self) -> None:
         assert_that(self.health.multiplier, equal_to(1))

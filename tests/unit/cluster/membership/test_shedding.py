@@ -2,7 +2,7 @@
 
 from hamcrest import assert_that, empty, equal_to, greater_than_or_equal_to, has_item, less_than
 
-from flip.cluster.membership.health import Health
+from flip.cluster.membership.health import LocalHealth
 from flip.cluster.membership.load_shedding import HESITATION, STARTING
 from flip.cluster.membership.probe import ENOUGH
 from flip.cluster.membership.quorum import STARTUP_GAP
@@ -85,7 +85,7 @@ class SheddingTests(DetectorTestCase):
         self.network.dead.add("n0")
         self.network.pings.clear()
         self.detector.probe_soon(["n0"])
-        self.patch(Health, "keeps_up", True)
+        self.patch(LocalHealth, "keeps_up", True)
         self.seconds_until(lambda: self.quorum_tracker.reachable["n0"] is False, 5 * TIMEOUT)
         assert_that(self.voters("n0"), empty())
         self.seconds_until(lambda: self.voters("n0"), 5 * TIMEOUT)

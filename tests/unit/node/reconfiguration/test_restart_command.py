@@ -27,7 +27,7 @@ from flip.cluster.journal.relocation import move, must_move
 from flip.cluster.journal.store import Held
 from flip.cluster.wire.claims import Phase
 from flip.errors import CannotRestart, StateDirectoryInUse
-from flip.node.reconfiguration import rehearsal, restart_command
+from flip.node.reconfiguration import restart_command, trial_start
 from flip.node.reconfiguration.restart_command import ProcessRestart, decode_ticket, encode_ticket
 from flip.process.predecessor import Predecessor
 from flip.reconciler.restart_ticket import RestartTicket
@@ -172,22 +172,22 @@ class CommandTests(FileTestCase):
         assert self.successResultOf(self.restart())["in_touch"] is False
 
 
-class RehearsalTests(FileTestCase):
+class TrialStartTests(FileTestCase):
     """The next version's part of the check."""
 
     def setUp(self):
         super().setUp()
-        self.patch(rehearsal, "NodeSockets", Mock())
-        self.patch(rehearsal, "ControlService", lambda reactor, path, _: path.touch() or Mock())
+        self.patch(trial_start, "NodeSockets", Mock())
+        self.patch(trial_start, "ControlService", lambda reactor, path, _: path.touch() or Mock())
         self.state.mkdir()
         (self.state / AGREEMENT).write_text('{"disk": "own"}')
 
-    def rehearse(self, **settings):
+    def try_start(self, **settings):
         running = Predecessor(os.getpid(), str(self.state), ())
-        rehearsal.rehearse(self.write(**settings), None, running)
+        trial_start.try_start(self.write(**settings), None, running)
 
     def refused(self, why, **settings):
-        error = self.assertRaises(CannotRestart, self.rehearse, **settings)
+        error = self.assertRaises(CannotRestart, self.try_start, **settings)
         assert_that(str(error), contains_string(why))
 
     def test_failure_of_an_import_that_the_start_needs_is_refused(self):
@@ -198,32 +198,32 @@ class RehearsalTests(FileTestCase):
 
     def test_check_waits_for_the_disks_of_the_log_and_the_pidfile(self):
         awaited = []
-        self.patch(rehearsal, "wait_until_thawed", lambda path: awaited.append(path.resolve()))
+        self.patch(trial_start, "wait_until_thawed", lambda path: awaited.append(path.resolve()))
         log = self.root.resolve() / "log"
         pidfile = self.root.resolve() / "pid"
         running = Predecessor(os.getpid(), str(self.state), (f"--pidfile={pidfile}",))
         with log.open("w"):
-            rehearsal.rehearse(self.write(), None, running)
+            trial_start.try_start(self.write(), None, running)
         self.assertIn(log, awaited)
         self.assertIn(pidfile, awaited)
 
     def test_new_bind_address_that_peers_cannot_reach_is_refused(self):
-        self.patch(rehearsal, "is_local", lambda address: True)
-        self.rehearse(bind="0.0.0.0")
+        self.patch(trial_start, "is_local", lambda address: True)
+        self.try_start(bind="0.0.0.0")
         self.refused(phrases.BIND_UNREACHABLE, bind="127.0.0.78")
         self.patch(Predecessor, "listens_on", lambda *arguments: True)
-        self.rehearse(bind="127.0.0.78")  # the daemon already listens there
+        self.try_start(bind="127.0.0.78")  # the daemon already listens there
 
     def test_new_state_directory_must_not_hold_conflicting_files(self):
         """Unrelated files and a copy of this node's state are allowed."""
         target = self.root / "new"
         (target / "revisions").mkdir(parents=True)
         (target / "revisions" / "mine.json").touch()
-        self.rehearse(state_dir=str(target))
+        self.try_start(state_dir=str(target))
         (target / AGREEMENT).write_text('{"disk": "other"}')
         self.refused(AGREEMENT, state_dir=str(target))
         shutil.copy(self.state / AGREEMENT, target)
-        self.rehearse(state_dir=str(target))
+        self.try_start(state_dir=str(target))
         (target / "hooks").mkdir()
         self.refused("hooks", state_dir=str(target))
 

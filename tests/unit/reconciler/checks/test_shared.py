@@ -184,7 +184,7 @@ class SharedCheckTests(SynchronousTestCase):
         self.expect("successes", a=1, b=2)
         assert_that(self.flushLoggedErrors(ZeroDivisionError), has_length(1))
 
-    def test_a_rehearsal_probes_once_and_reports_each_system(self):
+    def test_a_service_trial_probes_once_and_reports_each_system(self):
         self.config = configured(a=SHARED, b=SHARED)
         failures = Deferred.fromCoroutine(failed_checks(self.config, self, self.clock))
         self.end(passes=False)

@@ -37,7 +37,7 @@ _PAGER_EVENTS = {
     "ok": ((_RESOLVE, "outage"), (_RESOLVE, "critical"), (_RESOLVE, "warning")),
     "test": ((_RESOLVE, "test"),),
 }
-_REHEARSAL = Notification(node="flip", incident="flip", severity="test", title="flip", body="flip")
+_DRY_RUN = Notification(node="flip", incident="flip", severity="test", title="flip", body="flip")
 
 logging.getLogger("apprise").disabled = True  # even its warnings quote secrets
 
@@ -54,7 +54,7 @@ def notify(job: ServiceJob, hosts: list[str]) -> None:
     transport = AppriseTransport(proxy, job.addresses, hosts, is_offline=job.notification is None)
     send = _page if _plugin(service) == "PagerDuty" else _post
     with transport.installed():
-        is_accepted = send(service, job.notification or _REHEARSAL)
+        is_accepted = send(service, job.notification or _DRY_RUN)
     if not hosts:
         raise DeliveryFailed("the URL has no valid channel, chat or topic, or an unusable option")
     if job.notification is not None and not is_accepted:

@@ -30,10 +30,10 @@ from flip.process.preflight import UNKNOWN_PID, listener, wait_until_thawed
 from flip.process.programs.hooks import search_hooks
 
 
-def rehearse(config: Config, reactor: Any, running: Predecessor | None) -> None:
+def try_start(config: Config, reactor: Any, running: Predecessor | None) -> None:
     """Open what a start opens. The process must exit afterwards, which closes it again.
 
-    :param running: the node that is about to restart, if this is the rehearsal of a restart.
+    :param running: the node that is about to restart, if this trial precedes a restart.
     :raises FlipError: the start would fail, or would lose the state of the running node.
     """
     _import_modules(config)

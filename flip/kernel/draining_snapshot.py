@@ -23,7 +23,7 @@ from flip.kernel.netlink.rtnetlink import all_addresses, read_new_address
 from flip.kernel.sockets import HostSockets
 
 
-class DrainingSurvey(Protocol):
+class DrainingSnapshot(Protocol):
     """A snapshot of a host, with the methods of `Kernel` and `DrainingKernel` that a release asks.
 
     All methods may block.
@@ -48,8 +48,8 @@ class DrainingSurvey(Protocol):
         """Return why nftables would refuse the rules for an existing interface, if known."""
 
 
-class LinuxSurvey:
-    """The `DrainingSurvey` of this host; only `forwarding_obstacle` has a use for privileges.
+class LinuxSnapshot:
+    """The `DrainingSnapshot` of this host; only `forwarding_obstacle` has a use for privileges.
 
     :param vips: the IPs that are not the host's own.
     :raises AddressError: netlink fails.
@@ -84,7 +84,7 @@ class LinuxSurvey:
                 watch = IpTableChanges(nftables.INET, nftables.table_name(sock))
                 watch.add_table()
                 handshakes.define_table(watch)
-                nftables.rehearse(sock, [*changes.requests, *watch.requests])
+                nftables.dry_run(sock, [*changes.requests, *watch.requests])
         except OSError as error:  # the kernel has no netfilter
             return _cannot_forward(nftables.unusable(error))
         except AddressError as error:

@@ -17,13 +17,13 @@ from flip.config import Problem, load
 from flip.errors import SystemdUnavailable
 from flip.node import service_check
 from flip.units import clone
-from flip.units.rehearsal import CHECK_LIMIT, FailedCheck, Rehearsal, own_user, rehearse
+from flip.units.service_trial import CHECK_LIMIT, FailedCheck, ServiceTrial, own_user, try_service
 from tests.support.required import require
 from tests.unit.cli.case import CommandCase
 from tests.unit.units.fake import FakeSystemd
 
 
-class RehearsalCase(CommandCase):
+class ServiceTrialCase(CommandCase):
     def setUp(self):
         super().setUp()
         self.path = self.path.absolute()
@@ -33,11 +33,11 @@ class RehearsalCase(CommandCase):
             for n, ip in enumerate(("127.0.0.1", "198.51.100.2", "198.51.100.3"), 1)
         }
         self.description = {"id": "web1", "key": "0123456789abcdefghij", "servers": servers}
-        self.description |= {"state_dir": "state", "control": "/tmp/flip-rehearsal.sock"}
+        self.description |= {"state_dir": "state", "control": "/tmp/flip-trial.sock"}
         self.description["cluster"] = {"system": {"db": self.system}}
 
 
-class ProgramTests(RehearsalCase):
+class ProgramTests(ServiceTrialCase):
     """`flip.node.service_check`."""
 
     def test_failed_checks_and_missing_permissions_are_reported(self):
@@ -47,7 +47,7 @@ class ProgramTests(RehearsalCase):
             {"name": "bad", "run": ["sh", "-c", "echo denied; exit 4"], "penalty": 1},
             {"name": "link", "link": "nonexistent0"},
         ]
-        found = rehearse(None, Path(self.write()))
+        found = try_service(None, Path(self.write()))
         assert_that([one.place for one in found.problems], equal_to(["state_dir"]))
         assert_that([one[:2] for one in found.failures], equal_to([("db", "bad"), ("db", "link")]))
         assert_that(found.user, equal_to(own_user()))
@@ -91,14 +91,14 @@ class ProgramTests(RehearsalCase):
         assert_that([one.name for one in self.successResultOf(result)], equal_to(["slow"]))
 
 
-class CheckCommandTests(RehearsalCase):
+class CheckCommandTests(ServiceTrialCase):
     """`flip check` on a host with systemd."""
 
     def setUp(self):
         super().setUp()
         self.systemd = FakeSystemd(self, uid=0)
         self.install("flip.service")
-        self.found = Rehearsal((), (FailedCheck("db", "", "denied"),), "flip")
+        self.found = ServiceTrial((), (FailedCheck("db", "", "denied"),), "flip")
         self.runs = []
         self.patch(clone, "run_in_clone", self.run_in_clone)
 
@@ -128,13 +128,13 @@ class CheckCommandTests(RehearsalCase):
         assert_that(self.runs, equal_to([("flip.service", sys.executable, str(self.path))]))
 
     def test_file_that_the_service_cannot_read_is_a_warning(self):
-        self.found = Rehearsal((Problem("", "cannot be read"),), (), "flip")
+        self.found = ServiceTrial((Problem("", "cannot be read"),), (), "flip")
         assert_that(self.warnings(), equal_to(["in flip.service (user flip): cannot be read"]))
 
     def test_problem_that_root_has_too_is_reported_once(self):
         self.description["state_dir"] = "/dev/null/state"
         problem = Problem("state_dir", "cannot be used: /dev/null is not a directory")
-        self.found = Rehearsal((problem,), (), "flip")
+        self.found = ServiceTrial((problem,), (), "flip")
         assert_that(self.warnings(), empty())
 
     def test_instance_is_tested_if_it_is_enabled(self):
@@ -192,6 +192,6 @@ class CheckCommandTests(RehearsalCase):
             ({"LoadState": "masked"}, "is masked"),
         ):
             self.install("flip.service", **properties)
-            found = rehearse("flip.service", self.path)
+            found = try_service("flip.service", self.path)
             assert_that(map(str, found.problems), has_item(contains_string(text)))
         assert_that(self.runs, empty())

@@ -33,7 +33,7 @@ class FailedCheck(NamedTuple):
     reason: str
 
 
-class Rehearsal(NamedTuple):
+class ServiceTrial(NamedTuple):
     """What the service would find.
 
     :ivar problems: what would keep it from starting, or from doing what the file says.
@@ -50,13 +50,13 @@ class Rehearsal(NamedTuple):
         return [problem for problem in self.problems if not problem.place.startswith("alert.")]
 
     def context(self, unit: str | None) -> str:
-        """Describe for a message as whom it ran, given the argument of `rehearse`."""
+        """Describe for a message as whom it ran, given the argument of `try_service`."""
         return f"in {unit} (user {self.user})" if unit else f"as user {self.user}"
 
 
-def rehearse(
+def try_service(
     unit: str | None, path: Path, id: str | None = None, *, program: str = PROGRAM
-) -> Rehearsal:
+) -> ServiceTrial:
     """Load a file, resolve its programs and run the node's health checks once. Blocks.
 
     :param unit: the installed service to do that as, which needs root; None for this process.
@@ -130,10 +130,10 @@ def _interpreter(service: Unit) -> str:
     return python if os.path.exists(python) else sys.executable
 
 
-def _report(process: CompletedProcess[str], user: str) -> Rehearsal:
+def _report(process: CompletedProcess[str], user: str) -> ServiceTrial:
     """Parse the output of `flip.node.service_check`; if there is none, report why as a problem."""
     try:
-        return msgspec.json.decode(process.stdout, type=Rehearsal)
+        return msgspec.json.decode(process.stdout, type=ServiceTrial)
     except msgspec.DecodeError:
         last_line = process.stderr.strip().rpartition("\n")[2] or "see the system's journal"
         return _unable(
@@ -141,6 +141,6 @@ def _report(process: CompletedProcess[str], user: str) -> Rehearsal:
         )
 
 
-def _unable(user: str, reason: str) -> Rehearsal:
-    """Return the result of a rehearsal that could not run."""
-    return Rehearsal(problems=(Problem("", reason),), failures=(), user=user)
+def _unable(user: str, reason: str) -> ServiceTrial:
+    """Return the result of a trial that could not run."""
+    return ServiceTrial(problems=(Problem("", reason),), failures=(), user=user)
