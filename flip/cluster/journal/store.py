@@ -121,7 +121,7 @@ class Event(NamedTuple):
     """A cluster event, as observed by this node.
 
     :ivar time: the wall-clock time in seconds.
-    :ivar kind: a stable one-word code; docs/reference/events.md lists them.
+    :ivar kind: a stable one-word code; `flip.base.event_kinds` lists them.
     :ivar text: the human-readable message.
     :ivar id: a number that increases with every event, even across restarts.
     """

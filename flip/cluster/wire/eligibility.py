@@ -31,6 +31,7 @@ from typing import Annotated
 
 import msgspec
 
+from flip.base.event_kinds import MoveReason
 from flip.base.identity_cache import identity_cache
 from flip.cluster.wire.messages import Record
 from flip.cluster.wire.roles import ServiceRole, role_report
@@ -73,11 +74,15 @@ class ExclusionCause(enum.IntEnum):
     """
 
     state: EligibilityState
-    reason: str
+    reason: MoveReason
     message: str
 
     def __new__(
-        cls, value: int, state: EligibilityState = _State.UNFIT, reason: str = "", message: str = ""
+        cls,
+        value: int,
+        state: EligibilityState = _State.UNFIT,
+        reason: MoveReason = "unfit",
+        message: str = "",
     ) -> ExclusionCause:
         member = int.__new__(cls, value)
         member._value_ = value

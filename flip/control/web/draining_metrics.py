@@ -6,8 +6,8 @@ import math
 from collections.abc import Iterator
 from typing import Any
 
-from prometheus_client.core import GaugeMetricFamily
-
+from flip.control.web.metric_catalog import Metric
+from flip.control.web.metric_families import empty_family
 from flip.monitoring.assessment.status_types import FinishingStatus, NodeStatus
 
 _IDLE = FinishingStatus(vips=[], connections=0, left=0.0)
@@ -17,10 +17,10 @@ def draining_metrics(status: NodeStatus) -> Iterator[Any]:
     """Yield this node's part in connection draining; nothing if no system has it."""
     if "connection_draining" not in status:
         return
-    vips = _gauge("vips", "Released VIPs whose connections are finishing on this node.")
-    connections = _gauge("connections", "Open connections to released VIPs; NaN if unknown.")
-    forwarded = _gauge("forwarded_vips", "VIPs whose earlier connections this node forwards.")
-    remaining = _gauge("remaining_seconds", "Time until no such connection needs this node.")
+    vips = empty_family(Metric.DRAINING_VIPS)
+    connections = empty_family(Metric.DRAINING_CONNECTIONS)
+    forwarded = empty_family(Metric.DRAINING_FORWARDED_VIPS)
+    remaining = empty_family(Metric.DRAINING_REMAINING_SECONDS)
     for name, system in status["connection_draining"].items():
         finishing = system["finishing"] or _IDLE
         forwards = system["forwarding"].values()
@@ -31,7 +31,3 @@ def draining_metrics(status: NodeStatus) -> Iterator[Any]:
         forwarded.add_metric([name], sum(len(forward["vips"]) for forward in forwards))
         remaining.add_metric([name], max(times))
     yield from (vips, connections, forwarded, remaining)
-
-
-def _gauge(name: str, help_text: str) -> Any:
-    return GaugeMetricFamily(f"flip_draining_{name}", help_text, labels=["system"])

@@ -1,31 +1,24 @@
-"""The Prometheus metrics of a node.
-
-The names follow https://prometheus.io/docs/practices/naming/ and are listed in
-docs/reference/http-api.md.
-"""
+"""The collector of a node's Prometheus metrics, which `metric_catalog` declares."""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping
 from copy import copy
-from itertools import accumulate, product
-from typing import Any
+from itertools import product
+from typing import Any, get_args
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
-from prometheus_client.core import (
-    CounterMetricFamily,
-    GaugeMetricFamily,
-    HistogramMetricFamily,
-    InfoMetricFamily,
-)
 
 from flip.base.alarms import Severity
-from flip.base.durations import BOUNDS, Durations
+from flip.base.durations import Durations
+from flip.base.event_kinds import MoveReason
 from flip.cluster.journal.store import Event
 from flip.cluster.membership.member import State
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.control.web.draining_metrics import draining_metrics
+from flip.control.web.metric_catalog import Metric
+from flip.control.web.metric_families import by_label, empty_family, histogram, single_value
 from flip.control.web.owner_metrics import owner_metrics
 from flip.control.web.response import Response, Steps
 from flip.errors import WireError
@@ -33,6 +26,7 @@ from flip.monitoring.assessment.status_queries import failing_data
 from flip.monitoring.assessment.status_types import MemberStatus, NodeStatus
 from flip.monitoring.history.events import EventSubscriber
 from flip.monitoring.movement.handovers import PLANNED
+from flip.monitoring.movement.move_causes import REANNOUNCED
 from flip.monitoring.movement.move_messages import UNSERVED, is_takeover
 from flip.monitoring.parts import NodeParts, RunningNode
 
@@ -47,13 +41,7 @@ LOST = ("unsent", "unreceived", "passed_over", "unheard")
 # Every counter is exported from zero: increase() misses the first sample of a new series.
 DROP_COUNTERS = (*LOST, *(DROPPED + error.__name__ for error in WireError.__subclasses__()))
 HOOK_OUTCOMES = tuple(product(("alive", "down"), (True, False)))  # (hook, whether it succeeded)
-# The values of `reason` in events; one that is missing here is exported from its first move on.
-MOVE_REASONS = (
-    "back", "check", "configuration", "confirmed-down", "disabled", "division", "double", "down",
-    "drained", "enabled", "failing", "fit", "isolated", "lapsed", "link", "not-ready", "penalty",
-    "restarted", "restarting", "returned", "role", "stopped", "undrained", "unfit", "unguarded",
-    "vacant",
-)  # fmt: skip
+MOVE_REASONS = sorted({*get_args(MoveReason)} - {REANNOUNCED.reason})
 
 
 class MoveCounter:
@@ -99,22 +87,11 @@ class MoveCounter:
             self._unserved.setdefault(system, 0.0)
             for reason in MOVE_REASONS:
                 self._moves.setdefault((system, reason), 0)
-        moves = CounterMetricFamily(
-            "flip_moves",
-            "Data points acquired by any node, as seen by this node.",
-            labels=["system", "reason"],
-        )
+        moves = empty_family(Metric.MOVES)
         for labels, count in self._moves.items():
             moves.add_metric(labels, count)
         yield moves
-        unserved = CounterMetricFamily(
-            "flip_unserved_seconds",
-            "Time that moved data points were unserved, summed over them; excludes planned moves.",
-            labels=["system"],
-        )
-        for system, seconds in self._unserved.items():
-            unserved.add_metric([system], seconds)
-        yield unserved
+        yield by_label(Metric.UNSERVED_SECONDS, self._unserved)
 
 
 class _FamilyPart:
@@ -188,9 +165,7 @@ class Metrics:
         """Yield all metric families; prometheus_client calls this on each scrape."""
         status = self._status()
         node = self._node.parts
-        yield InfoMetricFamily(
-            "flip", "Version of the running node.", {"version": status["version"]}
-        )
+        yield by_label(Metric.INFO, {status["version"]: 1})
         yield from _node_metrics(status)
         yield from _member_metrics(status["members"])
         yield from _maintenance_metrics(node, status)
@@ -202,62 +177,35 @@ class Metrics:
         yield from self._moves.families(node.config.systems)
         yield from _traffic_metrics(status["traffic"])
         # A histogram without labels has the single key ().
-        yield _histogram(
-            "flip_probe_round_trip_seconds",
-            "Round-trip time of direct probes.",
-            {(): node.membership.quorum_tracker.round_trips},
-        )
-        yield _histogram(
-            "flip_event_loop_lag_seconds",
-            "Event loop lag, sampled at least twice a second.",
-            {(): node.membership.lag_monitor.lateness},
-        )
+        round_trips = node.membership.quorum_tracker.round_trips
+        yield histogram(Metric.PROBE_ROUND_TRIP_SECONDS, {(): round_trips})
+        yield histogram(Metric.EVENT_LOOP_LAG_SECONDS, {(): node.membership.lag_monitor.lateness})
         no_runs = dict.fromkeys(HOOK_OUTCOMES, Durations())
-        yield _histogram(
-            "flip_hook_duration_seconds",
-            "Duration of completed hook runs.",
+        yield histogram(
+            Metric.HOOK_DURATION_SECONDS,
             {
                 (name, event, "ok" if succeeded else "failed"): durations
                 for name, reconciler in node.reconciler.systems.items()
                 for (event, succeeded), durations in {**no_runs, **reconciler.durations}.items()
             },
-            ("system", "event", "result"),
         )
 
 
 def _node_metrics(status: NodeStatus) -> Iterator[Any]:
-    gauges = (
-        ("flip_uptime_seconds", "Time since the node started.", status["uptime"]),
-        ("flip_in_touch", "1 if the node has quorum, otherwise 0.", status["in_touch"]),
-        ("flip_settled", "1 if the node is ready, otherwise 0.", status["settled"]),
-        ("flip_quorum", "Failure votes required to mark a node down.", status["quorum"]),
-        ("flip_health", "Local health score, from 0 (healthy) to 3 (slow).", status["health"]),
-        ("flip_alarms", "Active alarms raised by this node.", len(status["alarms"])),
-        (
-            "flip_revision",
-            "Active configuration revision; 0 if the node runs from its file.",
-            status["config"]["revision"],
-        ),
-    )
-    for name, help_text, value in gauges:
-        yield GaugeMetricFamily(name, help_text, value=float(value))
+    yield single_value(Metric.UPTIME_SECONDS, status["uptime"])
+    yield single_value(Metric.IN_TOUCH, status["in_touch"])
+    yield single_value(Metric.SETTLED, status["settled"])
+    yield single_value(Metric.QUORUM, status["quorum"])
+    yield single_value(Metric.HEALTH, status["health"])
+    yield single_value(Metric.ALARMS, len(status["alarms"]))
+    yield single_value(Metric.REVISION, status["config"]["revision"])
     # "troubles" has all problems that this node sees, and "alarms" only those that it has raised.
     counts = Counter[str](problem["severity"] for problem in status["troubles"])
-    yield GaugeMetricFamily(
-        "flip_verdict",
-        "The exit status of 'flip health': 0 is OK, 1 is WARNING, 2 is CRITICAL.",
-        value=max((Severity[name.upper()] for name in counts), default=Severity.OK),
-    )
-    problems = GaugeMetricFamily(
-        "flip_troubles", "Current problems by severity.", labels=["severity"]
-    )
-    for severity in Severity:
-        if severity is not Severity.OK:
-            label = severity.name.lower()
-            problems.add_metric([label], counts[label])
-    yield problems
-    labels = ["code", "severity", "subject"]
-    active = GaugeMetricFamily("flip_alarm", "1 while the alarm is active.", labels=labels)
+    verdict = max((Severity[name.upper()] for name in counts), default=Severity.OK)
+    yield single_value(Metric.VERDICT, verdict)
+    severities = (severity.name.lower() for severity in Severity if severity is not Severity.OK)
+    yield by_label(Metric.TROUBLES, {severity: counts[severity] for severity in severities})
+    active = empty_family(Metric.ALARM)
     for problem in status["troubles"]:
         active.add_metric([problem["code"], problem["severity"], problem["subject"]], 1)
     yield active
@@ -265,25 +213,15 @@ def _node_metrics(status: NodeStatus) -> Iterator[Any]:
 
 def _member_metrics(members: Mapping[str, MemberStatus]) -> Iterator[Any]:
     states = [member["state"] for member in members.values()]
-    family = GaugeMetricFamily("flip_members", "Nodes by membership state.", labels=["state"])
-    for state in State:
-        family.add_metric([state.value], states.count(state.value))
-    yield family
-    votes = GaugeMetricFamily(
-        "flip_member_votes", "Failure votes against the node.", labels=["member"]
+    yield by_label(Metric.MEMBERS, {state.value: states.count(state.value) for state in State})
+    yield by_label(
+        Metric.MEMBER_VOTES, {id: len(member["votes"]) for id, member in members.items()}
     )
-    for id, member in members.items():
-        votes.add_metric([id], len(member["votes"]))
-    yield votes
 
 
 def _maintenance_metrics(node: NodeParts, status: NodeStatus) -> Iterator[Any]:
-    drained = GaugeMetricFamily(
-        "flip_member_drained", "1 if any system is drained on the node.", labels=["member"]
-    )
-    paused = GaugeMetricFamily(
-        "flip_member_paused", "1 if any system is paused on the node.", labels=["member"]
-    )
+    drained = empty_family(Metric.MEMBER_DRAINED)
+    paused = empty_family(Metric.MEMBER_PAUSED)
     for id, member in status["members"].items():
         if id == status["id"]:  # a failing check hides the drain in the state that peers see
             eligibility = node.reconciler.eligibility
@@ -300,75 +238,25 @@ def _maintenance_metrics(node: NodeParts, status: NodeStatus) -> Iterator[Any]:
 def _system_metrics(status: NodeStatus) -> Iterator[Any]:
     local = status["systems"].items()  # this node's state in its own systems
     cluster = status["data"].items()  # the cluster-wide state of all systems
-    for name, help_text, values in (
-        (
-            "flip_wanted",
-            "Data points that the placement assigns to this node.",
-            {system: len(fields["wanted"]) for system, fields in local},
-        ),
-        (
-            "flip_held",
-            "Data points that this node holds.",
-            {system: len(fields["held"]) for system, fields in local},
-        ),
-        (
-            "flip_failed",
-            "Data points whose last hook failed on this node.",
-            {system: len(fields["failed"]) for system, fields in local},
-        ),
-        (
-            "flip_penalty",
-            "Sum of the penalties of this node's failing health checks.",
-            {system: fields["penalty"] for system, fields in local},
-        ),
-        (
-            "flip_pause_remaining_seconds",
-            "Time until the operator's pause on this node ends; 0 without one.",
-            {system: fields["paused"] or 0 for system, fields in local},
-        ),
-        (
-            "flip_unserved",
-            "Data points without an owner, except in a planned move.",
-            {system: len(fields["unserved"]) for system, fields in cluster},
-        ),
-        (
-            "flip_service_down",
-            "Data points that have an owner, but whose service works on no node.",
-            {system: len(failing_data(fields)) for system, fields in cluster},
-        ),
-        (
-            "flip_moving",
-            "Data points that are not served because of a planned move that is on schedule.",
-            {system: len(fields["moving"]) for system, fields in cluster},
-        ),
-        (
-            "flip_disabled",
-            "1 if the system is disabled, otherwise 0.",
-            {system: int(fields["disabled"]) for system, fields in cluster},
-        ),
-        (
-            "flip_served_twice",
-            "Data points with more than one owner (split brain).",
-            {system: len(fields["twice"]) for system, fields in cluster},
-        ),
-        (
-            "flip_data_points",
-            "Configured data points.",
-            {system: fields["points"] for system, fields in cluster},
-        ),
-    ):
-        family = GaugeMetricFamily(name, help_text, labels=["system"])
-        for system, count in values.items():
-            family.add_metric([system], count)
-        yield family
+    yield by_label(Metric.WANTED, {name: len(fields["wanted"]) for name, fields in local})
+    yield by_label(Metric.HELD, {name: len(fields["held"]) for name, fields in local})
+    yield by_label(Metric.FAILED, {name: len(fields["failed"]) for name, fields in local})
+    yield by_label(Metric.PENALTY, {name: fields["penalty"] for name, fields in local})
+    yield by_label(
+        Metric.PAUSE_REMAINING_SECONDS, {name: fields["paused"] or 0 for name, fields in local}
+    )
+    yield by_label(Metric.UNSERVED, {name: len(fields["unserved"]) for name, fields in cluster})
+    yield by_label(
+        Metric.SERVICE_DOWN, {name: len(failing_data(fields)) for name, fields in cluster}
+    )
+    yield by_label(Metric.MOVING, {name: len(fields["moving"]) for name, fields in cluster})
+    yield by_label(Metric.DISABLED, {name: int(fields["disabled"]) for name, fields in cluster})
+    yield by_label(Metric.SERVED_TWICE, {name: len(fields["twice"]) for name, fields in cluster})
+    yield by_label(Metric.DATA_POINTS, {name: fields["points"] for name, fields in cluster})
 
 
 def _check_metric(status: NodeStatus) -> Any:
-    family = GaugeMetricFamily(
-        "flip_check_passing",
-        "1 if the health check passes on this node, 0 if it fails.",
-        labels=["system", "check"],
-    )
+    family = empty_family(Metric.CHECK_PASSING)
     for name, system in status["systems"].items():
         for check in system["checks"]:
             if check["fit"] is not None:  # None before the first result
@@ -377,15 +265,10 @@ def _check_metric(status: NodeStatus) -> Any:
 
 
 def _traffic_metrics(traffic: Mapping[str, int]) -> Iterator[Any]:
-    for name, help_text, key in (
-        ("flip_datagrams_sent", "Datagrams sent to peers.", "sent"),
-        ("flip_datagrams_received", "Datagrams received from peers.", "received"),
-        ("flip_sent_bytes", "Bytes sent to peers in datagrams.", "sent_bytes"),
-    ):
-        yield CounterMetricFamily(name, help_text, value=traffic.get(key, 0))
-    family = CounterMetricFamily(
-        "flip_datagrams_dropped", "Datagrams dropped, by reason.", labels=["reason"]
-    )
+    yield single_value(Metric.DATAGRAMS_SENT, traffic.get("sent", 0))
+    yield single_value(Metric.DATAGRAMS_RECEIVED, traffic.get("received", 0))
+    yield single_value(Metric.SENT_BYTES, traffic.get("sent_bytes", 0))
+    family = empty_family(Metric.DATAGRAMS_DROPPED)
     for key, count in {**dict.fromkeys(DROP_COUNTERS, 0), **traffic}.items():
         if key.startswith(DROPPED) or key in LOST:
             family.add_metric([_snake(key.removeprefix(DROPPED))], count)
@@ -395,19 +278,3 @@ def _traffic_metrics(traffic: Mapping[str, int]) -> Iterator[Any]:
 def _snake(name: str) -> str:
     """Convert CamelCase to snake_case: ``UnknownSender`` becomes ``unknown_sender``."""
     return "".join(f"_{char.lower()}" if char.isupper() else char for char in name).lstrip("_")
-
-
-def _histogram(
-    name: str,
-    help_text: str,
-    histograms: Mapping[tuple[str, ...], Durations],
-    labels: tuple[str, ...] = (),
-) -> Any:
-    """Return a histogram family; `histograms` has the durations for each set of label values."""
-    family = HistogramMetricFamily(name, help_text, labels=labels)
-    limits = [*map(str, BOUNDS), "+Inf"]
-    for values, durations in histograms.items():
-        # A Prometheus bucket also counts the values of all lower ones.
-        buckets = list(zip(limits, accumulate(durations.counts), strict=True))
-        family.add_metric(values, buckets, durations.total)
-    return family

@@ -31,24 +31,46 @@ class ReadyAnswer(TypedDict):
     ready: bool
 
 
-# The call syntax is needed because "from" is a keyword.
+# The call syntax is needed because "from" is a keyword. Each `#:` comment is a row in
+# docs/reference/events.md.
 EventFields = TypedDict(
     "EventFields",
     {
+        #: a number that always increases, also across restarts
         "id": int,
+        #: the Unix time in seconds
         "time": float,
+        #: a stable [identifier](#event-kinds)
         "kind": str,
+        #: a description, whose wording can change
         "text": str,
+        #: the system
         "system": NotRequired[str],
+        #: the data points. Those that move together for one reason share one event
         "data": NotRequired[list[str]],
+        #: the members of groups
         "members": NotRequired[list[str]],
+        #: the previous owner. An event about a node has that node here
         "from": NotRequired[str],
+        #: the new owner
         "to": NotRequired[str],
+        #: the [reason](#reasons-for-a-move) for a move
         "reason": NotRequired[str],
+        #: the [length of the outage](#the-length-of-an-outage) in seconds
         "unserved": NotRequired[float],
+        #: the code of an [alarm](alarms.md#alarms)
         "code": NotRequired[str],
+        #: the alarm's severity
         "severity": NotRequired[str],
+        #: the alarm's subject
         "subject": NotRequired[str],
+        #: true if [planned work](#planned-work) explains an event whose kind can also report an
+        #: incident. If the condition of an `alarm`, `unfit` or `demoted` event lasts longer than
+        #: planned work explains, flip records the event again without this field. The event that
+        #: ends the condition then lacks it too
+        "routine": NotRequired[bool],
+        #: `true` if the event only [repeats](#lasting-failures) earlier ones
+        "repeated": NotRequired[bool],
     },
 )
 

@@ -6,30 +6,20 @@ from collections.abc import Iterator
 from itertools import islice
 from typing import Any
 
-from prometheus_client.core import GaugeMetricFamily
-
 from flip.cluster.membership.member import State
+from flip.control.web.metric_catalog import MOST_OWNERS, Metric
+from flip.control.web.metric_families import empty_family, single_value
 from flip.monitoring.assessment.status_types import MemberStatus, NodeStatus
-
-MOST_OWNERS = 500  # series of `flip_owner` in one scrape
 
 
 def owner_metrics(status: NodeStatus) -> Iterator[Any]:
     """Yield the owners up to the limit, and the number of those beyond it."""
-    family = GaugeMetricFamily(
-        "flip_owner",
-        "1 if the node serves the data point, 0 if it holds it without serving it.",
-        labels=["system", "datum", "member"],
-    )
+    family = empty_family(Metric.OWNER)
     owners = _owners(status)
     for labels, serves in islice(owners, MOST_OWNERS):
         family.add_metric(labels, serves)
     yield family
-    yield GaugeMetricFamily(
-        "flip_owners_omitted",
-        f"Series that flip_owner lacks because of its limit of {MOST_OWNERS}.",
-        value=sum(1 for _ in owners),
-    )
+    yield single_value(Metric.OWNERS_OMITTED, sum(1 for _ in owners))
 
 
 def _owners(status: NodeStatus) -> Iterator[tuple[tuple[str, str, str], bool]]:

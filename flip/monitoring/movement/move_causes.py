@@ -15,6 +15,7 @@ from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from flip.base.abbreviation import few
+from flip.base.event_kinds import MoveReason
 from flip.cluster.membership.member import NO_CLAIMS, Change, State, describe_votes
 from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.eligibility import (
@@ -41,19 +42,19 @@ VOTERS_NAMED = 4  # voters that a message lists
 class Cause(NamedTuple):
     """The cause of a move.
 
-    :ivar reason: a stable identifier; docs/reference/events.md lists the values.
+    :ivar reason: a stable identifier.
     :ivar text: the human-readable description.
     """
 
-    reason: str
+    reason: MoveReason
     text: str
 
 
 VACANT = Cause("vacant", "no previous owner seen since this node started")
 RECOMPUTED = Cause("division", "the cause is unknown to this node")
 ISOLATED = Cause("isolated", "this node lost quorum")
-LAPSED = "lapsed"  # the reason for a lease that this node has lost
-_STOPPED = "stopped"  # the reason for a graceful shutdown
+LAPSED: MoveReason = "lapsed"  # the reason for a lease that this node has lost
+_STOPPED: MoveReason = "stopped"  # the reason for a graceful shutdown
 REANNOUNCED = Cause("reannounced", "it is still the owner")
 CONFIGURATION = Cause("configuration", "the configuration changed")
 DISABLED = Cause("disabled", "the system was disabled")

@@ -12,6 +12,7 @@ from hamcrest import assert_that, close_to, contains_string, equal_to, greater_t
 from flip.base.alarms import Severity
 from flip.base.durations import BOUNDS, Durations
 from flip.cluster.journal.store import EventDetails
+from flip.control.web.metric_catalog import Metric
 from flip.monitoring.movement import move_causes, moves
 from flip.monitoring.reports.status import health
 from flip.simulation.faults import read
@@ -24,6 +25,7 @@ from tests.simulated.scenarios.case import (
     is_converged,
     larger,
 )
+from tests.simulated.scenarios.draining_case import DrainingCase
 from tests.support.matchers import has_entries
 from tests.unit.control.web.client import get
 from tests.unit.control.web.sites import scrape, site_of
@@ -239,6 +241,17 @@ class ClusterStateTests(ClusterTestCase):
         found = scrape(world, "n0")
         assert_that((len(owners(found)), found["flip_owners_omitted"]), equal_to((500, 21)))
         assert_that(owners(found), has_entries({(r"a\"b", "n1"): 1}))
+
+
+class CatalogTests(DrainingCase):
+    """The catalog, from which the manual's table is generated."""
+
+    def test_node_exports_exactly_the_declared_metrics(self) -> None:
+        self.draining()
+        text = get(site_of(self.world, "n0"), "/metrics").body.decode()
+        exported = re.findall(r"(?m)^# TYPE (flip_\w+) (\w+)$", text)
+        declared = [(metric.family_name, metric.type) for metric in Metric]
+        assert_that(sorted(exported), equal_to(sorted(declared)))
 
 
 class DurationsTests(ClusterTestCase):
