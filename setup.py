@@ -13,10 +13,14 @@ from tempfile import TemporaryDirectory
 from setuptools import find_packages, setup
 from setuptools.command.build_py import build_py
 
+# isort: split
+from distutils.command.install_data import install_data  # setuptools provides this module
+
 ROOT = Path(__file__).parent
-# A build frontend leaves the sources off the path. This module needs only the standard library.
+# A build frontend leaves the sources off the path. These modules need only the standard library.
 sys.path.insert(0, str(ROOT))
 find_version = run_path(str(ROOT / "flip" / "base" / "version.py"))["find"]
+with_tables = run_path(str(ROOT / "flip" / "cli" / "manual" / "pages.py"))["with_tables"]
 # The systemd units, examples and manual, for users who install a wheel. Paths must be relative.
 # They keep the layout of the sources, and include every file that the manual links to.
 PATTERNS = ("etc/**/*", "docs/**/*", "*.md", "models/*.md", "LICENSE")
@@ -43,6 +47,13 @@ CHECKERS = [
 ]
 
 
+def add_tables(page):
+    """Replace the placeholders in a copy of a page with the tables that the code declares."""
+    text = with_tables(page.read_text(encoding="utf-8"))
+    page.unlink()  # the copy of a read-only source is read-only too
+    page.write_text(text, encoding="utf-8")
+
+
 class BuildWithManual(build_py):
     """Also copies the manual's pages into the package, where `flip explain` reads them."""
 
@@ -52,6 +63,17 @@ class BuildWithManual(build_py):
             target = Path(self.build_lib, "flip", page.relative_to(ROOT))
             self.mkpath(str(target.parent))
             self.copy_file(str(page), str(target), preserve_mode=False)
+            add_tables(target)
+
+
+class InstallWithTables(install_data):
+    """Also completes the manual's pages among the data files."""
+
+    def run(self):
+        super().run()
+        for file in map(Path, self.get_outputs()):
+            if file.suffix == ".md":
+                add_tables(file)
 
 
 setup(
@@ -104,7 +126,7 @@ setup(
         "dev": TEST + CHECKERS,
     },
     entry_points={"console_scripts": ["flip = flip.cli:main"]},
-    cmdclass={"build_py": BuildWithManual},
+    cmdclass={"build_py": BuildWithManual, "install_data": InstallWithTables},
     zip_safe=False,
     options={"build": {"build_base": BUILD.name}},
 )

@@ -1,6 +1,7 @@
 """Declarations of the top-level and server settings: name, default, schema and explanation.
 
-Both the JSON schema and docs/reference/configuration.md are generated from these declarations.
+Both the JSON schema and the tables of docs/reference/configuration.md are generated from these
+declarations.
 
 The arguments of a `Setting` are the name, the schema, the default, the text for the reference and,
 optionally, the default as the reference shows it.

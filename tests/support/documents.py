@@ -12,6 +12,7 @@ from pathlib import Path
 from unittest import mock
 
 import flip.cli
+from flip.cli.manual.pages import with_tables
 from flip.config.parsing.document import parse
 from flip.config.settings import TOP
 from flip.config.system_settings import SYSTEM
@@ -26,6 +27,11 @@ def documents() -> Iterator[Path]:
     yield from sorted(ROOT.glob("*.md"))
     for folder in ("docs", "benchmarks", "tests"):
         yield from sorted((ROOT / folder).rglob("*.md"))
+
+
+def built(document: Path) -> str:
+    """Return the text of a document with its generated tables."""
+    return with_tables(document.read_text())
 
 
 def printed(*argv: str) -> str:

@@ -1,7 +1,7 @@
 """The links of the manual, in the sources or as it is shipped."""
 
 import re
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
 
 from hamcrest import assert_that, greater_than
@@ -16,12 +16,14 @@ def anchors(document: Path) -> set[str]:
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
 
-def dead_links(root: Path, documents: Iterable[Path]) -> list[str]:
+def dead_links(
+    root: Path, documents: Iterable[Path], read: Callable[[Path], str] = Path.read_text
+) -> list[str]:
     """Return the relative links that lead to no file or heading, in the documents below `root`."""
     dead = []
     count = 0
     for document in documents:
-        for link in LINK.findall(FENCE.sub("", document.read_text())):
+        for link in LINK.findall(FENCE.sub("", read(document))):
             if re.match(r"[a-z]+:", link):
                 continue
             count += 1

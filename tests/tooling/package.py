@@ -31,6 +31,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.version import NEXT, RELEASED
 from flip.cli import COMMANDS
+from flip.cli.manual.pages import page_names, read_page
 from flip.config.editor_schema import schema_text
 from flip.config.settings import TOP
 from tests.support.checkout import ROOT
@@ -130,6 +131,12 @@ class RpmTests(SynchronousTestCase):
         assert_that(self.query("--provides").splitlines(), only_contains(starts_with("flip-ha")))
 
 
+def assert_has_the_built_pages(directory):
+    """Assert that an installed copy of docs/ has what `flip explain` reads in this checkout."""
+    for page in page_names():
+        assert_that((directory / f"{page}.md").read_text() == read_page(page), page)
+
+
 class WheelTests(SynchronousTestCase):
     """A wheel from the sources of the package."""
 
@@ -143,6 +150,8 @@ class WheelTests(SynchronousTestCase):
         shutil.unpack_archive(wheel, directory, "zip")
         (manual,) = directory.glob("*.data/data/share/flip")
         assert_that(dead_links(manual, manual.rglob("*.md")), empty())
+        assert_has_the_built_pages(manual / "docs")
+        assert_has_the_built_pages(directory / "flip/docs")
         assert_that(files_of(directory / "flip"), has_items(*files_of(ROOT / "flip")))
         shutil.rmtree(manual)
         program = "import flip.cli; print(flip.__file__); flip.cli.main(['explain', 'node-down'])"
@@ -307,6 +316,10 @@ class ContentTests(SynchronousTestCase):
     def test_manual_has_no_dead_link(self):
         manual = self.root / "usr/share/doc/flip-ha"
         assert_that(dead_links(manual, manual.rglob("*.md")), empty())
+
+    def test_both_copies_of_the_manual_have_the_generated_tables(self):
+        assert_has_the_built_pages(self.root / "usr/share/doc/flip-ha/docs")
+        assert_has_the_built_pages(self.site / "flip/docs")
 
     def test_explain_reads_the_runtime_because_hosts_may_exclude_documentation(self):
         program = "from flip.cli.manual.pages import DIRECTORY; print(DIRECTORY.resolve())"

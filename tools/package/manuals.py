@@ -19,7 +19,8 @@ from myst_parser.parsers.docutils_ import Parser
 
 import flip
 from flip.cli import command_line
-from flip.config.reference import reference
+from flip.cli.manual.entries import SETTINGS_PAGE
+from flip.cli.manual.pages import read_page
 
 MANUAL = "/usr/share/doc/flip-ha/docs"
 FILES = """\
@@ -116,7 +117,7 @@ def definitions(table: re.Match[str]) -> str:
 
 def configuration_page() -> str:
     """Return flip.json(5)."""
-    text = reference().partition("-->")[2]
+    text = read_page(SETTINGS_PAGE).partition("\n")[2]  # without the title
     text = re.sub(r"(?:^\|.*\n)+", definitions, text, flags=re.M)
     text = re.sub(r"\[([^\]]+)\]\([^)]+\)", r"*\1*", text)  # links to pages of the manual
     text = text.replace("\n#", "\n##")  # below the title and the subtitle

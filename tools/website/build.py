@@ -1,8 +1,8 @@
 """Build the manual as a site: ``python -m tools.website.build TREE OUTPUT``, or `make docs`.
 
-Sphinx reads a copy of the Markdown, to which this module adds the navigation from docs/README.md,
-and a page for each linked file or directory. Sphinx reports dead links, dead anchors and pages
-that the navigation lacks.
+Sphinx reads a copy of the Markdown, to which this module adds the generated tables, the navigation
+from docs/README.md, and a page for each linked file or directory. Sphinx reports dead links, dead
+anchors and pages that the navigation lacks.
 """
 
 from __future__ import annotations
@@ -17,6 +17,8 @@ from urllib.parse import quote, unquote, urlsplit
 
 from markdown_it import MarkdownIt
 from sphinx.cmd.build import build_main
+
+from flip.cli.manual.pages import with_tables
 
 INDEX = "docs/README.md"
 PAGES = ("*.md", "docs/**/*.md", "models/*.md")
@@ -76,8 +78,8 @@ def add_listing(path: Path, tree: Path, sources: Path) -> None:
 
 
 def copy_page(page: Path, tree: Path, sources: Path) -> None:
-    """Copy a page with its images, and add listings of the files that it links to."""
-    text = page.read_text("utf-8")
+    """Copy a page with its tables and images, and add listings of the files that it links to."""
+    text = with_tables(page.read_text("utf-8"))
     for image in targets(text, page.parent, "src"):
         if image.is_file():
             write(sources / image.relative_to(tree), image.read_bytes())

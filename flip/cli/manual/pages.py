@@ -2,6 +2,10 @@
 
 A *topic* names a page, as in ``guides/hooks``, or a section, as in ``guides/hooks/state-hooks``.
 Unlike a link, it has no "#", which some shells would take for a pattern.
+
+In the sources, a page has a placeholder for each table that is generated from the code: a comment
+such as ``<!-- table: alarms -->``, and a quoted note for those who read the file itself. Builds
+replace the placeholders, so only a checkout generates tables when it reads a page.
 """
 
 from __future__ import annotations
@@ -13,11 +17,13 @@ from typing import NamedTuple
 
 import flip
 from flip.errors import ManualUnavailable
+lazy from flip.cli.manual.tables.markdown import markdown_table
 
 PACKAGE = Path(flip.__file__).parent
 # setup.py copies the pages into the package, because hosts may exclude /usr/share/doc.
 # A checkout has them beside it.
 DIRECTORY = PACKAGE / "docs" if (PACKAGE / "docs").is_dir() else PACKAGE.parent / "docs"
+PLACEHOLDER = re.compile(r"^<!-- table: (.*) -->\n(?:>.*\n)*", re.M)
 _FENCE_OR_HEADING = re.compile(r"^```(?s:.*?)^```$|^(#+) (.*)$", re.M)
 
 
@@ -34,16 +40,22 @@ def page_names() -> list[str]:
     return sorted(str(file.relative_to(DIRECTORY).with_suffix("")) for file in files)
 
 
+def with_tables(text: str) -> str:
+    """Return the text of a page with a generated table in place of each placeholder."""
+    return PLACEHOLDER.sub(lambda placeholder: markdown_table(placeholder[1]), text)
+
+
 def read_page(page: str) -> str:
-    """Return the text of a page.
+    """Return the text of a page, with its tables.
 
     :raises ManualUnavailable: the installation is damaged.
     """
     file = DIRECTORY / f"{page}.md"
     try:
-        return file.read_text(encoding="utf-8")
+        text = file.read_text(encoding="utf-8")
     except OSError as error:
         raise ManualUnavailable(f"{file}: {error.strerror}. Reinstall flip.") from error
+    return with_tables(text)
 
 
 def sections(page: str) -> dict[str, str]:

@@ -5,9 +5,9 @@ from typing import Any, NamedTuple
 
 from twisted.python.failure import Failure
 
+from flip.cli.manual.tables.settings import SECTIONS
 from flip.cluster.consensus.revision import OWN
 from flip.config.declarations import REQUIRED
-from flip.config.reference import SECTIONS
 from flip.config.sections.address_settings import ANNOUNCE
 from flip.config.sections.cloud import APIS
 from flip.config.sections.points import id_of
@@ -20,9 +20,9 @@ ABSENT = object()  # as a value: remove the setting
 ATTEMPTS = 8  # to make a change of one setting valid
 HOUR = 3_600_000  # milliseconds
 ANSWER_LIMIT = 30  # seconds
-DECLARED = {title: settings for title, _, settings in SECTIONS} | {"announce": ANNOUNCE}
+DECLARED = SECTIONS | {"announce": ANNOUNCE}
 SETTINGS = [(title, setting) for title, settings in DECLARED.items() for setting in settings]
-TOP = SECTIONS[0][0]
+TOP = "top-level"
 
 
 class Change(NamedTuple):

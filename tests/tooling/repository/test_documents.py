@@ -33,7 +33,7 @@ from flip.hooks.request import read_request
 from flip.process.programs.hooks import find_hooks
 from flip.simulation.faults import KINDS, read
 from tests.support.checkout import ROOT
-from tests.support.documents import EXAMPLE, JSON_BLOCK, completed, documents, printed
+from tests.support.documents import EXAMPLE, JSON_BLOCK, built, completed, documents, printed
 from tests.support.links import LINK, dead_links
 from tests.support.marks import first_tier, slow
 from tests.unit.config.case import unsafe_settings
@@ -53,6 +53,19 @@ class LinkTests(SynchronousTestCase):
 
     def test_relative_links_resolve_to_files_and_headings(self) -> None:
         assert_that(dead_links(ROOT, documents()), empty())
+
+    def test_links_in_the_generated_tables_resolve(self) -> None:
+        assert_that(dead_links(ROOT, documents(), built), empty())
+
+    def test_no_link_leads_to_the_output_of_a_build(self) -> None:
+        """It would resolve here after that build, but not where the repository is browsed."""
+        targets = {
+            (document.parent / link).resolve()
+            for document in documents()
+            for link in LINK.findall(document.read_text())
+        }
+        outputs = {ROOT / "build", ROOT / "dist", ROOT / ".venv"}
+        assert_that([path for path in targets if outputs & {path, *path.parents}], empty())
 
     def test_index_links_to_every_page(self) -> None:
         index = ROOT / "docs" / "README.md"
@@ -76,7 +89,7 @@ class CodeTests(SynchronousTestCase):
         }
         missing, count = [], 0
         for document in documents():
-            for name in re.findall(r"`([a-z_/]+\.py)`", document.read_text()):
+            for name in re.findall(r"`([a-z_/]+\.py)`", built(document)):
                 count += 1
                 if not any(path == name or path.endswith(f"/{name}") for path in known):
                     missing.append(f"{document.relative_to(ROOT)}: {name}")
@@ -86,13 +99,13 @@ class CodeTests(SynchronousTestCase):
     def test_only_the_installation_page_gives_paths_of_an_installation_with_pip(self) -> None:
         """They do not exist on a host with the package."""
         quick_start = re.compile(r"python3\.15 -m venv /opt/flip &&.*")  # installs with pip itself
-        texts = {one: quick_start.sub("", one.read_text()) for one in documents()}
+        texts = {one: quick_start.sub("", built(one)) for one in documents()}
         pages = [one.name for one, text in texts.items() if "/opt/flip" in text]
         assert_that({*pages} - {"install.md"}, empty())
 
     def test_no_page_writes_to_the_configuration_directory_with_a_redirect(self) -> None:
         """A redirect is not atomic, and creates a file that every user can read."""
-        pages = [one.name for one in documents() if re.search(r"> */etc/flip/", one.read_text())]
+        pages = [one.name for one in documents() if re.search(r"> */etc/flip/", built(one))]
         assert_that(pages, empty())
 
     def test_every_cited_rule_and_scenario_is_documented(self) -> None:

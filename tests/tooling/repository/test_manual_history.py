@@ -6,6 +6,7 @@ from hamcrest import assert_that, empty, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
 from tests.support.checkout import ROOT
+from tests.support.documents import built
 
 SECURITY_FIXES = ROOT / "SECURITY.md"
 # A hash has a letter and a digit, except that of one release, which looks like a number.
@@ -22,7 +23,7 @@ class HistoryTests(SynchronousTestCase):
         named = [
             f"{page.relative_to(ROOT)}: {build}"
             for page in sorted(pages)
-            for build in BUILD.findall(page.read_text())
+            for build in BUILD.findall(built(page))
         ]
         assert_that(named, empty())
         assert_that(len(pages), greater_than(40))

@@ -8,6 +8,7 @@ from hamcrest import assert_that, empty, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.alarms import AlarmCode
+from flip.cli.manual.pages import sections
 from tests.support.checkout import ROOT
 from tests.support.marks import first_tier, slow
 from tests.support.messages import messages, templates
@@ -31,8 +32,8 @@ VERDICT = {
 
 
 def alarm_section() -> str:
-    """Return the text below the heading "Alarms"."""
-    return PAGE.read_text().partition("\n## Alarms\n")[2].partition("\n## ")[0]
+    """Return the section "Alarms", with its table."""
+    return sections("reference/alarms")["alarms"]
 
 
 def alarm_rows() -> list[dict[str, str]]:

@@ -1,20 +1,21 @@
-"""The catalog of event kinds agrees with the manual; mypy compares it with the code."""
+"""The manual explains the catalog of event kinds; mypy compares that with the code."""
 
-import re
 from typing import get_args
 
 from hamcrest import assert_that, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.base.event_kinds import EventKind
-from tests.support.checkout import ROOT
+from flip.base.event_kinds import EventKind, MoveReason
+from tests.support.tables import rows_by_name
 
-PAGE = ROOT / "docs" / "reference" / "events.md"
+
+def explained(table):
+    return tuple(name for name, row in rows_by_name(table).items() if row["meaning"])
 
 
 class CatalogTests(SynchronousTestCase):
     def test_manual_lists_each_kind_once(self):
-        section = PAGE.read_text().partition("## Event kinds\n")[2].partition("\n## ")[0]
-        _heading, *cells = re.findall(r"(?m)^\| (`.*?) \|", section)
-        listed = re.findall(r"`(.*?)`", " ".join(cells))
-        assert_that(sorted(listed), equal_to(sorted(get_args(EventKind))))
+        assert_that(explained("event kinds"), equal_to(get_args(EventKind)))
+
+    def test_manual_lists_each_reason_once(self):
+        assert_that(explained("move reasons"), equal_to(get_args(MoveReason)))

@@ -1,6 +1,5 @@
 """Each cause of ineligibility, from the excluded node to the move event on a peer."""
 
-import re
 from itertools import combinations, product
 
 from hamcrest import assert_that, empty, equal_to
@@ -24,11 +23,10 @@ from flip.control.web.metrics import MOVE_REASONS
 from flip.monitoring.movement.move_causes import Cause, MoveCauses
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.local.hook_queue import PassScheduler
-from tests.support.checkout import ROOT
 from tests.support.configuration import config, system
+from tests.support.tables import rows_by_name
 from tests.unit.reconciler.fakes import FakeMembership
 
-EVENTS_PAGE = ROOT / "docs" / "reference" / "events.md"
 EXPECTED = {
     "UNTOLD": (0, "UNFIT", "unfit", "unhealthy"),
     "CHECK": (1, "UNFIT", "check", "the health check is failing"),
@@ -175,6 +173,5 @@ class CauseTests(SynchronousTestCase):
     def test_reasons_are_documented_and_counted(self):
         """Each reason is in the manual, and its counter is exported from zero."""
         reasons = {cause.reason for cause in ExclusionCause}
-        table = EVENTS_PAGE.read_text().partition("## Reasons for a move")[2]
-        assert_that(reasons - set(re.findall(r"`([a-z-]+)`", table)), empty())
+        assert_that(reasons - set(rows_by_name("move reasons")), empty())
         assert_that(reasons - set(MOVE_REASONS), empty())

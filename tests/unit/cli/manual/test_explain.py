@@ -16,10 +16,10 @@ from hamcrest import (
 
 from flip.base.alarms import AlarmCode
 from flip.cli.manual import entries, pages
+from flip.cli.manual.tables.settings import SECTIONS
 from flip.cli.manual.terminal import show
 from flip.cli.page import Page
 from flip.config.declarations import structure
-from flip.config.reference import SECTIONS
 from flip.config.sections.address_settings import CONFIG
 from flip.config.settings import schema
 from tests.support.lazy_imports import patch_source
@@ -70,7 +70,7 @@ class ExplainTests(CommandCase):
             assert_that(text, contains_string(f"Severity: {code.severity.name.lower()}"))
 
     def test_every_declared_setting_is_explained_with_its_own_text(self):
-        for _, _, settings in SECTIONS:
+        for settings in SECTIONS.values():
             for setting in settings:
                 texts = [passage.text for passage in entries.look_up(setting.name)]
                 assert_that(texts, has_item(contains_string(setting.text)))
@@ -141,7 +141,7 @@ class ExplainTests(CommandCase):
         assert_that(self.printed(), equal_to(""))
 
     def test_no_name_lists_all(self):
-        names = {setting.name for _, _, settings in SECTIONS for setting in settings}
+        names = {setting.name for settings in SECTIONS.values() for setting in settings}
         assert_that({*AlarmCode, *names} - {*re.split(r"[,\s]+", self.explain())}, empty())
 
     def test_entries_fit_the_terminal_and_have_no_markup(self):
