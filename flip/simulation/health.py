@@ -1,26 +1,21 @@
-"""A simulated machine's health checks, its true health, and the penalty that it advertises.
+"""A simulated machine's health checks, and their true results.
 
 `SimulatedProber` answers a node's checks according to the injected faults. The functions compute
-from the same faults what the node ought to conclude, so that the invariants can compare that with
-what it advertises.
+from the same faults what is true of a service, for the invariants and the report.
 
-A failing check with a penalty only lowers a node's preference; one without makes it unhealthy. A
-role check passes where the service is primary. A check that hangs counts as failed, unless it has a
-`timeout_penalty`, which then applies instead. A role check with a `standby` setting denies the role
-only by that answer; any other failure leaves it silent.
+A role check passes where the service is primary. One with a `standby` setting denies the role only
+by that answer; any other failure leaves it silent.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection
-from typing import NamedTuple
 
 from twisted.internet.defer import Deferred
 
 from flip.base.points import Point
 from flip.cluster.wire.claims import Phase
-from flip.cluster.wire.eligibility import SILENCE_PENALTY, EligibilityState, penalties
-from flip.cluster.wire.roles import ServiceRole, role_report
+from flip.cluster.wire.eligibility import penalties
 from flip.config import Check, Config
 from flip.config.sections.checks import Port
 from flip.config.values import VERIFY_NAME
@@ -36,13 +31,6 @@ CHECK_TIME = Uniform(0.0005, 0.02)
 FLAPS = 0.5  # probability that a flapping health check fails
 
 
-class TrueHealth(NamedTuple):
-    """The consequences of a set of failing checks."""
-
-    unhealthy: bool
-    penalty: int
-
-
 def affects(faulty: Collection[str], system: str, check: Check) -> bool:
     """Return whether a check is among `faulty`, which has SYSTEM and SYSTEM/CHECK entries.
 
@@ -52,7 +40,7 @@ def affects(faulty: Collection[str], system: str, check: Check) -> bool:
     return not exempt and (system in faulty or f"{system}/{check.name}" in faulty)
 
 
-def _has_fault(machine: Machine, faulty: Collection[str], system: str, check: Check) -> bool:
+def has_fault(machine: Machine, faulty: Collection[str], system: str, check: Check) -> bool:
     """Return `affects` for a check, or for any other with which it shares its probes."""
     if affects(faulty, system, check):
         return True
@@ -66,64 +54,18 @@ def _has_fault(machine: Machine, faulty: Collection[str], system: str, check: Ch
     )
 
 
-def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
-    """Return the best and the worst health that the current faults justify.
-
-    The two differ only while a check flaps, a pause has frozen its last result, or one with a
-    `timeout_penalty` hangs, which leaves the node unhealthy if the check had failed before.
-    """
-    failing, uncertain = _failing_and_uncertain(machine, system)
-    connected = machine.placement.connected(system)  # the links of its addresses are up
-
-    def health(failed: set[Check]) -> TrueHealth:
-        unhealthy = not connected or any(not check.penalty for check in failed)
-        return TrueHealth(unhealthy, sum(check.penalty for check in failed))
-
-    best = health(failing)
-    worst = health(failing | uncertain)
-    timeout_penalties = sum(check.timeout_penalty or 0 for check in uncertain)
-    if any(_is_silent(machine, system, check) for check in machine.config.systems[system].checks):
-        timeout_penalties += SILENCE_PENALTY  # it depends on the peers
-    return best, worst._replace(penalty=worst.penalty + timeout_penalties)
+def is_silent(machine: Machine, system: str, check: Check) -> bool:
+    return check.awaits_reaction and has_fault(machine, machine.check_faults.silent, system, check)
 
 
-def _is_silent(machine: Machine, system: str, check: Check) -> bool:
-    return check.awaits_reaction and _has_fault(machine, machine.check_faults.silent, system, check)
-
-
-def _failing_and_uncertain(machine: Machine, system: str) -> tuple[set[Check], set[Check]]:
-    """Return the checks that a node must count as failed, and those that it may."""
-    checks = machine.config.systems[system].checks
-    faults = machine.check_faults
-    failing = [check for check in checks if _fails(machine, system, check)]
-    uncertain = [check for check in checks if _has_fault(machine, faults.flaps, system, check)]
-    if system in faults.paused:  # the node keeps whichever results it had before
-        frozen = [check for check in checks if is_pausable(check)]
-        failing = [check for check in failing if check not in frozen]
-        uncertain += frozen
-    for check in checks:
-        hangs = _has_fault(machine, faults.hangs, system, check)
-        has_full_queue = hangs and _is_silent(machine, system, check)
-        only_demotes = has_full_queue or check.timeout_penalty is not None
-        if hangs and only_demotes and check in failing:
-            failing.remove(check)  # it stays failed only if it had failed before it hung
-            uncertain.append(check)
-    return set(failing), set(uncertain)
-
-
-def is_pausable(check: Check) -> bool:
-    """Return whether a pause freezes a check's result."""
-    return check.kind != "link" and not check.role
-
-
-def _fails(machine: Machine, system: str, check: Check) -> bool:
+def always_fails(machine: Machine, system: str, check: Check) -> bool:
     """Return whether a check cannot pass now, because it fails or hangs every time."""
     if check.kind == "link":
         link = machine.stack.links.get(check.target)
         return link is None or not link.up
     if check.role and not is_primary(machine, system):
         return True
-    return _has_fault(
+    return has_fault(
         machine, machine.check_faults.fails | machine.check_faults.hangs, system, check
     )
 
@@ -146,9 +88,9 @@ def _proves_outage(machine: Machine, system: str, check: Check) -> bool:
     if check.penalty:
         return False
     faults = machine.check_faults
-    if check.timeout_penalty is not None and _has_fault(machine, faults.hangs, system, check):
-        return _has_fault(machine, faults.fails, system, check)
-    return _fails(machine, system, check)
+    if check.timeout_penalty is not None and has_fault(machine, faults.hangs, system, check):
+        return has_fault(machine, faults.fails, system, check)
+    return always_fails(machine, system, check)
 
 
 def is_primary(machine: Machine, system: str, config: Config | None = None) -> bool:
@@ -159,68 +101,25 @@ def is_primary(machine: Machine, system: str, config: Config | None = None) -> b
 def role_passes(machine: Machine, system: str) -> bool | None:
     """Return whether a machine's role check passes; None while it flaps."""
     check = machine.config.systems[system].role_check
-    if check is None or _fails(machine, system, check):
+    if check is None or always_fails(machine, system, check):
         return False
-    return None if _has_fault(machine, machine.check_faults.flaps, system, check) else True
+    return None if has_fault(machine, machine.check_faults.flaps, system, check) else True
 
 
 def role_may_deny(machine: Machine, system: str) -> bool:
     """Return whether a machine's role check can give a result that counts as a standby."""
     check = machine.config.systems[system].role_check
     faults = machine.check_faults
-    if check is None or _has_fault(machine, faults.hangs, system, check):
+    if check is None or has_fault(machine, faults.hangs, system, check):
         return False
     if check.standby is None:  # then every failure counts as a standby's answer
         return not role_passes(machine, system)
-    return not is_primary(machine, system) and not _has_fault(machine, faults.fails, system, check)
-
-
-def _role_may_be_silent(machine: Machine, system: str, check: Check) -> bool:
-    """Return whether a role check can end with neither "primary" nor "standby"."""
-    faults = machine.check_faults
-    if _has_fault(machine, faults.hangs, system, check):
-        return True
-    return check.standby is not None and _has_fault(
-        machine, faults.fails | faults.flaps, system, check
-    )
-
-
-def misjudged_role(machine: Machine, system: str) -> str | None:
-    """Describe how the advertised role contradicts the truth, or return None."""
-    check = machine.config.systems[system].role_check
-    if machine.node is None or check is None:
-        return None
-    role = role_report(machine.beliefs.record, system).role
-    passes = role_passes(machine, system)
-    if machine.beliefs.is_silent(system):
-        # A flapping check may never pass `rise` times in a row.
-        justified = passes is None or _role_may_be_silent(machine, system, check)
-        return None if justified else f"{machine.id} ignores an answer about its role for {system}"
-    if passes is False and not role_may_deny(machine, system):
-        return f"{machine.id} gets no answer about its role for {system}, but reports {role.name}"
-    if role is not ServiceRole.UNKNOWN and passes in (None, role.passes):  # None allows either
-        return None
-    return f"{machine.id} is {'primary' if passes else 'a standby'} for {system}, not {role.name}"
+    return not is_primary(machine, system) and not has_fault(machine, faults.fails, system, check)
 
 
 def advertised_penalty(machine: Machine, system: str) -> int:
     """Return the penalty that a machine's node advertises; 0 if no node runs."""
     return 0 if machine.node is None else penalties(machine.beliefs.record).get(system, 0)
-
-
-def unimpaired(machine: Machine, system: str) -> bool:
-    """Return whether a node advertises that it is eligible and has no penalty."""
-    fit = machine.eligibility_state(system) is EligibilityState.FIT
-    return fit and not advertised_penalty(machine, system)
-
-
-def misjudged_penalty(machine: Machine, system: str) -> str | None:
-    """Describe how the advertised penalty contradicts the faults, or return None."""
-    best, worst = true_health(machine, system)
-    penalty = advertised_penalty(machine, system)
-    if best.penalty <= penalty <= worst.penalty:
-        return None
-    return f"{machine.id} deserves a penalty of {best.penalty} for {system} but reports {penalty}"
 
 
 def _held(machine: Machine, system: str) -> list[tuple[str, str]]:
@@ -288,8 +187,8 @@ class SimulatedProber:
         """Return the seconds that a check takes, and the class of its error; None if it passes."""
         machine = self._machine
         faults = machine.check_faults
-        flaps = _has_fault(machine, faults.flaps, system, check)
-        fails = _has_fault(machine, faults.fails, system, check) or (
+        flaps = has_fault(machine, faults.flaps, system, check)
+        fails = has_fault(machine, faults.fails, system, check) or (
             flaps and machine.rng.random() < FLAPS
         )
         error = CheckFailed
@@ -297,11 +196,11 @@ class SimulatedProber:
             fails = True
             error = CheckFailed if check.standby is None else StandbyAnswer
         duration = CHECK_TIME.draw(machine.rng)
-        if _has_fault(machine, faults.hangs, system, check) or duration > check.timeout:
+        if has_fault(machine, faults.hangs, system, check) or duration > check.timeout:
             duration = check.timeout
             fails = True
             error = CheckTimedOut
-        if not fails and _is_silent(machine, system, check):
+        if not fails and is_silent(machine, system, check):
             return check.timeout, NoReaction
         if check.name == VERIFY_NAME:  # its result depends only on the services
             fails = not all(map(machine.service_works, _held(machine, system)))

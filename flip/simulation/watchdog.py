@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from flip.guard.drivers import ITCO, SOFTDOG
+from flip.guard.drivers import SOFTDOG
 from flip.guard.fence import IN_USE, Arming, Inspection, UnusableDevice
 from flip.simulation.clock import Clock
 
@@ -44,12 +44,6 @@ class Watchdog:
         self.hidden_shortest = 1
         self._clock = clock
         self._reset = reset
-
-    def make_late(self, identity: str = ITCO) -> None:
-        """Behave like Intel's TCO timer, which resets the machine at its second expiry."""
-        self.identity = identity
-        self.countdowns = 2
-        self.hidden_shortest = 3
 
     @property
     def delay(self) -> int:

@@ -15,7 +15,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from typing import Any
 
 from msgspec import structs
-from twisted.internet.defer import Deferred
 
 from flip.cluster.consensus.acceptor_store import AGREEMENT, AcceptorState, serialized
 from flip.cluster.consensus.revision import encode, first, shared
@@ -273,11 +272,6 @@ class World(Environment[Machine]):
         if not one_way:
             self.network.cut(target_ips, source_ips)
 
-    def cut_all(self) -> None:
-        """Isolate every machine from all others."""
-        for id in self.machines:
-            self.cut((id,), self.others(id))
-
     def heal(self, sources: Iterable[str] = (), targets: Iterable[str] = ()) -> None:
         """Heal the partition between two groups, or all partitions by default."""
         source_ips = self.addresses(*sources)
@@ -342,23 +336,6 @@ class World(Environment[Machine]):
                 if not condition():
                     raise self.violation(f"condition not met within {limit} s", "awaited")
         return self.now - began
-
-    def await_served(self, id: str, data: Collection[str], limit: float) -> float:
-        """Advance the simulation until a machine serves exactly `data` in the system "ip"."""
-        return self.run_until(lambda: self.machines[id].held() == data, limit)
-
-    def await_fired(self, deferred: Deferred[None], limit: float) -> float:
-        """Advance the simulation until a deferred fires."""
-        return self.run_until(lambda: bool(deferred.called), limit)
-
-    def await_quorum(self, id: str, limit: float) -> float:
-        """Advance the simulation until a node has quorum."""
-        beliefs = self.machines[id].beliefs
-        return self.run_until(lambda: beliefs.has_quorum, limit)
-
-    def await_end(self, machine: Machine, limit: float) -> float:
-        """Advance the simulation until a machine's daemon has exited."""
-        return self.run_until(lambda: machine.node is None, limit)
 
     def _step(self, end: float) -> bool:
         """Run the next event; return False if there is none up to `end`."""

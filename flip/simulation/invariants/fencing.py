@@ -10,7 +10,6 @@ from __future__ import annotations
 import math
 
 from flip.base.points import Point
-from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause
 from flip.process.programs.call import HookCall
 from flip.reconciler.exits.voter_exit import LIMIT
 from flip.simulation.faults.facts import ALL_FAULTS, FaultFacts
@@ -174,11 +173,6 @@ class Fenced(Invariant):
         reached += (host for host in gone if truth.mutual(machine.id, host.id))
         quick = all(host.slowness <= WORK for host in (machine, *reached))
         return quick and 2 * len(reached) > len(voters)
-
-
-def lacks_device(machine: Machine, name: str) -> bool:
-    """Return whether a node advertises that it has no watchdog device for a system."""
-    return exclusion_cause(machine.beliefs.record, name) is ExclusionCause.NO_WATCHDOG
 
 
 def is_fenced(truth: GroundTruth, machine: Machine, name: str) -> bool:

@@ -25,8 +25,6 @@ def check_safety(world: World) -> None:
     for observer in (
         truth,  # first, because the invariants query it
         truth.leases,
-        truth.former_leases,
-        truth.unleased,
         cloud,
         Minority(world, truth),
         BreakBeforeMake(world, truth),

@@ -4,13 +4,12 @@ The invariants read it to decide whether a rule applies, and how long a node may
 A `Point` is a system's name and a data point's ID. Times are those of `World.now`.
 
 `GroundTruth` is the entry point. The other classes are its parts, each with one kind of history:
-`GracePeriods` (`restarts`), `PromisedLeases` (`leases`) and `UnleasedHolds` (`unleased`).
+`GracePeriods` (`restarts`) and `PromisedLeases` (`leases`).
 """
 
 from __future__ import annotations
 
 import math
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from functools import partial
 
@@ -23,10 +22,8 @@ from flip.cluster.membership.member import Change, State
 from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState
 from flip.config.values import System
 from flip.kernel.addressing.narrowing import is_advertisable
-from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
-from flip.simulation.invariants.configurations import Configurations, resources
-from flip.simulation.invariants.former_leases import FormerLeases
+from flip.simulation.invariants.configurations import Configurations
 from flip.simulation.invariants.predicates import holds
 from flip.simulation.invariants.slow_machines import CALLS, SlowMachines
 from flip.simulation.machine import Machine
@@ -50,8 +47,6 @@ class GroundTruth(WorldObserver):
 
     :ivar configs: the machines' active configurations.
     :ivar leases: the lease of each address; it must observe the world after this object.
-    :ivar former_leases: the longest lease in force in each system; it must observe the world too.
-    :ivar unleased: the holds without a lease; it must observe the world too.
     :ivar restarts: the grace periods of announced restarts.
     :ivar slow: the machines that lag; see `is_unreliable`.
     :ivar changed: the time of the last change to a fault, process, partition or configuration.
@@ -63,9 +58,7 @@ class GroundTruth(WorldObserver):
         self.world = world
         self.configs = Configurations(world)
         self.leases = PromisedLeases(world, self.configs)
-        self.former_leases = FormerLeases(world, lambda: self.calm)
         self.restarts = GracePeriods(world)
-        self.unleased = UnleasedHolds(world, self.configs)
         self.slow = SlowMachines(world, self.configs)
         self.changed = 0.0
         self.arrived = 0.0
@@ -528,44 +521,3 @@ def _has_ipv6_subnet(system: System, datum: str) -> bool:
         return False
     prefix = point.config.get("prefix")
     return any(is_advertisable(placed(member, "", prefix)) for member in point.members)
-
-
-class UnleasedHolds(WorldObserver):
-    """Records when each machine last had a reason to claim a resource outside exclusive systems."""
-
-    def __init__(self, world: World, configs: Configurations) -> None:
-        self._world = world
-        self._configs = configs
-        # By machine, the last time with such a reason; infinite while the hold lasts.
-        self._until: defaultdict[str, dict[Point, float]] = defaultdict(dict)
-        self._started: dict[str, float] = {}  # each machine's last event while its daemon ran
-
-    def process_changed(self, machine: Machine) -> None:
-        """Record a start, at which a node may claim anything; other events count as one too."""
-        if machine.running:
-            self._started[machine.id] = self._world.now
-
-    def hook_started(self, machine: Machine, call: HookCall) -> None:
-        """Record an attempt to acquire or release."""
-        point = call.system, call.datum
-        if not machine.exclusive(call.system) and point not in machine.served:
-            self._until[machine.id][point] = self._world.now
-
-    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
-        """Record a hold that began without a lease, and its end."""
-        until = self._until[machine.id]
-        if serves and not machine.exclusive(point[0]):
-            until[point] = math.inf
-        elif not serves and until.get(point) == math.inf:
-            until[point] = self._world.now
-
-    def any_since(self, machine: Machine, wanted: Iterable[str], since: float) -> bool:
-        """Return whether a machine may have claimed one of these resources after a time."""
-        if self._started.get(machine.id, 0.0) > since:
-            return True
-        return any(
-            not resources(period.config.systems.get(name), datum).isdisjoint(wanted)
-            for (name, datum), until in self._until[machine.id].items()
-            if until > since
-            for period in self._configs.periods(machine)
-        )

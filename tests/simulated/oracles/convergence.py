@@ -13,14 +13,15 @@ from flip.cluster.leases.lease import kept
 from flip.cluster.membership.member import State
 from flip.cluster.wire.claims import Phase
 from flip.config import System
-from flip.simulation.health import advertised_penalty, misjudged_penalty, misjudged_role
+from flip.simulation.health import advertised_penalty
 from flip.simulation.invariants.cloud_truth import cloud_systems
-from flip.simulation.invariants.fencing import lacks_device
 from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import Violation, World
+from tests.simulated.oracles.former_leases import FormerLeases
 from tests.simulated.oracles.neighbours import Neighbours
+from tests.simulated.oracles.true_health import lacks_device, misjudged_penalty, misjudged_role
 
 _DIGESTS_DIFFER = "the membership digests differ"
 
@@ -143,7 +144,8 @@ class ConvergenceLimit:
     grants of a node that lost its disk are never released and must expire.
     """
 
-    def __init__(self, world: World, truth: GroundTruth) -> None:
+    def __init__(self, world: World, truth: GroundTruth, former_leases: FormerLeases) -> None:
+        self._former_leases = former_leases
         self._world = world
         self._truth = truth
         self._pending_at = world.now  # when a node or the operator last had something to do
@@ -161,7 +163,7 @@ class ConvergenceLimit:
         if world.administered or any(pending):
             self._pending_at = world.now
         systems = world.base.systems.values()
-        leases = (self._truth.former_leases.lease(system) for system in systems if system.exclusive)
+        leases = (self._former_leases.lease(system) for system in systems if system.exclusive)
         lease = kept(max(leases, default=0.0))
         return world.now - self._pending_at > self._truth.settling + lease
 

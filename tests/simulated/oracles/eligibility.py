@@ -19,16 +19,8 @@ from flip.config.resources import slots
 from flip.config.values import Check
 from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
-from flip.simulation.health import (
-    is_pausable,
-    is_primary,
-    misjudged_penalty,
-    misjudged_role,
-    true_health,
-    unimpaired,
-)
+from flip.simulation.health import is_primary
 from flip.simulation.invariants.bounds import SLACK, diagnosis_bound
-from flip.simulation.invariants.fencing import lacks_device
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.outdated import rank_of, supersedes
 from flip.simulation.invariants.predicates import begins
@@ -37,6 +29,14 @@ from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
 from tests.simulated.oracles.lost_voters import has_given_way
+from tests.simulated.oracles.true_health import (
+    is_pausable,
+    lacks_device,
+    misjudged_penalty,
+    misjudged_role,
+    true_health,
+    unimpaired,
+)
 
 DRAIN_INTERVAL = 0.25  # seconds between checks of the drains, and of the pauses
 CHANCES = 3  # handovers allowed to a node that cannot hold the data point

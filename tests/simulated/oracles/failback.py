@@ -15,7 +15,7 @@ from flip.config import Config, System
 from flip.node.node import Node
 from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
-from flip.simulation.health import advertised_penalty, unimpaired
+from flip.simulation.health import advertised_penalty
 from flip.simulation.invariants.bounds import SLACK
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.outdated import rank_of, supersedes
@@ -24,6 +24,7 @@ from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
 from tests.simulated.oracles.eligibility import releases_alone
+from tests.simulated.oracles.true_health import unimpaired
 
 _NEVER = 0.0  # the time of an event that has not happened: the start of the run
 

@@ -37,6 +37,7 @@ from tests.simulated.oracles.eligibility import (
 )
 from tests.simulated.oracles.exits import PromptExit
 from tests.simulated.oracles.failback import FailbackRespected
+from tests.simulated.oracles.former_leases import FormerLeases
 from tests.simulated.oracles.holdings import LegalHoldings
 from tests.simulated.oracles.latest_report import LatestReportTrue
 from tests.simulated.oracles.lease_stability import LeaseStability
@@ -57,6 +58,7 @@ class Invariants:
 
     def __init__(self, world: World, *, reports: bool = True) -> None:
         self.truth = truth = GroundTruth(world)
+        self.former_leases = FormerLeases(world, lambda: truth.calm)
         self.overlaps = Overlaps(world, truth)
         self.exclusive = Exclusive(world, truth)
         self.neighbours = Neighbours()
@@ -64,11 +66,12 @@ class Invariants:
         self.alerts = CriticalReported(world, truth)
         self.latest_report = LatestReportTrue(world, truth, self.alerts)
         self.cloud = CloudTruth(world, truth)
+        served = Served(world, truth, self.former_leases)
         for observer in (
             truth,  # first, because the invariants query it
             truth.leases,
-            truth.former_leases,
-            truth.unleased,
+            self.former_leases,
+            served.unleased,
             self.cloud,
             Minority(world, truth),
             BreakBeforeMake(world, truth),
@@ -88,9 +91,9 @@ class Invariants:
             MissedDown(world, truth),
             Isolated(world, truth),
             LiveNextOwner(world, truth),
-            LeaseStability(world, truth),
-            Served(world, truth),
-            GivesWay(world, truth),
+            LeaseStability(world, truth, self.former_leases),
+            served,
+            GivesWay(world, truth, self.former_leases),
             RelayedGivesWay(world, truth),
             LeaseExpiry(world, truth),
             WaitForLease(world, truth),

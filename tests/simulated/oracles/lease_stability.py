@@ -9,6 +9,7 @@ from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import WORK
 from flip.simulation.world import World
+from tests.simulated.oracles.former_leases import FormerLeases
 
 
 class LeaseStability(Invariant):
@@ -24,8 +25,9 @@ class LeaseStability(Invariant):
     retry of `down` is not a new release.
     """
 
-    def __init__(self, world: World, truth: GroundTruth) -> None:
+    def __init__(self, world: World, truth: GroundTruth, former_leases: FormerLeases) -> None:
         super().__init__(world, truth)
+        self._former_leases = former_leases
         self._failed: set[tuple[str, Point]] = set()  # (machine, point) whose release has failed
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
@@ -52,7 +54,7 @@ class LeaseStability(Invariant):
         involved = (host for host in machines if host is machine or host.id in system.voters)
         quick = all(host.slowness <= WORK for host in involved)  # `WORK` is the normal speed
         is_reliable = not self.truth.is_unreliable(machine.id, *system.voters)
-        if calm > self.truth.former_leases.lease(system) and is_reliable and quick:
+        if calm > self._former_leases.lease(system) and is_reliable and quick:
             raise self.violated(
                 f"{machine.id} releases {call.datum} because its lease was not renewed in time,"
                 f" although nothing has changed for {calm:.3f} s"

@@ -9,6 +9,7 @@ from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
+from tests.simulated.oracles.former_leases import FormerLeases
 
 
 class GivesWay(Invariant):
@@ -21,8 +22,9 @@ class GivesWay(Invariant):
     Within the same time, a ready node that reaches a majority again must stop giving way.
     """
 
-    def __init__(self, world: World, truth: GroundTruth) -> None:
+    def __init__(self, world: World, truth: GroundTruth, former_leases: FormerLeases) -> None:
         super().__init__(world, truth)
+        self._former_leases = former_leases
         self._since: dict[tuple[str, str, int], float] = {}  # by machine, system and epoch
         self._next = 0.0
 
@@ -43,7 +45,7 @@ class GivesWay(Invariant):
                     continue
                 key = machine.id, name, self.truth.epoch
                 since = self._since[key] = before.get(key, now)
-                lease = kept(self.truth.former_leases.lease(system))
+                lease = kept(self._former_leases.lease(system))
                 if now - since > 2 * lease + self.truth.settling:
                     raise self.violated(
                         f"{machine.id} has {problem} {name} for {now - since:.3f} s"

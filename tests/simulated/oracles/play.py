@@ -126,7 +126,9 @@ def _recover(world: World, invariants: Invariants, stops: StopLimit) -> Schedule
 
     def converge_and_run_on() -> float:
         """Return the recovery time, after running on to give the cluster a chance to diverge."""
-        converged = _settle(world, convergence, ConvergenceLimit(world, invariants.truth))
+        converged = _settle(
+            world, convergence, ConvergenceLimit(world, invariants.truth, invariants.former_leases)
+        )
         world.run(2 * world.base.gossip_interval)
         if convergence.lacks_only_gossip():  # a record may be in flight, as when an alarm has ended
             world.run(invariants.truth.round_trip)

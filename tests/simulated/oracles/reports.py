@@ -14,11 +14,11 @@ from flip.cluster.wire.eligibility import EligibilityState
 from flip.monitoring.movement.move_messages import TAKEN
 from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
-from flip.simulation.health import true_health
 from flip.simulation.invariants.invariant import Invariant
 from flip.simulation.invariants.truth import DRIFT, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
+from tests.simulated.oracles.true_health import true_health
 
 RECENT = 10.0  # seconds after an outage within which an event can be about it
 

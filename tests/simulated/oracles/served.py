@@ -34,7 +34,9 @@ from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.lifetimes import longest_delay
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
+from tests.simulated.oracles.former_leases import FormerLeases
 from tests.simulated.oracles.quorum_side import QuorumSide
+from tests.simulated.oracles.unleased_holds import UnleasedHolds
 
 UNSERVED = "unserved"
 
@@ -91,8 +93,10 @@ class Served(Invariant):
     Nothing is checked while one running node does not list another, because they are not connected.
     """
 
-    def __init__(self, world: World, truth: GroundTruth) -> None:
+    def __init__(self, world: World, truth: GroundTruth, former_leases: FormerLeases) -> None:
         super().__init__(world, truth)
+        self._former_leases = former_leases
+        self.unleased = UnleasedHolds(world, truth.configs)  # it must observe the world too
         # The side's newest configuration at the last check, and its data points by system.
         self._prevailing = world.base
         self._points = _points(world.base)
@@ -247,7 +251,7 @@ class Served(Invariant):
         """
         wanted = resources(self._prevailing.systems[point[0]], point[1])
         return any(
-            self.truth.unleased.any_since(
+            self.unleased.any_since(
                 self.world[id], wanted, self._last_together(machine.id, id) - CALM
             )
             for machine in side
@@ -365,7 +369,7 @@ class Served(Invariant):
         lease = 0.0
         addressing = system.addressing
         if system.exclusive:  # voters keep a grant somewhat longer than the lease
-            lease = kept(self.truth.former_leases.lease(system))
+            lease = kept(self._former_leases.lease(system))
         elif addressing is not None and addressing.wait_for_lease:
             lease = addressing.kernel_lease + longest_delay(addressing.kernel_lease)
         # A resource that disappears without notification is detected by the next `verify`.

@@ -10,10 +10,10 @@ import random
 
 from flip.cluster.leases.lease import DRIFT, kept
 from flip.simulation.faults import read, schedule_faults
-from flip.simulation.invariants.former_leases import STORING
 from flip.simulation.method import Method
 from flip.simulation.world import Violation, World
 from tests.simulated.laws.campaign import main
+from tests.simulated.oracles.former_leases import STORING
 from tests.simulated.oracles.invariants import Invariants
 from tests.simulated.scenarios.case import larger
 

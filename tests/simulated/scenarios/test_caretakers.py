@@ -28,6 +28,7 @@ from tests.simulated.campaign.generator import generate
 from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.case import SETTLING, holdings, larger
 from tests.simulated.scenarios.lagging import CHECK, LaggingCase
+from tests.simulated.steps import await_served
 from tests.support.marks import first_tier, quick
 from tests.unit.node.reconfiguration.case import renamed, with_data, with_system
 from tests.unit.simulation.violations import violation_of
@@ -111,7 +112,7 @@ class SuccessorTests(FilesCase):
         file = self.run_older()
         self.restart("n0", self.regrouped(file))
         self.restart("n1", file)
-        self.world.await_served("n0", {"d0", "group", "d2", "d3"}, SETTLING)
+        await_served(self.world, "n0", {"d0", "group", "d2", "d3"}, SETTLING)
 
     def test_only_a_broken_holder_releases_for_the_successor(self):
         file = self.run_older()
@@ -148,13 +149,13 @@ class SuccessorTests(FilesCase):
         replicated = with_system(file, type="replicate") | {"config_version": 1}
         self.world.reload("n0", self.world.configure(replicated))
         self.start_nodes("n1")
-        self.world.await_served("n0", DATA, SETTLING)
+        await_served(self.world, "n0", DATA, SETTLING)
 
     def test_leftover_replica_is_released_for_a_single_owner(self):
         file = self.run_older(type="replicate")
         self.restart("n0", with_system(file, type="failover") | {"config_version": 1})
         self.restart("n1", file)
-        self.world.await_served("n0", DATA, SETTLING)
+        await_served(self.world, "n0", DATA, SETTLING)
 
 
 class NewerArbiterTests(FilesCase):

@@ -23,6 +23,7 @@ from tests.simulated.scenarios.case import (
     larger,
 )
 from tests.simulated.scenarios.recorders import OutageTimer
+from tests.simulated.steps import await_end
 from tests.support.marks import first_tier
 from tests.support.matchers import has_item, not_
 from tests.support.samples import sampled
@@ -56,7 +57,7 @@ class RollingChangeTests(ClusterTestCase):
             machine = world[id]
             if clean:
                 machine.leave()
-                world.await_end(machine, 10)
+                await_end(world, machine, 10)
             else:
                 machine.kill()
                 world.run(0.5)
@@ -83,7 +84,7 @@ class RollingChangeTests(ClusterTestCase):
             machine = world["flip1"]
             if clean:
                 machine.leave()
-                world.await_end(machine, 10)
+                await_end(world, machine, 10)
             else:
                 machine.kill()
                 world.run(0.5)
@@ -230,7 +231,7 @@ class AddingTests(ClusterTestCase):
         world.run(pause)
         for id in others:
             world[id].leave()
-            world.await_end(world[id], 10)
+            await_end(world, world[id], 10)
             world.run(boot)
             world[id].start(world.configuration_of(id))
             world.run_until(

@@ -45,6 +45,7 @@ from tests.simulated.scenarios.cloud_case import (
 )
 from tests.simulated.scenarios.role_case import ROLE
 from tests.simulated.scenarios.service_case import DB, PROVIDER, VIP, described
+from tests.simulated.steps import await_end
 from tests.support.marks import first_tier
 from tests.unit.control.requests import ask
 from tests.unit.node.reconfiguration.case import with_data, with_servers, with_system
@@ -672,7 +673,7 @@ class OldOwnerTests(CloudCase):
         self.routed()
         self.cloud.propagation = 3
         self.inject("leave n0")
-        assert_that(self.world.await_end(self.world["n0"], 5), less_than(1.5))
+        assert_that(await_end(self.world, self.world["n0"], 5), less_than(1.5))
         self.world.run_until(lambda: not has_address(self.world["n0"]), LINGER + 1)
         assert_that((self.client.server, self.client.outage), equal_to(("n1", 0)))
 

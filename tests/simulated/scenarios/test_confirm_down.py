@@ -29,6 +29,7 @@ from tests.simulated.scenarios.case import (
     confirm,
     larger,
 )
+from tests.simulated.steps import await_served
 from tests.support import phrases
 from tests.support.marks import first_tier, quick
 from tests.support.matchers import has_item
@@ -51,7 +52,7 @@ class SurvivorTests(ClusterTestCase):
     def test_survivor_acquires_everything_after_confirmation(self) -> None:
         world = self.lose_majority()
         confirm(world, "flip", "flip1", "flip2")
-        world.await_served("flip", {ONE, TWO}, DETECTION)
+        await_served(world, "flip", {ONE, TWO}, DETECTION)
 
     def test_survivor_with_a_new_disk_acquires_after_confirmation(self) -> None:
         """The survivor knows no incarnation of its peers."""
@@ -62,7 +63,7 @@ class SurvivorTests(ClusterTestCase):
         world.run(10)
         assert_that(world["flip"].held(), equal_to(set()))
         confirm(world, "flip", "flip1", "flip2")
-        world.await_served("flip", {ONE, TWO}, DETECTION)
+        await_served(world, "flip", {ONE, TWO}, DETECTION)
 
     def test_confirming_one_peer_restores_quorum_but_moves_nothing(self) -> None:
         """The unconfirmed peer may still be running."""
@@ -93,7 +94,7 @@ class SurvivorTests(ClusterTestCase):
         world.run(5)
         assert_that(world["flip"].running_node.parts.membership.has_quorum, equal_to(False))
         confirm(world, "flip", "flip1", "flip2")
-        world.await_served("flip", {ONE, TWO}, DETECTION)
+        await_served(world, "flip", {ONE, TWO}, DETECTION)
 
     def test_confirmation_raises_an_alarm_and_logs_the_operator(self) -> None:
         world = self.lose_majority()

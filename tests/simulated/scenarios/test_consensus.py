@@ -35,6 +35,7 @@ from tests.simulated.scenarios.case import SETTLING, confirm, holdings, is_conve
 from tests.simulated.scenarios.consensus_case import ConsensusCase
 from tests.simulated.scenarios.recorders import OutageTimer
 from tests.simulated.scenarios.reload_case import planned
+from tests.simulated.steps import await_end
 from tests.support.marks import first_tier, quick
 
 MARKS = [first_tier]  # safety
@@ -281,7 +282,7 @@ class MemberTests(ConsensusCase):
         assert_that([*world["n0"].running_node.config.servers], equal_to(["n0", "n1", "n2"]))
         assert_that(self.consensus(world, "n3").alarm, equal_to(REMOVED))
         world["n3"].leave()
-        world.await_end(world["n3"], 10)
+        await_end(world, world["n3"], 10)
         self.expect_committed_everywhere(world, self.apply(world, "n1", larger(3, 9)))
 
     def test_removed_node_is_told_to_stop_only_after_its_peer_knows(self) -> None:

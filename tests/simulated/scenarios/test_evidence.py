@@ -19,6 +19,7 @@ from tests.simulated.scenarios.case import (
     is_converged,
     larger,
 )
+from tests.simulated.steps import await_served
 from tests.support.marks import first_tier
 
 MARKS = [first_tier]  # safety
@@ -82,7 +83,7 @@ class LastPacketTests(ClusterTestCase):
         world = self.example_cluster()
         world["flip1"].reboot()
         hear_of_next_run(world, "flip1")
-        world.await_served("flip", {ONE, TWO}, DETECTION + PROBE)
+        await_served(world, "flip", {ONE, TWO}, DETECTION + PROBE)
         world.run(1)
         self.expect(world, FLIP1_DOWN)
 

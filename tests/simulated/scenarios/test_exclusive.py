@@ -44,6 +44,7 @@ from tests.simulated.scenarios.case import (
     larger,
     system,
 )
+from tests.simulated.steps import await_served, cut_all
 from tests.support.marks import first_tier, quick
 from tests.support.matchers import has_item, is_not
 from tests.support.samples import sampled
@@ -173,7 +174,7 @@ class TakeoverTests(ExclusiveTestCase):
         world.run(world.rng.uniform(1, 3))
         fault(world)
         began = world.now
-        world.await_served("flip", {ONE, TWO}, DETECTION + WAIT + 1)
+        await_served(world, "flip", {ONE, TWO}, DETECTION + WAIT + 1)
         return world.now - began
 
     @sampled(range(20))
@@ -187,7 +188,7 @@ class TakeoverTests(ExclusiveTestCase):
     def test_watchdog_releases_at_once_when_the_daemon_is_killed(self) -> None:
         world = self.exclusive()
         world["flip1"].kill()
-        world.await_served("flip1", set(), 0.5)
+        await_served(world, "flip1", set(), 0.5)
 
     @sampled(range(10))
     def test_failover_after_power_loss_waits_only_for_the_lease(self, seeds) -> None:
@@ -200,8 +201,8 @@ class TakeoverTests(ExclusiveTestCase):
         for seed in seeds:
             world = self.exclusive(seed)
             world["flip1"].freeze()
-            world.await_served("flip1", set(), LEASE)
-            world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
+            await_served(world, "flip1", set(), LEASE)
+            await_served(world, "flip", {ONE, TWO}, DETECTION + WAIT)
             world.run(world.rng.uniform(0, 5))
             world["flip1"].thaw()
             world.run(SETTLING)
@@ -221,8 +222,8 @@ class TakeoverTests(ExclusiveTestCase):
         for seed in seeds:
             world = self.exclusive(seed)
             world.cut(("flip1",), ("flip", "flip2"))
-            world.await_served("flip1", set(), LEASE)
-            world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
+            await_served(world, "flip1", set(), LEASE)
+            await_served(world, "flip", {ONE, TWO}, DETECTION + WAIT)
             world.run(world.rng.uniform(0, 10))
             world.heal()
             world.run(SETTLING)
@@ -230,7 +231,7 @@ class TakeoverTests(ExclusiveTestCase):
 
     def test_total_partition_releases_everything_until_it_heals(self) -> None:
         world = self.exclusive()
-        world.cut_all()
+        cut_all(world)
         world.run(LEASE)
         assert_that(set.union(*holdings(world).values()), empty())
         world.run(20)
@@ -258,7 +259,7 @@ class TakeoverTests(ExclusiveTestCase):
             world["flip1"].running_node.parts.reconciler.systems["ip"].announce((TWO,))
             world.run(world.rng.uniform(0, 1))
             world.cut(("flip1",), ("flip", "flip2"))
-            world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
+            await_served(world, "flip", {ONE, TWO}, DETECTION + WAIT)
 
     @sampled(range(10))
     def test_hanging_alive_is_killed_in_time_for_down(self, seeds) -> None:
@@ -269,7 +270,7 @@ class TakeoverTests(ExclusiveTestCase):
             world.run(world.rng.uniform(0, 1))
             world["flip1"].running_node.parts.reconciler.systems["ip"].announce((TWO,))
             world.cut(("flip1",), ("flip", "flip2"))
-            world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
+            await_served(world, "flip", {ONE, TWO}, DETECTION + WAIT)
 
     def test_slow_releases_all_finish_by_the_deadline(self) -> None:
         """Fifty data points are released despite a hook concurrency of four."""
@@ -297,7 +298,7 @@ class TakeoverTests(ExclusiveTestCase):
             world["flip1"].slow.add(("down", TWO))
             world.run(world.rng.uniform(1, 3))
             world.cut(("flip1",), ("flip", "flip2"))
-            world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
+            await_served(world, "flip", {ONE, TWO}, DETECTION + WAIT)
 
 
 @first_tier  # guarantees
@@ -333,7 +334,7 @@ class VoterTests(ExclusiveTestCase):
             world["flip2"].lose_disk()
             world["flip2"].start()
             world.cut(("flip1",), ("flip2",))
-            world.await_served("flip", {ONE, TWO}, DETECTION + 2 * WAIT)
+            await_served(world, "flip", {ONE, TWO}, DETECTION + 2 * WAIT)
 
     def test_full_disks_keep_existing_leases_but_block_new_grants(self) -> None:
         world = self.exclusive()
@@ -346,7 +347,7 @@ class VoterTests(ExclusiveTestCase):
         assert_that(self.owner(world, TWO), none())
         for id in ("flip", "flip2"):
             world[id].disk.writable = True
-        world.await_served("flip", {ONE, TWO}, SETTLING)
+        await_served(world, "flip", {ONE, TWO}, SETTLING)
 
     def test_slow_disks_only_delay_new_grants(self) -> None:
         for slow in (("flip", "flip2"), ("flip2",)):
@@ -356,7 +357,7 @@ class VoterTests(ExclusiveTestCase):
             world.run(2 * LEASE)
             self.expect(world, ALL_ACTIVE)
             world["flip1"].kill()
-            world.await_served("flip", {ONE, TWO}, DETECTION + 3 * WAIT)
+            await_served(world, "flip", {ONE, TWO}, DETECTION + 3 * WAIT)
             for id in ("flip", "flip2"):
                 events = world[id].running_node.journal.events(100)
                 suspicions = {event.text for event in events if event.kind == "probably-down"}
@@ -422,7 +423,7 @@ class HandoverTests(ExclusiveTestCase):
         world = self.example_cluster(seed, **settings)
         world.run(world.rng.uniform(1, 3))
         world["flip1"].leave()
-        world.await_served("flip1", set(), 1)
+        await_served(world, "flip1", set(), 1)
         released = world.now
         world.run_until(lambda: TWO in world["flip"].held(), 8)
         return world.now - released
@@ -438,12 +439,12 @@ class HandoverTests(ExclusiveTestCase):
     def test_failback_does_not_wait_for_the_lease(self) -> None:
         world = self.exclusive()
         world["flip1"].kill()
-        world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
+        await_served(world, "flip", {ONE, TWO}, DETECTION + WAIT)
         world.run(2)
         world["flip1"].start()
         world.run_until(lambda: TWO not in world["flip"].held(), DETECTION)
         released = world.now
-        world.await_served("flip1", {TWO}, 1)
+        await_served(world, "flip1", {TWO}, 1)
         assert_that(world.now - released, less_than(2 * TWO_ROUND_TRIPS))
 
     @sampled(range(20))
@@ -456,7 +457,7 @@ class HandoverTests(ExclusiveTestCase):
             world.run(0.1)
             world.network.loss = 0.0
             began = world.now
-            world.await_served("flip", {ONE, TWO}, DETECTION + WAIT)
+            await_served(world, "flip", {ONE, TWO}, DETECTION + WAIT)
             assert_that(world.now - began, less_than(1.0), f"seed {seed}")
 
 
@@ -505,15 +506,15 @@ class RecoveryTests(ExclusiveTestCase):
         reconciler = world["flip1"].running_node.parts.reconciler
         world.run_until(lambda: not reconciler.systems["ip"].holdings[TWO].hook.is_running, 1)
         reconciler.force_release("ip", TWO)
-        world.await_served("flip", {ONE, TWO}, 1)
+        await_served(world, "flip", {ONE, TWO}, 1)
 
     def test_owner_releases_and_reacquires_after_a_clock_step(self) -> None:
         world = self.exclusive()
         before = self.number(world, "flip1", TWO)
         world.fault("step flip1:+60s")
         world["flip1"].wall_offset += 60
-        world.await_served("flip1", set(), 1)
-        world.await_served("flip1", {TWO}, 2)
+        await_served(world, "flip1", set(), 1)
+        await_served(world, "flip1", {TWO}, 2)
         assert before is not None
         assert_that(self.number(world, "flip1", TWO) or (0, 0), greater_than(before))
         assert_that(kinds(world["flip1"]), has_item("clock"))
@@ -533,10 +534,10 @@ class RecoveryTests(ExclusiveTestCase):
         world.run(1)
         jobs = world["flip1"].held("job")
         world.cut(("flip1",), ("flip", "flip2"))
-        world.await_served("flip1", set(), LEASE)
+        await_served(world, "flip1", set(), LEASE)
         assert_that(world["flip1"].held("job"), equal_to(jobs))
         assert_that(len(jobs), equal_to(1))
-        world.await_served("flip", FLIP1_DOWN["flip"], DETECTION + WAIT)
+        await_served(world, "flip", FLIP1_DOWN["flip"], DETECTION + WAIT)
 
 
 class LongerLeaseTests(SynchronousTestCase):

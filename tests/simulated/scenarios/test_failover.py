@@ -19,6 +19,7 @@ from tests.simulated.scenarios.case import (
     is_converged,
     larger,
 )
+from tests.simulated.steps import await_end, await_fired, cut_all
 from tests.support.marks import quick
 from tests.support.samples import sampled
 
@@ -66,7 +67,7 @@ class FailoverTests(ClusterTestCase):
 
     def check_total_partition(self, world: World) -> None:
         runs = {machine.id: len(machine.runs) for machine in world.machines.values()}
-        world.cut_all()
+        cut_all(world)
         world.run(60)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
         for machine in world.machines.values():
@@ -206,7 +207,7 @@ class LeaveTests(ClusterTestCase):
         world = self.example_cluster()
         world["flip1"].failing.add(("down", TWO))
         world["flip1"].leave()
-        took = world.await_end(world["flip1"], 10)
+        took = await_end(world, world["flip1"], 10)
         assert_that(took, greater_than(5))
         assert_that(world["flip"].state("flip1"), not_(equal_to(State.LEFT)))
         world.run(5)
@@ -216,7 +217,7 @@ class LeaveTests(ClusterTestCase):
         world = self.example_cluster()
         for id in ("flip1", "flip", "flip2"):
             done = world[id].leave()
-            assert_that(world.await_fired(done, 5), less_than(3))
+            assert_that(await_fired(world, done, 5), less_than(3))
         assert_that(holdings(world), equal_to({id: set() for id in world.machines}))
 
     def test_stopped_node_gets_its_share_back_on_return(self) -> None:

@@ -21,6 +21,7 @@ from flip.errors import LeasesPending
 from flip.monitoring.reports.status import status
 from flip.simulation.faults import read
 from tests.simulated.scenarios.case import confirm
+from tests.simulated.steps import await_end
 from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import (
     ReconfigurationCase,
@@ -158,7 +159,7 @@ class NewAddressTests(HoldChangeCase):
     def test_voter_that_has_stopped_may_have_started_again_behind_the_partition(self):
         self.serve()
         self.world[NEIGHBOUR].leave()
-        self.world.await_end(self.world[NEIGHBOUR], VERDICT)
+        await_end(self.world, self.world[NEIGHBOUR], VERDICT)
         self.cut_off(MINORITY)
         self.world[NEIGHBOUR].start()
         self.expect_refusal_until_confirmed(with_servers(self.file, n1=NEW_HOST))

@@ -19,6 +19,7 @@ from flip.simulation.faults import read, schedule_faults
 from tests.simulated.scenarios.case import holdings, larger
 from tests.simulated.scenarios.command_line_case import NOT_SERVED, START, UNKNOWN
 from tests.simulated.scenarios.lagging import CHECK, LaggingCase
+from tests.simulated.steps import await_fired, await_served
 from tests.support.samples import sampled
 from tests.unit.monitoring.statuses import ask
 from tests.unit.node.reconfiguration.case import with_data
@@ -212,7 +213,7 @@ class LaggingNodeTests(LaggingCase):
         reconciler = self.world["n0"].node.parts.reconciler
         busy = self.patch(reconciler._scheduler, "ask", lambda: None)
         self.world["n2"].reboot()
-        self.world.await_served("n1", {"d2"}, 10)
+        await_served(self.world, "n1", {"d2"}, 10)
         self.world.run(0.1)
         busy.restore()
         reconciler._scheduler.ask()
@@ -293,7 +294,7 @@ class LaggingNodeTests(LaggingCase):
         before = holdings(self.world)
         for _ in range(5):
             for id in ids:
-                self.world.await_fired(self.world[id].leave(), 30)
+                await_fired(self.world, self.world[id].leave(), 30)
             self.world.start(*ids)
             self.world.run(30)
             self.assertEqual(holdings(self.world), before)
@@ -384,7 +385,7 @@ class LaggingNodeTests(LaggingCase):
             self.commit(with_data(self.file, *KEPT))
             lost = holdings(self.world)["n0"]
             self.world["n0"].reboot()
-            self.world.await_served("n1", lost, 10)
+            await_served(self.world, "n1", lost, 10)
 
     @sampled(HANDOVER_CASES, small=[(1, True, False), (30, False, True)])
     def test_unhealthy_holder_hands_over_to_the_stand_in(self, cases):

@@ -11,6 +11,7 @@ from flip.monitoring.reports.status import status
 from tests.simulated.laws import changes
 from tests.simulated.scenarios.case import ONE, TWO, system
 from tests.simulated.scenarios.fence_case import FENCED, HEIR, OWNER, STOP, FenceTestCase, Resets
+from tests.simulated.steps import make_late
 from tests.support.marks import first_tier
 
 MARKS = [first_tier]  # safety
@@ -28,7 +29,7 @@ class LateTestCase(FenceTestCase):
         self.world.observe(self.resets)
         self.world.store_first_revision({})
         for machine in (self.owner, self.heir):
-            machine.watchdog.make_late()
+            make_late(machine.watchdog)
             if upgraded:
                 store_earlier_run(machine)
         self.world.start()

@@ -6,6 +6,7 @@ from flip.cluster.leases.lease import LeaseTerms
 from flip.simulation.lifetimes import longest_delay
 from tests.simulated.scenarios.case import ONE, TWO, system
 from tests.simulated.scenarios.reload_case import ReloadTestCase
+from tests.simulated.steps import await_served
 from tests.support.marks import quick
 from tests.support.samples import sampled
 
@@ -27,7 +28,7 @@ class ChangeTests(ReloadTestCase):
             world["flip1"].reboot()
             world.run_until(lambda world=world: not world["flip"].state("flip1").present, 5)
             self.reload(world, waiting(lease), pause=0)
-            waited = world.await_served("flip", {ONE, TWO}, 10)
+            waited = await_served(world, "flip", {ONE, TWO}, 10)
             assert_that(waited, close_to(lease / 1000 + 1.2, 0.3))
 
 
@@ -39,11 +40,11 @@ class LateExpiryTests(ReloadTestCase):
         for seed in seeds:
             world = self.cluster(waiting(60_000), seed)
             world.start()
-            world.await_served("flip1", {TWO}, 10)
+            await_served(world, "flip1", {TWO}, 10)
             world.run(3 + seed)
             world["flip1"].kill()
             world.run_until(lambda world=world: not world["flip"].state("flip1").present, 5)
-            waited = world.await_served("flip", {ONE, TWO}, 80)
+            waited = await_served(world, "flip", {ONE, TWO}, 80)
             assert_that(waited, greater_than(60 + longest_delay(60)))
 
     def test_exclusive_margin_covers_a_coarse_timer(self):

@@ -16,6 +16,7 @@ from tests.simulated.scenarios.peer_probe_case import (
     described,
     give_addresses,
 )
+from tests.simulated.steps import await_served
 from tests.support.marks import first_tier
 
 MARKS = [first_tier]
@@ -122,7 +123,7 @@ class LostLinkTests(PeerProbeCase):
             world["n0"].kill()
             world.run(15)
             world["n0"].start()
-            world.await_served("n0", {VIP}, 10)
+            await_served(world, "n0", {VIP}, 10)
             world.run(20)
             assert_that(self.warning_nodes(), equal_to(["n0", "n1", "n2"]))
 

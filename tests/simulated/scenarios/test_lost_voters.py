@@ -25,6 +25,7 @@ from flip.simulation.world import Violation
 from tests.simulated.scenarios.case import CHECK, ClusterTestCase, larger
 from tests.simulated.scenarios.role_case import ROLE
 from tests.simulated.scenarios.verdict_case import troubles
+from tests.simulated.steps import await_served, cut_all
 from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import Operator, renamed, with_system
 
@@ -64,7 +65,7 @@ class LostVotersCase(Operator, ClusterTestCase):
         self.world.run(seconds)
 
     def await_owner(self, id, limit=FAILOVER):
-        return self.world.await_served(id, {"d0", "d1"}, limit)
+        return await_served(self.world, id, {"d0", "d1"}, limit)
 
     def give_way(self, file=None, **settings):
         self.start(file, **settings)
@@ -97,7 +98,7 @@ class GivingWayTests(LostVotersCase):
 
     def test_owner_without_quorum_gives_way_if_a_neighbour_keeps_it_in_the_cluster(self):
         self.start()
-        self.world.cut_all()
+        cut_all(self.world)
         self.world.run_until(lambda: not self.node("n0").parts.membership.has_quorum, 10)
         self.world.heal()
         self.world.cut(["n0"], ["n2", *FAR])
@@ -106,7 +107,7 @@ class GivingWayTests(LostVotersCase):
 
     def test_next_owner_without_quorum_gives_way_too(self):
         self.start()
-        self.world.cut_all()
+        cut_all(self.world)
         self.world.run_until(lambda: not self.node("n1").parts.membership.has_quorum, 10)
         self.world.heal()
         self.world.cut(["n1"], ["n2", *FAR])
@@ -309,7 +310,7 @@ class CommonLossTests(LostVotersCase):
 
     def test_node_that_has_given_way_waits_for_an_owner_without_quorum(self):
         self.give_way(described(failback="manual"))
-        self.world.cut_all()
+        cut_all(self.world)
         self.world.run(8)
         self.world.heal(["n0", "n2", *FAR], ["n0", "n2", *FAR])
         self.world.heal(["n1"], ["n2"])

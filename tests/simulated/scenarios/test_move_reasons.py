@@ -12,6 +12,7 @@ from flip.cluster.consensus.successors import with_file
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import CHECK, ONE, TWO, ClusterTestCase, larger, system
+from tests.simulated.steps import await_end
 
 Move = tuple[str, str | None, str | None, str | None]
 
@@ -77,7 +78,7 @@ class CauseTests(ClusterTestCase):
         world.start()
         world.run(3)
         world["n0"].leave()
-        world.await_end(world["n0"], 3)
+        await_end(world, world["n0"], 3)
         world["n0"].start()
         world.run(3)
         return world

@@ -17,6 +17,7 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.kernel import SimulatedKernel
 from tests.simulated.scenarios.case import ClusterTestCase, system
 from tests.simulated.scenarios.recorders import Announcements
+from tests.simulated.steps import await_served
 from tests.support.marks import quick
 
 MARKS = [quick]
@@ -49,7 +50,7 @@ class MutingTests(ClusterTestCase):
         self.announcements = Announcements()
         world.observe(self.announcements)
         world.start()
-        world.await_served(OLD, {VIP}, 12)
+        await_served(world, OLD, {VIP}, 12)
         return world
 
     def block_gossip(self, world, *ids):
@@ -66,7 +67,7 @@ class MutingTests(ClusterTestCase):
         """Neither a periodic repeat, a repair nor a returning link makes it announce."""
         world = self.started(announce={"count": 1, "repeat": 1000})
         self.block_gossip(world, OLD)
-        world.await_served(NEW, {VIP}, 10)
+        await_served(world, NEW, {VIP}, 10)
         world.run(0.5)
         for trigger in (lambda world: None, repair, link_returns):
             self.announcements.by.clear()
@@ -102,7 +103,7 @@ class MutingTests(ClusterTestCase):
             world.run(frozen_after)
             world[OLD].freeze()
             world.cut([OLD], world.others(OLD))
-            world.await_served(NEW, {VIP}, 10)
+            await_served(world, NEW, {VIP}, 10)
             world.run(1)
             self.announcements.by.clear()
             world[OLD].thaw()
@@ -157,7 +158,7 @@ class MutingTests(ClusterTestCase):
     def test_node_starting_without_quorum_mutes_a_leftover_vip(self):
         world = self.started(kernel_lease=False)
         world[OLD].kill()
-        world.await_served(NEW, {VIP}, 10)
+        await_served(world, NEW, {VIP}, 10)
         world.cut([OLD], world.others(OLD))
         world.start(OLD)
         self.assertNotIn(OLD, self.announcers(world, 2))

@@ -22,6 +22,7 @@ from tests.simulated.scenarios.case import (
     larger,
     system,
 )
+from tests.simulated.steps import await_served, cut_all
 from tests.support.marks import first_tier, quick
 from tests.support.samples import sampled
 
@@ -96,7 +97,7 @@ class OneWayTests(ClusterTestCase):
     def test_member_that_cannot_receive_is_voted_down(self) -> None:
         world = self.example_cluster()
         world.cut(world.others("flip1"), ["flip1"], one_way=True)
-        world.await_served("flip", {ONE, TWO}, SETTLING)
+        await_served(world, "flip", {ONE, TWO}, SETTLING)
         world.run(30)
         for id in ("flip", "flip2"):
             assert_that(world[id].state("flip1"), equal_to(State.DOWN))
@@ -109,7 +110,7 @@ class OneWayTests(ClusterTestCase):
     def test_member_that_cannot_send_is_voted_down(self) -> None:
         world = self.example_cluster()
         world.cut(["flip1"], world.others("flip1"), one_way=True)
-        world.await_served("flip", {ONE, TWO}, SETTLING)
+        await_served(world, "flip", {ONE, TWO}, SETTLING)
         world.run(30)
         for id in ("flip", "flip2"):
             assert_that(world[id].state("flip1"), equal_to(State.DOWN))
@@ -146,7 +147,7 @@ class PartitionTests(ClusterTestCase):
     def test_majority_takes_over_while_the_minority_keeps_its_own(self) -> None:
         world = self.example_cluster()
         world.cut(["flip1"], world.others("flip1"))
-        world.await_served("flip", {ONE, TWO}, SETTLING)
+        await_served(world, "flip", {ONE, TWO}, SETTLING)
         world.run(30)
         assert_that(world["flip1"].held(), equal_to({TWO}))
 
@@ -167,7 +168,7 @@ class PartitionTests(ClusterTestCase):
         for seed in seeds:
             world = self.example_cluster(seed)
             world.cut(["flip1"], world.others("flip1"))
-            world.await_served("flip", {ONE, TWO}, SETTLING)
+            await_served(world, "flip", {ONE, TWO}, SETTLING)
             world.run(world.rng.uniform(0, 20))
             for machine in world.machines.values():
                 machine.runs.clear()
@@ -193,7 +194,7 @@ class PartitionTests(ClusterTestCase):
         for order in permutations(PAIRS):
             for pause in pauses:
                 world = self.example_cluster()
-                world.cut_all()
+                cut_all(world)
                 world.run(15)
                 for here, there in order:
                     world.heal([here], [there])

@@ -9,6 +9,7 @@ from tests.simulated.oracles.served import Served
 from tests.simulated.scenarios.case import SETTLING, confirm, holdings, larger
 from tests.simulated.scenarios.verdict_case import VerdictCase, codes, troubles
 from tests.simulated.scenarios.witness_pair import OWNER, STANDBY, VIPS, described
+from tests.simulated.steps import await_served, cut_all
 from tests.support.marks import first_tier
 
 MARKS = [first_tier]  # safety
@@ -75,7 +76,7 @@ class StartTests(OwnAddressCase):
     def test_standby_with_a_late_address_does_not_take_over(self):
         self.lacking.add(STANDBY)
         world = self.cluster(described())
-        world.cut_all()
+        cut_all(world)
         world.start()
         world.run(12)
         world.heal()
@@ -90,12 +91,12 @@ class LossTests(OwnAddressCase):
     def lose(self, *ids):
         world = self.started(described())
         self.lacking.update(ids)
-        world.cut_all()
+        cut_all(world)
         return world
 
     def test_standby_keeps_the_vips_of_an_owner_without_its_address(self):
         world = self.lose(OWNER)
-        world.await_served(STANDBY, VIPS, SETTLING)
+        await_served(world, STANDBY, VIPS, SETTLING)
         for _ in range(200):
             world.run(0.05)
             assert_that(world[STANDBY].held(), equal_to(VIPS))
@@ -105,7 +106,7 @@ class LossTests(OwnAddressCase):
         world = self.started(larger(3, 3))
         self.lacking.add("n0")
         assert_that(codes(world, "n0"), empty())
-        world.cut_all()
+        cut_all(world)
         world.run(SETTLING)
         found = troubles(world, "n0")
         assert_that([one["code"] for one in found[:2]], equal_to([ALARM, "no-quorum"]))
@@ -119,4 +120,4 @@ class LossTests(OwnAddressCase):
         world[OWNER].running_node.parts.reconciler.failback.drain()
         self.await_holdings(world, {OWNER: set(), STANDBY: VIPS}, SETTLING)
         world[STANDBY].kill()
-        world.await_served(OWNER, VIPS, SETTLING)
+        await_served(world, OWNER, VIPS, SETTLING)

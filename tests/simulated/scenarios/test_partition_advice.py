@@ -6,6 +6,7 @@ from twisted.internet.defer import Deferred
 from flip.errors import CannotRestart
 from tests.simulated.scenarios.case import SETTLING, larger
 from tests.simulated.scenarios.verdict_case import VerdictCase, report
+from tests.simulated.steps import await_served, cut_all
 from tests.unit.node.reconfiguration.case import with_system
 
 
@@ -13,8 +14,8 @@ class PartitionTests(VerdictCase):
     def isolated(self, nodes, **settings):
         world = self.cluster(with_system(larger(nodes, 1), type="failover", **settings))
         world.start()
-        world.await_served("n0", {"d0"}, 60)
-        world.cut_all()
+        await_served(world, "n0", {"d0"}, 60)
+        cut_all(world)
         world.run(8)
         return world
 
@@ -25,7 +26,7 @@ class PartitionTests(VerdictCase):
         world.run(3)
         assert_that(report(world, "n1", "unserved"), contains_string("'flip status' on n0"))
         assert_that(report(world, "n0", "no-quorum"), contains_string("direct links"))
-        world.await_served("n1", {"d0"}, SETTLING)
+        await_served(world, "n1", {"d0"}, SETTLING)
 
     def test_refused_restart_of_an_isolated_owner_blames_the_network(self):
         world = self.isolated(3, exclusive=True, on_isolation="hold", lease=40_000)

@@ -32,6 +32,7 @@ from tests.simulated.scenarios.peer_probe_case import (
     give_addresses,
     unanswered,
 )
+from tests.simulated.steps import await_served
 from tests.support.marks import quick
 from tests.support.samples import sampled
 
@@ -144,7 +145,7 @@ class AlarmLifetimeTests(PeerProbeCase):
     def test_alarm_clears_when_the_vip_moves(self):
         world = self.alarmed()
         self.inject("drain n0")
-        world.await_served("n1", {VIP, OTHER, SIX}, 5)
+        await_served(world, "n1", {VIP, OTHER, SIX}, 5)
         self.assert_cleared()
         world.run(2)
         assert_that(self.verified("n1"), equal_to({VIP, OTHER, SIX}))

@@ -16,6 +16,7 @@ from tests.simulated.oracles.served import Served
 from tests.simulated.scenarios.case import holdings, larger
 from tests.simulated.scenarios.command_line_case import CommandLineCase
 from tests.simulated.scenarios.witness_pair import OWNER, STANDBY, described
+from tests.simulated.steps import cut_all
 from tests.support.marks import first_tier
 
 MARKS = [first_tier]
@@ -254,7 +255,7 @@ class LostGossipTests(PlanCase):
         return self.text("")
 
     def test_both_nodes_say_that_the_peer_is_running(self):
-        self.world.cut_all()
+        cut_all(self.world)
         self.world.run(10)
         for id, peer in ((OWNER, STANDBY), (STANDBY, OWNER)):
             assert_that(self.text_on(id), contains_string(f"counts {peer} as down, but it is"))

@@ -24,6 +24,7 @@ from tests.simulated.scenarios.case import (
     kinds,
     larger,
 )
+from tests.simulated.steps import await_end, await_quorum, await_served
 from tests.support.marks import first_tier, quick
 from tests.support.matchers import has_item
 from tests.support.samples import sampled
@@ -74,7 +75,7 @@ class StallTests(ClusterTestCase):
             world = self.example_cluster(seed)
             self.invariants.overlaps.limit = 0.3
             world["flip1"].freeze()
-            world.await_served("flip", {ONE, TWO}, SETTLING)
+            await_served(world, "flip", {ONE, TWO}, SETTLING)
             world.run(world.rng.uniform(0, 10))
             world["flip1"].thaw()
             world.run(SETTLING)
@@ -94,7 +95,7 @@ class StallTests(ClusterTestCase):
             world["flip1"].thaw()
             membership = world["flip1"].running_node.parts.membership
             assert_that(membership.has_quorum, equal_to(False), f"seed {seed}")
-            took = world.await_quorum("flip1", 1)
+            took = await_quorum(world, "flip1", 1)
             assert_that(took, less_than(0.02), f"seed {seed}")
 
     @sampled(range(10))
@@ -180,7 +181,7 @@ class FlappingTests(ClusterTestCase):
         absences = []
         for _ in range(4):
             world.cut(["flip1"], world.others("flip1"))
-            world.await_served("flip", {ONE, TWO}, SETTLING)
+            await_served(world, "flip", {ONE, TWO}, SETTLING)
             world.run(5)
             world.heal()
             healed = world.now
@@ -233,7 +234,7 @@ class FullDiskTests(ClusterTestCase):
             flip = world["flip"]
             flip.disk.writable = False
             world["flip1"].kill()
-            world.await_served("flip", {ONE, TWO}, SETTLING)
+            await_served(world, "flip", {ONE, TWO}, SETTLING)
             flip.kill()
             flip.disk.writable = room
             flip.start()
@@ -269,7 +270,7 @@ class HookTests(ClusterTestCase):
         world["flip1"].reboot()
         world.run(0.3)
         world["flip1"].start()
-        world.await_served("flip", {ONE, TWO}, 20)
+        await_served(world, "flip", {ONE, TWO}, 20)
         world["flip1"].failing.clear()
         self.await_holdings(world, ALL_ACTIVE, 10)
 
@@ -304,7 +305,7 @@ class HookTests(ClusterTestCase):
         world.run(10)
         assert_that(world["flip"].held(), equal_to({ONE}))
         world["flip1"].hanging.clear()
-        world.await_served("flip", {ONE, TWO}, 40)
+        await_served(world, "flip", {ONE, TWO}, 40)
         assert_that(self.invariants.overlaps.longest, equal_to(0.0))
 
 
@@ -321,7 +322,7 @@ class DuplicateIdTests(ClusterTestCase):
             servers = {**twin.config.servers, "flip1": me}
             world.machines["twin"] = twin
             twin.start(replace(twin.config, servers=servers))
-            world.await_end(twin, 30)
+            await_end(world, twin, 30)
             assert_that(twin.stopped, equal_to(True))
             assert_that(twin.held(), equal_to(set()))
             del world.machines["twin"]

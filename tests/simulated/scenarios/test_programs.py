@@ -27,6 +27,7 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import EXAMPLE_CONFIG, FLIP1_DOWN, TWO, ClusterTestCase
+from tests.simulated.steps import await_end, await_served
 from tests.support.marks import first_tier
 from tests.unit.control.requests import ask
 
@@ -178,7 +179,7 @@ class ProgramCluster:
             schedule_faults(world, [read(f"upgrade {id}@{round(world.now + 0.1, 3)}")])
         else:
             getattr(machine, how)()
-            world.await_end(machine, 30)
+            await_end(world, machine, 30)
             machine.start()
         world.run_until(lambda: machine.node not in (None, node), 60)
         self.notifiers[id] = self.notifier(id)
@@ -481,7 +482,7 @@ class StopTests(ProgramTestCase):
         self.cluster.services["web"].nodes = (STANDBY,)
         self.cluster.apply()
         self.world[OWNER].leave()
-        self.world.await_end(self.world[OWNER], 30)
+        await_end(self.world, self.world[OWNER], 30)
         assert_that(self.cluster.calls_of(SCRIPT, self.since), equal_to(["ip fault", "db stop"]))
 
 
@@ -578,6 +579,6 @@ class SubscriberTests(ClusterTestCase):
         world = self.example_cluster(exclusive=True)
         world["flip1"].wall_offset += 60
         world.fault("step flip1:+60s")
-        world.await_served("flip1", set(), 1)
-        world.await_served("flip1", {TWO}, 2)
+        await_served(world, "flip1", set(), 1)
+        await_served(world, "flip1", {TWO}, 2)
         assert_that(bool(self.flushLoggedErrors(ZeroDivisionError)))

@@ -18,6 +18,7 @@ from tests.simulated.scenarios.case import (
     is_converged,
     system,
 )
+from tests.simulated.steps import await_served
 from tests.support.marks import first_tier
 
 RETRY = 5.0  # seconds, `retry_after` of these tests
@@ -144,7 +145,7 @@ class HookTests(QuarantineCase):
         world["flip1"].reboot()
         world.run(0.3)
         world["flip1"].start()
-        world.await_served("flip", {ONE, TWO}, 20)
+        await_served(world, "flip", {ONE, TWO}, 20)
         assert_that(self.moves(world, 20 * RETRY), equal_to(1))
 
     def test_quarantined_node_retries_when_no_peer_can_serve(self) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from hamcrest import assert_that, equal_to, greater_than, has_length, less_than
 
 from tests.simulated.scenarios.case import ALL_ACTIVE, TWO, ClusterTestCase
+from tests.simulated.steps import await_served
 from tests.support.marks import quick
 from tests.support.samples import sampled
 
@@ -22,7 +23,7 @@ class ReannouncementTests(ClusterTestCase):
         for seed in seeds:
             world = self.example_cluster(seed)
             world.cut(("flip1",), world.others("flip1"))
-            world.await_served("flip", {*ALL_ACTIVE["flip"], TWO}, 10)
+            await_served(world, "flip", {*ALL_ACTIVE["flip"], TWO}, 10)
             world.run(1)
             healed = world.now
             world.heal()
@@ -43,7 +44,7 @@ class ReannouncementTests(ClusterTestCase):
         world = self.example_cluster()
         for _ in range(2):  # voted down twice in ten minutes, flip1 is ineligible for a while
             world.cut(("flip1",), world.others("flip1"))
-            world.await_served("flip", {*ALL_ACTIVE["flip"], TWO}, 10)
+            await_served(world, "flip", {*ALL_ACTIVE["flip"], TWO}, 10)
             world.run(1)
             healed = world.now
             world.heal()

@@ -24,6 +24,7 @@ from flip.monitoring.reports.status import health
 from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from tests.simulated.scenarios.case import DETECTION, confirm, holdings, larger
+from tests.simulated.steps import await_served
 from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import ReconfigurationCase
 
@@ -58,7 +59,7 @@ class RefusalCase(ReconfigurationCase):
         world.agree(PAIR)
         world.agree(file, "n0")
         world.start("n0")
-        world.await_served("n0", ALL, LONG)
+        await_served(world, "n0", ALL, LONG)
         return world
 
     def refused_by(self, file):
@@ -118,7 +119,7 @@ class CauseTests(RefusalCase):
         world.agree(PAIR)
         world.agree(stale, "n1")
         world.start("n0")
-        world.await_served("n0", ALL, LONG)
+        await_served(world, "n0", ALL, LONG)
         world.start("n1")
         world.run(LONG)
         assert_that(acquired(world["n1"]), empty())
@@ -126,7 +127,7 @@ class CauseTests(RefusalCase):
         membership = self.node("n1").parts.membership
         membership.admit(["n0"])
         membership.refusals.removed = {"n0"}  # as a revision that has removed n0 does
-        world.await_served("n1", ALL, LONG)
+        await_served(world, "n1", ALL, LONG)
 
     def test_two_starting_nodes_do_not_outvote_two_that_serve(self):
         file = larger(4, 2, **GATEWAY)
@@ -148,7 +149,7 @@ class SilenceTests(RefusalCase):
     def fails_over_after(self, fault):
         world = self.refused_by(without_n1())
         fault(world["n0"])
-        world.await_served("n1", ALL, 2 * DETECTION + 0.5)
+        await_served(world, "n1", ALL, 2 * DETECTION + 0.5)
         assert_that(self.alarms("n1"), is_not(has_key("node-rejected")))
 
     def test_refused_node_takes_over_when_the_peer_is_killed(self):
@@ -162,7 +163,7 @@ class SilenceTests(RefusalCase):
         world = self.refused_by(with_n1_elsewhere())
         world.run(20)
         world["n0"].kill()
-        world.await_served("n1", ALL, 2 * DETECTION + 0.5)
+        await_served(world, "n1", ALL, 2 * DETECTION + 0.5)
 
     def test_refused_node_takes_over_when_the_peer_loses_power(self):
         def power_off(machine):
@@ -176,7 +177,7 @@ class SilenceTests(RefusalCase):
         world = self.serving(without_n1())
         world["n0"].freeze()
         world.start("n1")
-        world.await_served("n1", ALL, LONG)
+        await_served(world, "n1", ALL, LONG)
         world.run(15)
         assert_that(self.alarms("n1"), is_not(has_key("node-rejected")))
 
@@ -206,7 +207,7 @@ class SilenceTests(RefusalCase):
             reactor = world["n0"].spawn("program")
             reactor.listenTCP(2200, Factory.forProtocol(program), interface=world["n0"].address)
             world.start("n1")
-            world.await_served("n1", ALL, LONG)
+            await_served(world, "n1", ALL, LONG)
 
     def test_inquiries_are_rare_and_end_once_the_node_is_ready(self):
         world = self.refused_by(without_n1())
@@ -215,7 +216,7 @@ class SilenceTests(RefusalCase):
         world.run(6)
         assert_that(len(inquiries), less_than(6))
         world["n0"].kill()
-        world.await_served("n1", ALL, LONG)
+        await_served(world, "n1", ALL, LONG)
         inquiries.clear()
         world.run(3)
         assert_that(inquiries, empty())
@@ -244,7 +245,7 @@ class LimitTests(RefusalCase):
     def test_confirm_down_overrides_a_refusal(self):
         world = self.refused_by(without_n1())
         confirm(world, "n1", "n0")
-        world.await_served("n1", ALL, LONG)
+        await_served(world, "n1", ALL, LONG)
         world.run(1)
         assert_that(self.alarms("n1"), is_not(has_key("node-rejected")))
 
@@ -261,14 +262,14 @@ class LimitTests(RefusalCase):
         self.world["n0"].reboot()
         self.restart("n1", PAIR, lose_state=True)
         self.world.start("n0")
-        self.world.await_served("n0", ALL, LONG)
+        await_served(self.world, "n0", ALL, LONG)
 
     def test_peer_that_has_revoked_the_same_key_is_not_outvoted(self):
         """Its notice about that key does not mean that it uses the key."""
         self.revoke()
         self.world["n1"].reboot()
         self.world["n1"].runs.clear()
-        self.world.await_served("n0", ALL, LONG)
+        await_served(self.world, "n0", ALL, LONG)
         self.world["n1"].file = PAIR | {"key": self.committed()["key"]}
         self.node("n0").parts.membership._seal.switch([bytes(32)], ["n0", "n1"])
         self.stays_passive(Reaction.REJECTS)
@@ -285,7 +286,7 @@ class LimitTests(RefusalCase):
         world["n0"].reboot()
         self.restart("n1", PAIR | {"key": "another"}, lose_state=True)
         world.start("n0")
-        world.await_served("n0", ALL, LONG)
+        await_served(world, "n0", ALL, LONG)
         assert_that(self.node().config.servers, has_key("n1"))
 
 
@@ -337,7 +338,7 @@ class TieBreakTests(RefusalCase):
     def test_lower_id_does_not_win_against_a_ready_peer(self):
         world = self.blocked()
         world.start("n1")
-        world.await_served("n1", ALL, LONG)
+        await_served(world, "n1", ALL, LONG)
         world.start("n0")
         self.expect_sole_owner("n1")
 
@@ -377,7 +378,7 @@ class TieBreakTests(RefusalCase):
             world.run(seconds + LONG)
             self.expect_sole_owner("n0")
         world["n0"].kill()
-        world.await_served("n1", ALL, LONG)
+        await_served(world, "n1", ALL, LONG)
 
     def test_peer_counts_as_yielding_only_if_it_says_so(self):
         world = self.blocked()

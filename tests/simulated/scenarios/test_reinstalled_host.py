@@ -10,6 +10,7 @@ from twisted.internet.task import deferLater
 from flip.cluster.membership.sync import Sync
 from flip.simulation.faults import read, schedule_faults
 from tests.simulated.scenarios.case import confirm, holdings, larger
+from tests.simulated.steps import await_end
 from tests.support.marks import first_tier
 from tests.support.matchers import has_item
 from tests.unit.node.reconfiguration.case import (
@@ -33,7 +34,7 @@ class ReinstalledHostCase(ReconfigurationCase):
         before = holdings(world)
         for id in ids:
             world[id].leave()
-            world.await_end(world[id], 15)
+            await_end(world, world[id], 15)
             world[id].lose_disk()
         world.run(3)
         return before

@@ -17,6 +17,7 @@ from tests.simulated.scenarios.service_case import (
     ServiceCase,
     Steps,
 )
+from tests.simulated.steps import await_served, cut_all
 from tests.support.marks import first_tier
 
 MARKS = [first_tier]  # guarantees
@@ -54,7 +55,7 @@ class RelayedCase(ServiceCase):
 
     def outage(self):
         """Cut all links, and repair all but those of n0 to its remote peers."""
-        self.world.cut_all()
+        cut_all(self.world)
         self.world.run(8)
         self.world.heal()
         self.cut()
@@ -63,7 +64,7 @@ class RelayedCase(ServiceCase):
         return self.world[id].running_node.parts
 
     def await_owner(self, id, limit=BOUND):
-        self.world.await_served(id, {VIP}, limit)
+        await_served(self.world, id, {VIP}, limit)
         assert_that([id for id, held in holdings(self.world).items() if held], equal_to([id]))
 
     def expect_no_move(self, seconds=LONG):
@@ -124,7 +125,7 @@ class GivingWayTests(RelayedCase):
         self.outage()
         self.expect_no_move()
         self.parts("n3").reconciler.failback.drain()
-        self.world.await_served("n3", set(), 5)
+        await_served(self.world, "n3", set(), 5)
         self.world.run(5)
         assert_that(self.world["n0"].held(), equal_to(share))
         assert_that(sum(map(len, holdings(self.world).values())), equal_to(12))
@@ -133,7 +134,7 @@ class GivingWayTests(RelayedCase):
         self.serving()
         self.file["servers"]["n0"]["systems"] = []
         self.crash(config=self.world.configuration_of("n0", self.world.configure(self.file)))
-        self.world.await_served("n0", set(), BOUND)
+        await_served(self.world, "n0", set(), BOUND)
 
     def test_node_that_never_joined_waits_for_a_failback(self):
         self.build(failback="manual", delay=2000)
@@ -212,7 +213,7 @@ class StayingTests(RelayedCase):
         self.serving()
         self.outage()
         self.expect_no_move()
-        self.world.cut_all()
+        cut_all(self.world)
         self.expect_no_move()
         self.parts().reconciler.failback.drain()
         self.expect_no_move()

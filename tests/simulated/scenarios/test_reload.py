@@ -11,6 +11,7 @@ from flip.simulation.world import World
 from tests.simulated.scenarios.case import SETTLING, holdings, larger
 from tests.simulated.scenarios.recorders import OutageTimer
 from tests.simulated.scenarios.reload_case import ReloadTestCase, planned
+from tests.simulated.steps import await_end
 from tests.support.marks import first_tier, quick
 from tests.support.matchers import has_item
 
@@ -100,7 +101,7 @@ class ServerTests(ReloadTestCase):
     def test_removing_a_stopped_server_interrupts_no_longer_than_a_handover(self) -> None:
         world = self.running(larger(4, 8))
         world["n3"].leave()
-        world.await_end(world["n3"], 10)
+        await_end(world, world["n3"], 10)
         world.run(5)
         outages = OutageTimer(world, [f"d{n}" for n in range(8)])
         world.observe(outages)

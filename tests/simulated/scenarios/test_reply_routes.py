@@ -7,6 +7,7 @@ from flip.kernel.interface import Address
 from flip.monitoring.reports.status import status
 from flip.simulation.kernel import SimulatedKernel
 from tests.simulated.scenarios.peer_probe_case import VIP, PeerProbeCase, described
+from tests.simulated.steps import await_served
 
 GLOBAL_SIX = "fd00::101"
 
@@ -52,7 +53,7 @@ class ReplyRouteTests(PeerProbeCase):
             assert_that(world["n1"].held(), equal_to({vip}))
             assert_that(self.codes("n0"), has_item("not-eligible"))
             self.unrouted.clear()
-            world.await_served("n0", {vip}, 10)
+            await_served(world, "n0", {vip}, 10)
 
     def test_working_owner_keeps_the_vip_through_starts_and_its_own_drain(self):
         world = self.lose_routes(described([VIP]))
@@ -67,7 +68,7 @@ class ReplyRouteTests(PeerProbeCase):
     def test_last_node_serves_and_health_says_so(self):
         world = self.lose_routes(described([VIP]))
         world["n1"].kill()
-        world.await_served("n0", {VIP}, 10)
+        await_served(world, "n0", {VIP}, 10)
         assert_that(self.codes("n0"), has_item("unserved"))
 
     def test_subnet_is_remembered_across_a_restart_when_no_peer_reports_it(self):
@@ -104,9 +105,9 @@ class ReplyRouteTests(PeerProbeCase):
         self.assert_stays("n0", 12)
         assert_that(self.codes("n0") + self.codes("n1"), empty())
         self.inject("drain n0")
-        world.await_served("n1", {VIP}, 10)
+        await_served(world, "n1", {VIP}, 10)
         world["n0"].running_node.parts.reconciler.failback.undrain()
-        world.await_served("n0", {VIP}, 10)
+        await_served(world, "n0", {VIP}, 10)
 
     def test_addresses_in_other_subnets_or_on_other_interfaces_move_nothing(self):
         def prepare(world):

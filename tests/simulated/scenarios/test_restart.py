@@ -38,6 +38,7 @@ from tests.simulated.scenarios.case import (
     system,
 )
 from tests.simulated.scenarios.recorders import Changes
+from tests.simulated.steps import await_end, await_fired, await_served
 from tests.support.marks import first_tier, quick
 
 MARKS = [first_tier]
@@ -140,14 +141,14 @@ class UndisturbedTests(RestartTestCase):
         world.run(20)
         assert_that(world["flip1"].state_calls.get(("ip", TWO)), equal_to(None))
         world["flip1"].leave()
-        world.await_end(world["flip1"], 10)
+        await_end(world, world["flip1"], 10)
         assert_that(world["flip1"].state_calls[("ip", TWO)], equal_to("release"))
 
     def test_new_run_renews_its_addresses_without_quorum(self):
         """The previous run would have done the same."""
         world = self.begin(**vips())
         self.upgrade("flip1", 3)
-        world.await_end(world["flip1"], 2)
+        await_end(world, world["flip1"], 2)
         world["flip"].reboot()
         world["flip2"].reboot()
         world.run(30)
@@ -160,7 +161,7 @@ class FailureTests(RestartTestCase):
     def test_failover_and_lease_expiry_follow_the_grace_period(self):
         world = self.begin(**vips())
         self.upgrade("flip1", 60)
-        waited = world.await_served("flip", {ONE, TWO}, 20)
+        waited = await_served(world, "flip", {ONE, TWO}, 20)
         assert_that(waited, all_of(greater_than(RESTART_GRACE), less_than(RESTART_GRACE + 0.5)))
         world.run(1.2)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
@@ -189,7 +190,7 @@ class FailureTests(RestartTestCase):
         self.upgrade("flip1")
         world.run(3)
         world["flip1"].reboot()
-        world.await_served("flip", {ONE, TWO}, 3)
+        await_served(world, "flip", {ONE, TWO}, 3)
 
 
 class HandoverTests(RestartTestCase):
@@ -198,8 +199,8 @@ class HandoverTests(RestartTestCase):
     def check(self, **settings):
         world = self.begin(**settings)
         self.upgrade("flip1", 6)
-        world.await_served("flip", {ONE, TWO}, 0.5)
-        world.await_end(world["flip1"], 1)
+        await_served(world, "flip", {ONE, TWO}, 0.5)
+        await_end(world, world["flip1"], 1)
         assert_that(world["flip1"].served, empty())
         assert_that(world["flip"].state("flip1"), equal_to(State.ALIVE))
         world.run(20)
@@ -216,7 +217,7 @@ class HandoverTests(RestartTestCase):
         world = self.begin()
         world.cut(["flip1"], ["flip2"])
         prepared = self.prepare("flip1")
-        world.await_fired(prepared, 5)
+        await_fired(world, prepared, 5)
         assert_that(
             self.successResultOf(prepared), string_contains_in_order("flip2", "acknowledge")
         )
@@ -226,7 +227,7 @@ class HandoverTests(RestartTestCase):
         prepared = self.prepare("flip1")
         self.failureResultOf(self.prepare("flip1"), CannotRestart)
         world["flip1"].leave()
-        world.await_end(world["flip1"], 10)
+        await_end(world, world["flip1"], 10)
         self.failureResultOf(prepared, CannotRestart)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
 
@@ -240,7 +241,7 @@ class WaitingTests(RestartTestCase):
         world["flip1"].disk.writable = False
         world["flip1"].running_node.journal.note_event("test", "this write fails")
         prepared = self.prepare("flip1")
-        world.await_fired(prepared, 1)
+        await_fired(world, prepared, 1)
         assert_that(self.successResultOf(prepared), contains_string("state database"))
 
     def test_restart_waits_for_a_running_hook(self):
@@ -248,7 +249,7 @@ class WaitingTests(RestartTestCase):
         world["flip1"].slow.add(("alive", ONE))
         world["flip"].leave()
         world.run_until(lambda: world["flip1"].runs, 2)
-        world.await_fired(self.prepare("flip1"), 5)
+        await_fired(world, self.prepare("flip1"), 5)
         assert_that(
             world["flip1"].running_node.parts.reconciler.claims()["ip"][ONE], is_(Phase.HELD)
         )
@@ -257,14 +258,14 @@ class WaitingTests(RestartTestCase):
         """The peer may need this node."""
         world = self.begin(delay=1000)
         self.upgrade("flip", 4)
-        world.await_end(world["flip"], 1)
-        world.await_fired(self.prepare("flip1"), 8)
+        await_end(world, world["flip"], 1)
+        await_fired(world, self.prepare("flip1"), 8)
         assert_that(world["flip"].running_node.parts.reconciler.readiness.open)
 
     def test_no_hook_starts_after_the_restart_is_announced(self):
         """A hook that began now would be killed by the exit."""
         world = self.begin()
-        world.await_fired(self.prepare("flip1"), 1)
+        await_fired(world, self.prepare("flip1"), 1)
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(2)
         assert_that(world["flip1"].runs, empty())
@@ -273,10 +274,10 @@ class WaitingTests(RestartTestCase):
         """A peer that has missed the announcement cannot vote the node down by itself."""
         world = self.begin()
         self.upgrade("flip1", 60)
-        world.await_end(world["flip1"], 1)
+        await_end(world, world["flip1"], 1)
         roster = world["flip2"].running_node.parts.membership.roster
         roster.accuse("flip1", roster["flip1"].incarnation, ["flip2"])
-        world.await_served("flip", {ONE, TWO}, 4)
+        await_served(world, "flip", {ONE, TWO}, 4)
 
     def test_expired_ticket_is_not_adopted(self):
         world = self.begin()
@@ -289,14 +290,14 @@ class WaitingTests(RestartTestCase):
         world = self.begin(on_isolation="release")
         world.cut(["flip1"], ["flip", "flip2"])
         self.upgrade("flip1", 8)
-        world.await_end(world["flip1"], 6)
+        await_end(world, world["flip1"], 6)
         assert_that(world["flip1"].served, empty())
 
     def test_owners_that_must_hand_over_take_turns(self):
         """If every owner released at once, no node could take over."""
         world = self.begin(exclusive=True)
         self.upgrade("flip,flip1")
-        world.await_end(world["flip"], 10)
+        await_end(world, world["flip"], 10)
         assert_that(world["flip1"].held(), equal_to({ONE, TWO}))
 
     def test_next_owner_waits_for_the_handover_of_a_restarting_peer(self):
@@ -306,8 +307,8 @@ class WaitingTests(RestartTestCase):
         self.upgrade("flip")
         world.run(1)
         self.upgrade("flip1")
-        world.await_served("flip1", {ONE, TWO}, 3)
-        world.await_end(world["flip1"], 8)
+        await_served(world, "flip1", {ONE, TWO}, 3)
+        await_end(world, world["flip1"], 8)
 
     def test_needed_voter_stays_until_the_next_owner_has_its_lease(self):
         world = self.begin(exclusive=True)
@@ -315,14 +316,14 @@ class WaitingTests(RestartTestCase):
         world.run(4)
         schedule_faults(world, [read(f"slow-disk flip1:200ms@{world.now:.1f}")])
         self.upgrade("flip1")
-        world.await_end(world["flip1"], 3)
+        await_end(world, world["flip1"], 3)
         assert_that(world["flip"].held(), equal_to({ONE, TWO}))
 
     def test_failed_sync_with_a_restarting_peer_is_not_an_error(self):
         """A peer that restarts accepts no connections."""
         world = self.begin()
         self.upgrade("flip1", 3)
-        world.await_end(world["flip1"], 1)
+        await_end(world, world["flip1"], 1)
         sync = world["flip"].running_node.parts.membership.sync
         sync.begin("flip1")
         world.run(1)
@@ -344,8 +345,8 @@ class RefusalTests(RestartTestCase):
     def test_restart_is_refused_without_a_next_owner(self):
         world = self.begin(exclusive=True)
         world["flip"].leave()
-        world.await_served("flip1", {ONE, TWO}, 3)
-        world.await_end(world["flip"], 3)
+        await_served(world, "flip1", {ONE, TWO}, 3)
+        await_end(world, world["flip"], 3)
         self.refused(self.prepare("flip1"), "take over")
         assert_that(world["flip1"].held(), equal_to({ONE, TWO}))
 
@@ -401,7 +402,7 @@ class RefusalTests(RestartTestCase):
         self.refused(prepared, "cannot start")
         world.run(1)
         self.await_holdings(world, ALL_ACTIVE)
-        world.await_fired(self.prepare("flip1"), 5)
+        await_fired(world, self.prepare("flip1"), 5)
 
 
 class CarriedStateTests(RestartTestCase):
@@ -422,7 +423,7 @@ class CarriedStateTests(RestartTestCase):
         world["flip2"].reboot()
         world.run(5)
         world["flip1"].running_node.parts.membership.confirm_down(["flip", "flip2"])
-        world.await_served("flip1", {ONE, TWO}, 3)
+        await_served(world, "flip1", {ONE, TWO}, 3)
         self.changes.seen.clear()
         self.restart("flip1")
         world.run(4)

@@ -23,6 +23,7 @@ from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from tests.simulated.scenarios.case import ONE, TWO, ClusterTestCase, is_converged, system
 from tests.simulated.scenarios.recorders import RecordingLink
+from tests.simulated.steps import await_fired, await_served
 from tests.support.marks import first_tier
 
 MARKS = [first_tier]
@@ -66,7 +67,7 @@ class SlowHookTests(ShutdownTestCase):
         took = self.run_until_exit(200)
         assert_that(took, greater_than(seconds * points * members))
         assert_that((owner.held(), self.node.parts.shutdown.left), equal_to((set(), True)))
-        self.world.await_served(NEXT_OWNER, held, 1)
+        await_served(self.world, NEXT_OWNER, held, 1)
 
     def test_slow_system_delays_no_other_system_or_its_scripts(self):
         description = system(type="failover", data=[ONE], keepalived_notify=[{"notify_stop": "s"}])
@@ -126,7 +127,7 @@ class SlowHookTests(ShutdownTestCase):
     def test_readmission_does_not_cancel_the_releases_of_a_stop(self):
         """This holds even without a next owner."""
         owner = self.begin(system())
-        self.world.await_fired(self.world[NEXT_OWNER].leave(), 5)
+        await_fired(self.world, self.world[NEXT_OWNER].leave(), 5)
         owner.leave()
         self.node.parts.reconciler.readiness.stay()
         self.run_until_exit(3)
@@ -185,7 +186,7 @@ class FailingHookTests(ShutdownTestCase):
         assert_that(self.world[NEXT_OWNER].held(), equal_to({ONE}))
         owner.cease(("ip", TWO))
         self.node.parts.reconciler.force_release("ip", TWO)
-        self.world.await_served(NEXT_OWNER, {ONE, TWO}, 1)
+        await_served(self.world, NEXT_OWNER, {ONE, TWO}, 1)
         assert_that(self.seconds_until_exit(owner), less_than(2))
 
     def test_release_forced_during_the_hook_returns_the_lease(self):
@@ -193,7 +194,7 @@ class FailingHookTests(ShutdownTestCase):
         self.world.run(2)
         owner.cease(("ip", TWO))
         self.node.parts.reconciler.force_release("ip", TWO)
-        self.world.await_served(NEXT_OWNER, {ONE, TWO}, 10)
+        await_served(self.world, NEXT_OWNER, {ONE, TWO}, 10)
 
     def test_host_shutdown_waits_only_for_the_hook_timeout(self):
         for fault in ("hanging", "failing"):

@@ -9,6 +9,7 @@ from flip.cluster.wire.subnets import MAX_SUBNETS, decode_subnets
 from flip.kernel.interface import Address
 from flip.simulation.kernel import SimulatedKernel
 from tests.simulated.scenarios.peer_probe_case import VIP, PeerProbeCase, described
+from tests.simulated.steps import await_served
 
 LATER = SETTLING + 6
 INSIDE = Address("eth0", "192.168.0.2", 24)
@@ -62,7 +63,7 @@ class SubnetMismatchTests(PeerProbeCase):
     def test_ipv6_vip_still_moves_and_its_removal_ends_the_alarm(self):
         world = self.run_with("fd00::101", LATER)
         self.inject("drain n0")
-        world.await_served("n1", {"fd00::101"}, 10)
+        await_served(world, "n1", {"fd00::101"}, 10)
         self.change(described(["fd00::101"], serving=1))
         world.run(10)
         assert_that(self.reports(), equal_to([("n1", "alarm"), ("n1", "alarm-ended")]))

@@ -18,8 +18,8 @@ from flip.monitoring.assessment.problems import find_problems
 from flip.monitoring.reports.status import health, status
 from flip.reconciler.local.hook_state import Failures
 from flip.simulation.faults import read
-from flip.simulation.health import true_health
 from flip.simulation.world import World
+from tests.simulated.oracles.true_health import true_health
 from tests.simulated.scenarios.case import ADDRESSES, SETTLING, ClusterTestCase, larger
 from tests.support.marks import first_tier
 from tests.unit.monitoring.statuses import ADDRESS, ask

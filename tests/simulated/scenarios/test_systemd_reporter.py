@@ -18,6 +18,7 @@ from tests.simulated.scenarios.case import (
 )
 from tests.simulated.scenarios.recorders import RecordingLink
 from tests.simulated.scenarios.role_case import ROLE
+from tests.simulated.steps import await_fired
 from tests.support.samples import sampled
 
 
@@ -32,7 +33,7 @@ class ReporterTests(ClusterTestCase):
         return link
 
     def restart(self, world, id):
-        world.await_fired(world[id].leave(), SETTLING)
+        await_fired(world, world[id].leave(), SETTLING)
         return self.start(world, id)
 
     def await_ready(self, world, link, limit=SETTLING):

@@ -22,6 +22,7 @@ from tests.simulated.scenarios.case import (
     holdings,
     is_converged,
 )
+from tests.simulated.steps import await_served, cut_all
 from tests.support.checkout import ROOT
 from tests.support.marks import first_tier, quick
 from tests.support.samples import sampled
@@ -75,7 +76,7 @@ class TwoNodeCase(ClusterTestCase):
 
     def takes_over(self, world: World, limit: float = DETECTION + 0.1) -> None:
         """Wait until b serves everything."""
-        world.await_served(B, {ONE, TWO}, limit)
+        await_served(world, B, {ONE, TWO}, limit)
 
     def heals(self, world: World) -> None:
         """Heal the network, and assert that each data point soon has one owner."""
@@ -107,7 +108,7 @@ class TwoNodeCase(ClusterTestCase):
         self.cut_gateway(world, A, B)
 
     def fail_switch(self, world: World) -> None:
-        world.cut_all()
+        cut_all(world)
         self.cut_gateway(world, A, B)
 
     def crash(self) -> World:

@@ -15,6 +15,7 @@ from flip.simulation.method import Method
 from tests.simulated.scenarios import stable_states
 from tests.simulated.scenarios.case import ONE, TWO, larger, system
 from tests.simulated.scenarios.verdict_case import VerdictCase, codes, troubles
+from tests.simulated.steps import await_quorum, await_served
 from tests.support.marks import first_tier, quick
 from tests.support.samples import sampled
 
@@ -302,7 +303,7 @@ class ServiceTests(VerdictCase):
         world = self.healthy(system(failback="manual", hook_timeout=30000))
         world["flip1"].hook_time = Uniform(20.0, 20.0)
         world["flip1"].kill()
-        world.await_served("flip", {ONE, TWO}, 10)
+        await_served(world, "flip", {ONE, TWO}, 10)
         world.start("flip1")
         world.run(1)
         for id in world.machines:
@@ -394,7 +395,7 @@ class HandoverTests(VerdictCase):
         world["n4"].kill()
         world.run(1)
         world.start("n4")
-        world.await_quorum("n4", 5)
+        await_quorum(world, "n4", 5)
         world.run(2)
         assert_that(self.watch(world, 14, "critical"), empty())
 
@@ -454,7 +455,7 @@ class HandoverTests(VerdictCase):
         world = self.healthy(system(type="replicate"))
         world.run(15)
         world.reload("flip", world.configure(system() | {"config_version": 1}))
-        world.await_served("flip", {ONE}, 1)
+        await_served(world, "flip", {ONE}, 1)
         world.run(0.1)
         assert_that(data(world, "flip2")["incomplete"], empty())
 
@@ -569,7 +570,7 @@ class HandoverTests(VerdictCase):
                 self.watch(world, 4, "critical"), equal_to({"unserved"} if unhealthy else set())
             )
             assert_that(bool(world["flip1"].held()), equal_to(not unhealthy))
-            world.await_served("flip1", set(), 10)
+            await_served(world, "flip1", set(), 10)
 
     def test_stuck_release_is_reported_by_peers(self):
         """For a group it is also an outage, because a member is already released."""
@@ -585,7 +586,7 @@ class HandoverTests(VerdictCase):
     def test_restart_is_reported_as_restarting_not_as_a_failure(self):
         world = self.healthy(system(exclusive=True))
         self.inject(world, "upgrade flip1")
-        world.await_served("flip", {ONE, TWO}, 5)
+        await_served(world, "flip", {ONE, TWO}, 5)
         world.run(2)
         events = world["flip"].running_node.parts.journal.events(50)
         reasons = [one.about.reason for one in events if one.about.source == "flip1"]

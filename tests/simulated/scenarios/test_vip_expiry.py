@@ -7,6 +7,7 @@ from flip.simulation.lifetimes import SimulatedLifetimes
 from flip.simulation.stack import Stack
 from tests.simulated.laws import changes
 from tests.simulated.scenarios.service_case import DB, PROVIDER, ServiceCase, described
+from tests.simulated.steps import await_end
 from tests.support.marks import first_tier
 
 MARKS = [first_tier]  # guarantees
@@ -109,7 +110,7 @@ class WatchdogTests(ServiceCase):
     def test_watchdog_exits_with_a_stopped_daemon(self):
         self.running(**EXCLUSIVE)
         self.fault("leave n0")
-        self.world.await_end(self.world["n0"], 5)
+        await_end(self.world, self.world["n0"], 5)
         self.world.run(0.01)
         assert_that(self.world["n0"].guards, empty())
 

@@ -11,6 +11,7 @@ from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import ONE, SETTLING, TWO, ClusterTestCase, is_converged, system
 from tests.simulated.scenarios.recorders import Changes
+from tests.simulated.steps import await_served
 from tests.support.marks import quick
 
 MARKS = [quick]
@@ -65,7 +66,7 @@ class VirtualMacTests(ClusterTestCase):
             (lambda: stack.pull_out("eth0"), lambda: stack.plug_in("eth0")),
         ):
             damage()
-            self.world.await_served("flip", {ONE, TWO}, SETTLING)
+            await_served(self.world, "flip", {ONE, TWO}, SETTLING)
             repair()
             self.await_owner("flip1", ("flip1", MAC))
 

@@ -29,6 +29,7 @@ from tests.simulated.scenarios.case import (
 )
 from tests.simulated.scenarios.recorders import Announcements
 from tests.simulated.scenarios.witness_pair import FOUR, OWNER, STANDBY, VIPS, described
+from tests.simulated.steps import await_served, cut_all
 from tests.support.marks import first_tier, quick
 from tests.support.samples import sampled
 from tests.unit.kernel.fake import on
@@ -76,7 +77,7 @@ class PairCase(ClusterTestCase):
         """Return a pair without gossip, in which the VIPs are back where they were."""
         world = self.pair(config, **system)
         before = holdings(world)
-        world.cut_all()
+        cut_all(world)
         world.run(SETTLING)
         assert_that(holdings(world), equal_to(before))
         return world
@@ -93,17 +94,17 @@ class GivingWayTests(PairCase):
     def test_standby_gives_way_to_a_long_time_owner_until_that_is_killed(self):
         world = self.pair()
         world.run(70)
-        world.cut_all()
+        cut_all(world)
         self.await_holdings(world, ON_BOTH, FAILOVER)
         self.await_holdings(world, ON_OWNER, 0.5)
         self.assert_stays(world, ON_OWNER, 70)
         world[OWNER].kill()
-        world.await_served(STANDBY, VIPS, DETECTION)
+        await_served(world, STANDBY, VIPS, DETECTION)
 
     def test_owner_announces_every_address_of_a_group_at_once(self):
         world = self.pair(data=[sorted(VIPS)])
         world.run(70)
-        world.cut_all()
+        cut_all(world)
         with patch.object(world[OWNER], "announce") as announce:
             world.run_until(lambda: yielded(world), SETTLING)
         assert_that({call.args[0].ip for call in announce.call_args_list}, equal_to(VIPS))
@@ -113,7 +114,7 @@ class GivingWayTests(PairCase):
         world.run(70)
         proofs = world[STANDBY].node.parts.addresses.proofs
         rank = proofs._rank
-        world.cut_all()
+        cut_all(world)
         with patch.object(proofs, "_rank", lambda point: rank(point)._replace(tenure=0)):
             self.await_holdings(world, ON_BOTH, FAILOVER)
             self.assert_stays(world, ON_BOTH, 0.5)
@@ -142,7 +143,7 @@ class GivingWayTests(PairCase):
     def test_owner_without_quorum_proves_nothing(self):
         world = self.split()
         inject(world, f"no-witness {OWNER}")
-        world.await_served(STANDBY, VIPS, SETTLING)
+        await_served(world, STANDBY, VIPS, SETTLING)
         announcements = Announcements()
         world.run(3)
         world.observe(announcements)
@@ -152,7 +153,7 @@ class GivingWayTests(PairCase):
     def test_owner_that_is_slow_to_become_ready_gets_the_whole_system_back(self):
         vips = {f"192.0.2.{number}" for number in range(10, 35)}
         world = self.pair(data=sorted(vips))
-        world.cut_all()
+        cut_all(world)
         world.run_until(lambda: yielded(world), SETTLING)
         world[OWNER].node.parts.reconciler.eligibility.add(ExclusionCause.NOT_READY, seconds=5)
         world.run(SETTLING)
@@ -168,7 +169,7 @@ class GivingWayTests(PairCase):
         vips = {f"192.0.2.{number}" for number in range(10, 35)}
         world = self.pair(data=sorted(vips))
         journal = world[STANDBY].node.parts.journal
-        world.cut_all()
+        cut_all(world)
         world.run_until(lambda: len(yielded(world)) == len(vips), SETTLING)
         with patch.object(journal, "note_event", wraps=journal.note_event) as noted:
             world.run(REPORT_DELAY + 0.1)
@@ -220,7 +221,7 @@ class GivingWayTests(PairCase):
             world = self.pair(**options)
             world.foreign_hosts[FOUR] = "02:00:00:00:00:99"
             with patch.object(world.network, "send_frame") as send_frame:
-                world.cut_all()
+                cut_all(world)
                 world.run(SETTLING)
             send_frame.assert_not_called()
 
@@ -229,7 +230,7 @@ class GivingWayTests(PairCase):
         for older in (OWNER, STANDBY):
             world = self.pair({"announce": {"repeat": 1000}})
             world[older].stack.token_heard = None
-            world.cut_all()
+            cut_all(world)
             self.await_holdings(world, ON_BOTH, FAILOVER)
             self.assert_stays(world, ON_BOTH)
             world.heal()
@@ -264,7 +265,7 @@ class SilenceTests(PairCase):
 
     def test_proof_that_arrives_late_does_not_count(self):
         world = self.pair({"kernel_lease": 10000})
-        world.cut_all()
+        cut_all(world)
         with patch.object(world.network, "send_frame", wraps=world.network.send_frame) as sent:
             world.run_until(lambda: sent.called, SETTLING)
         with patch.object(world.network, "delay", return_value=2.0):
@@ -282,7 +283,7 @@ class SilenceTests(PairCase):
         vips = {f"192.0.2.{number}" for number in range(10, 50)}
         world = self.split(data=sorted(vips))
         world[OWNER].reboot()
-        world.await_served(STANDBY, vips, DETECTION)
+        await_served(world, STANDBY, vips, DETECTION)
 
     def test_owner_that_has_lost_one_address_of_a_group_proves_nothing(self):
         world = self.split({"kernel_lease": 10000}, data=[sorted(VIPS)])
@@ -298,7 +299,7 @@ class SilenceTests(PairCase):
     def test_one_silent_vip_moves_alone(self):
         world = self.split()
         world[OWNER].stack.filtered.add(FOUR)
-        world.await_served(STANDBY, {FOUR}, DETECTION)
+        await_served(world, STANDBY, {FOUR}, DETECTION)
         self.assert_stays(world, {OWNER: VIPS, STANDBY: {FOUR}})
 
     def test_standby_that_loses_its_network_takes_over_only_after_confirm_down(self):
@@ -333,7 +334,7 @@ class NeverBothTests(PairCase):
         to_owner, to_standby = queued.values()
         self.patch(world.network, "send_frame", lambda _, to, arrive: queued[to].append(arrive))
         self.patch(OwnerRank, "beats", lambda *_: False)
-        world.cut_all()
+        cut_all(world)
         self.await_holdings(world, {OWNER: {FOUR}, STANDBY: {FOUR}})
         world.run_until(lambda: to_owner and to_standby, SETTLING)
         return world, to_owner, to_standby
@@ -385,7 +386,7 @@ class NeverBothTests(PairCase):
         # With a conflict known on both nodes, they begin to challenge at about the same time.
         world.foreign_hosts.update(dict.fromkeys(VIPS, "02:00:00:00:00:99"))
         world.run(5 + rng.random())
-        world.cut_all()
+        cut_all(world)
         with (
             patch.object(world.network, "send_frame", send_frame),
             patch.object(OwnerRank, "beats", lambda *_: rng.random() < 0.3),

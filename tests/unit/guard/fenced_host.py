@@ -12,6 +12,7 @@ from flip.guard.fence import (
 )
 from flip.simulation.clock import Agenda, Clock
 from flip.simulation.watchdog import DEVICE, Watchdog, WatchdogHandle
+from tests.simulated.steps import make_late
 
 LEASE, TIMEOUT = 12.0, 3
 
@@ -25,7 +26,7 @@ class Host:
         self.device = Watchdog(Clock(self.agenda), lambda: setattr(self, "is_reset", True))
         self.ends, self.known, self.active = {}, {}, set()
         if late_driver is not None:
-            self.device.make_late(late_driver)
+            make_late(self.device, late_driver)
         self.replace()
 
     def replace(self, known=None):

@@ -24,6 +24,7 @@ from flip.simulation.disk import MemoryDisk
 from flip.simulation.machine import START, Machine
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import ALL_ACTIVE, FLIP1_DOWN, ClusterTestCase, holdings
+from tests.simulated.steps import await_end, await_fired
 from tests.support.matchers import raises
 
 MEMORY_NAMES = (
@@ -165,7 +166,7 @@ class StopTests(NodeTestCase):
         reactor = machine.reactor
         assert reactor is not None
         stopped = machine.running_node.stopService()
-        world.await_fired(stopped, 10)
+        await_fired(world, stopped, 10)
         self.successResultOf(stopped)
         assert_that(self.listening(world, machine), empty())
         assert_that(reactor.getDelayedCalls(), empty())
@@ -187,7 +188,7 @@ class StopTests(NodeTestCase):
 
         node.parts.membership.roster.subscribe(observe)
         machine.leave()
-        world.await_end(machine, 10)
+        await_end(world, machine, 10)
         order = list(dict.fromkeys(seen))
         assert_that(order[0], equal_to((Status.LEAVING, True)))
         assert_that(order[-1], equal_to((Status.LEFT, False)))
@@ -197,7 +198,7 @@ class StopTests(NodeTestCase):
     def test_node_that_left_regains_its_share_after_a_restart(self) -> None:
         world = self.example_cluster()
         world["flip1"].leave()
-        world.await_end(world["flip1"], 10)
+        await_end(world, world["flip1"], 10)
         world["flip1"].start()
         self.await_holdings(world, ALL_ACTIVE)
 

@@ -20,6 +20,7 @@ from flip.simulation.invariants.exclusive import Exclusive
 from tests.simulated.mutations.rule import nothing
 from tests.simulated.oracles.convergence import state_hook_mismatches
 from tests.simulated.scenarios.case import ALL_ACTIVE, ONE, TWO, system
+from tests.simulated.steps import await_served
 from tests.unit.node.reconfiguration.case import renamed
 from tests.unit.simulation.planted_faults import PlantedFaultCase, address, vips
 from tests.unit.simulation.violations import violation_of
@@ -45,7 +46,7 @@ class AddressTests(PlantedFaultCase):
         world = self.begin(vips(kernel_lease=20000, wait_for_lease=True))
         world["flip1"].kill()
         self.change(vips(kernel_lease=2000, wait_for_lease=True))
-        world.await_served("flip", {ONE, TWO}, 10)
+        await_served(world, "flip", {ONE, TWO}, 10)
         assert_that(world["flip1"].held(), equal_to({TWO}))
         world.run(20)
 
@@ -78,7 +79,7 @@ class FailbackTests(PlantedFaultCase):
     def reboot_and_rejoin(self):
         world = self.world
         world["flip1"].reboot()
-        world.await_served("flip", {ONE, TWO}, 5)
+        await_served(world, "flip", {ONE, TWO}, 5)
         world.run(3)
         world["flip1"].start()
         world.run(2)

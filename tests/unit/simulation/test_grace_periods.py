@@ -12,6 +12,7 @@ from flip.simulation.world import Violation
 from tests.simulated.mutations.rule import nothing
 from tests.simulated.oracles.stops import LEAVING, StopLimit
 from tests.simulated.scenarios.case import ONE, TWO, larger, system
+from tests.simulated.steps import await_end
 from tests.unit.simulation.planted_faults import PlantedFaultCase, address, vips
 from tests.unit.simulation.violations import violation_of
 
@@ -22,7 +23,7 @@ class GraceTests(PlantedFaultCase):
         world = self.world
         begin = round(world.now + 0.01, 3)
         schedule_faults(world, [read(f"upgrade {id}@{begin}-{round(begin + lasting, 3)}")])
-        world.await_end(world[id], 2)
+        await_end(world, world[id], 2)
 
     def restarted(self, description):
         world = self.begin(description)

@@ -13,6 +13,7 @@ from flip.guard.takeover import EVICTION
 from flip.simulation.hooks import NARROWLY
 from flip.simulation.machine import Machine
 from tests.simulated.scenarios.case import ClusterTestCase
+from tests.simulated.steps import await_fired
 from tests.support.marks import first_tier
 from tests.unit.simulation.guarded import DESCRIPTION
 
@@ -174,7 +175,7 @@ class GuardTests(ClusterTestCase):
         leaving = self.one.leave()
         self.world.run(0.2)
         self.one.kill_guard()
-        self.world.await_fired(leaving, 20)
+        await_fired(self.world, leaving, 20)
         self.taken_over()
         (first, second) = [
             at for at, event, datum in self.one.runs if (event, datum) == ("down", "a")

@@ -22,6 +22,7 @@ from tests.simulated.scenarios.case import (
     ClusterTestCase,
     larger,
 )
+from tests.simulated.steps import await_served
 from tests.unit.simulation.log_normal import LogNormal
 
 TIMEOUT = 2.0
@@ -189,7 +190,7 @@ class DegradedMachineTests(ClusterTestCase):
         world.run(30)
         self.expect(world, ALL_ACTIVE)
         world["flip1"].slowness = 3.0
-        world.await_served("flip", {ONE, TWO}, 30)
+        await_served(world, "flip", {ONE, TWO}, 30)
 
     def test_failover_to_a_slow_machine_takes_longer(self) -> None:
         seconds = []
@@ -197,7 +198,7 @@ class DegradedMachineTests(ClusterTestCase):
             world = self.example_cluster()
             world["flip"].slowness = slowness
             world["flip1"].kill()
-            seconds.append(world.await_served("flip", {ONE, TWO}, 30))
+            seconds.append(await_served(world, "flip", {ONE, TWO}, 30))
         assert_that(seconds[0], less_than(seconds[1]))
 
     def test_node_with_a_lost_disk_rejoins_and_reacquires(self) -> None:
@@ -205,7 +206,7 @@ class DegradedMachineTests(ClusterTestCase):
         world["flip1"].kill()
         world["flip1"].lose_disk()
         assert_that(world["flip1"].disk.recorded(), none())
-        world.await_served("flip", {ONE, TWO}, 10)
+        await_served(world, "flip", {ONE, TWO}, 10)
         world["flip1"].start()
         self.await_holdings(world, ALL_ACTIVE)
         world.run(1)

@@ -11,6 +11,7 @@ from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import EXAMPLE_CONFIG, ONE, TWO, ClusterTestCase
+from tests.simulated.steps import await_served
 from tests.support.matchers import contains_exactly, has_item, has_items, is_not
 
 
@@ -53,7 +54,7 @@ class ObserverTests(ClusterTestCase):
 
     def test_failover_reports_process_membership_and_hook_events(self) -> None:
         self.world["flip1"].kill()
-        self.world.await_served("flip", {ONE, TWO}, 10)
+        await_served(self.world, "flip", {ONE, TWO}, 10)
         self.world.run(1)
         events = self.observer.events
         assert_that(events[0], equal_to(("process", "flip1", False, False)))

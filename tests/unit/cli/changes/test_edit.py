@@ -29,6 +29,7 @@ from flip.config.parsing.document import parse
 from flip.control import client
 from flip.errors import ControlUnavailable, FlipError, RequestRefused
 from tests.simulated.scenarios.case import larger
+from tests.simulated.steps import await_end
 from tests.support.marks import slow
 from tests.unit.cli.case import CommandCase
 from tests.unit.node.reconfiguration.case import (
@@ -281,7 +282,7 @@ class DialogueTests(EditCase):
         self.apply(with_system(self.file, delay=7))
         for id in ("n1", "n2"):
             self.world[id].leave()
-            self.world.await_end(self.world[id], 15)
+            await_end(self.world, self.world[id], 15)
         self.edit(1, ADD, options=["--yes", "--force"])
         self.restart("n1")
         self.resume(0, look, "y")

@@ -15,6 +15,7 @@ from twisted.internet.task import Clock
 from flip.control.web.response import BRIEF, SHARE, AnswerQueue, Response, TimedCache
 from flip.monitoring.reports.status import status
 from tests.simulated.scenarios.case import ClusterTestCase
+from tests.simulated.steps import await_quorum
 from tests.support.matchers import has_entries
 from tests.unit.control.web.client import Client, get
 from tests.unit.control.web.sites import site_of
@@ -47,7 +48,7 @@ class SiteTests(ClusterTestCase):
         """A quorum alone is not enough: every peer must have answered or timed out."""
         world = self.cluster()
         world.start("flip", "flip1")
-        world.await_quorum("flip", 5)
+        await_quorum(world, "flip", 5)
         assert_that(world["flip"].running_node.parts.membership.ready, equal_to(False))
         assert_that(get(site_of(world, "flip"), "/v1/ready").code, equal_to(503))
 

@@ -8,6 +8,7 @@ from hamcrest import assert_that, empty, equal_to, has_length, is_not
 from flip.monitoring.alerts import service
 from flip.monitoring.assessment import verdict_cache
 from tests.simulated.scenarios.service_case import VIP
+from tests.simulated.steps import await_served
 from tests.unit.monitoring.alerts.case import AlertCase
 
 LOADED = """
@@ -61,7 +62,7 @@ class CostTests(AlertCase):
         self.start()
         reviews = self.count_reviews()
         self.world["n0"].reboot()
-        self.world.await_served("n1", {VIP}, 5)
+        await_served(self.world, "n1", {VIP}, 5)
         self.world.run(1)
         assert_that(reviews, empty())
 

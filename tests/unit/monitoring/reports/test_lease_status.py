@@ -21,6 +21,7 @@ from hamcrest import (
 
 from flip.simulation.world import Violation, World
 from tests.simulated.scenarios.case import ONE, TWO, ClusterTestCase, system
+from tests.simulated.steps import await_served
 from tests.support.matchers import has_entries, has_item
 from tests.unit.monitoring.statuses import alarm_codes, ask
 
@@ -104,7 +105,7 @@ class GrantsTests(ClusterTestCase):
     def test_isolated_owner_logs_its_release_and_reports_no_grants(self) -> None:
         world = self.exclusive()
         world.cut(("flip",), ("flip1", "flip2"))
-        world.await_served("flip", set(), 5)
+        await_served(world, "flip", set(), 5)
         events = [event["text"] for event in ask(world, "flip")["events"]]
         assert_that(events, has_item(string_contains_in_order("ip: ", "isolated", "releasing")))
         world.run(1)
@@ -117,7 +118,7 @@ class GrantsTests(ClusterTestCase):
         world.run_until(lambda: world["flip"].held() == {ONE}, 15)
         world.run(2)
         world.cut(("flip",), ("flip2",))
-        world.await_served("flip", set(), 5)
+        await_served(world, "flip", set(), 5)
         events = [event["text"] for event in ask(world, "flip")["events"]]
         assert_that(
             events,

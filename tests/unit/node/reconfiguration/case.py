@@ -10,6 +10,7 @@ from flip.config.parsing.rewriting import rewrite
 from flip.errors import FlipError
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import SETTLING, ClusterTestCase, larger
+from tests.simulated.steps import await_end
 
 
 def with_data(file, *data):
@@ -74,7 +75,7 @@ class Operator:
         machine.file = file or machine.file
         if machine.node is not None:
             machine.leave()
-            self.world.await_end(machine, 15)
+            await_end(self.world, machine, 15)
         if lose_state:
             machine.lose_disk()
         machine.start()

@@ -18,6 +18,7 @@ from flip.cluster.consensus.history import MOST
 from flip.cluster.consensus.revision import file_digest
 from flip.monitoring.reports.status import status
 from tests.simulated.scenarios.case import holdings, larger
+from tests.simulated.steps import cut_all
 from tests.support import phrases
 from tests.support.marks import first_tier, slow
 from tests.unit.node.reconfiguration.case import ReconfigurationCase, data_of, with_data
@@ -141,7 +142,7 @@ class ReloadTests(ReconfigurationCase):
         answer = self.apply(self.file | {"ping_timeout": 1600, "log_level": "warn"})
         assert_that(answer["ignored"], equal_to(["log_level"]))
         assert_that(self.node("n1").config.log_level, equal_to("info"))
-        world.cut_all()
+        cut_all(world)
         self.reload("n1")
         assert_that(self.node("n1").config.log_level, equal_to("debug"))
 

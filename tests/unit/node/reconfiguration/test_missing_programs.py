@@ -10,6 +10,7 @@ from flip.monitoring.reports.status import status
 from flip.node.reconfiguration.restart_command import served_systems
 from flip.simulation.machine import Machine
 from tests.simulated.scenarios.case import holdings, larger
+from tests.simulated.steps import await_end
 from tests.support.marks import slow
 from tests.unit.node.reconfiguration.case import (
     ReconfigurationCase,
@@ -111,7 +112,7 @@ class MissingProgramTests(ReconfigurationCase):
         world.run(15)
         assert_that(world["n2"].node, is_not(None))
         world["n2"].lacks.clear()
-        world.await_end(world["n2"], 5)
+        await_end(world, world["n2"], 5)
 
     def test_leftover_is_reported_as_only_possibly_active(self):
         self.leftover()

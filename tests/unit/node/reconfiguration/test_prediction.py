@@ -29,6 +29,7 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.faults import read
 from flip.simulation.kernel import SimulatedKernel
 from tests.simulated.scenarios.case import confirm, holdings, larger
+from tests.simulated.steps import await_end
 from tests.support import phrases
 from tests.support.marks import slow
 from tests.unit.node.reconfiguration.case import (
@@ -491,7 +492,7 @@ class UnresponsiveNodeTests(PredictionCase):
         """Begin a graceful restart that takes this long."""
         now = self.world.now
         read(f"upgrade {id}@{now}-{now + seconds}").impose(self.world)
-        self.world.await_end(self.world[id], 5)
+        await_end(self.world, self.world[id], 5)
 
     def block(self, id):
         """Make a node's consensus requests fail, although it gossips."""

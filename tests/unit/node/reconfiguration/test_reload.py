@@ -24,6 +24,7 @@ from flip.errors import CannotListen, ConfigError
 from flip.node.reconfiguration.reload import Reload
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import ClusterTestCase, system
+from tests.simulated.steps import await_end
 
 
 class ReloadTests(ClusterTestCase):
@@ -135,7 +136,7 @@ class ReloadTests(ClusterTestCase):
         self.write(servers=servers)
         assert_that(self.refused(), string_contains_in_order("flip2", "still running"))
         self.world["flip2"].leave()
-        self.world.await_end(self.world["flip2"], 10)
+        await_end(self.world, self.world["flip2"], 10)
         self.world.run(5)
         self.successResultOf(self.reload.reload())
 

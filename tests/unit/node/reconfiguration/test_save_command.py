@@ -13,6 +13,7 @@ from hamcrest import (
 
 from flip.cluster.consensus.revision import file_digest
 from flip.simulation.host import SimulatedHost
+from tests.simulated.steps import await_end
 from tests.support.marks import slow
 from tests.unit.node.reconfiguration.case import data_of, with_data, with_servers
 from tests.unit.node.reconfiguration.disable_case import DisableCase
@@ -209,7 +210,7 @@ class SaveTests(DisableCase):
         addresses = {id: {"ip": server["ip"], "port": server["port"]} for id, server in servers}
         machine = self.world["n1"]
         machine.leave()
-        self.world.await_end(machine, 15)
+        await_end(self.world, machine, 15)
         machine.lose_disk()
         machine.file = {"key": self.file["key"], "servers": addresses}
         machine.start()

@@ -35,6 +35,7 @@ from flip.simulation.world import Violation, World
 from tests.simulated.mutations.rules_off import switched_off
 from tests.simulated.oracles.convergence import Convergence, ConvergenceLimit
 from tests.simulated.oracles.detection import SLACK
+from tests.simulated.oracles.former_leases import FormerLeases
 from tests.simulated.oracles.play import play
 from tests.simulated.oracles.recorded_runs import record_run
 from tests.simulated.oracles.served import Served
@@ -171,7 +172,10 @@ class InvariantTests(ClusterTestCase):
             self.world["flip1"].running_node.parts.reconciler.eligibility,
         )
         exclude(eligibility, "it flaps", 20.0)
-        began, patience = world.now, ConvergenceLimit(world, self.invariants.truth)
+        began, patience = (
+            world.now,
+            ConvergenceLimit(world, self.invariants.truth, self.invariants.former_leases),
+        )
         world.run_until(patience.over, 60)
         expected = 20.0 + self.invariants.truth.settling
         assert_that(world.now - began, close_to(expected, 2 * PACE))
@@ -282,7 +286,7 @@ class PersistentOverlapTests(SynchronousTestCase):
         self.addCleanup(world.close)
         truth = GroundTruth(world)
         world.observe(truth)
-        world.observe(Served(world, truth))
+        world.observe(Served(world, truth, FormerLeases(world, lambda: truth.calm)))
         world.start()
         world.run(5)
         world["flip"].serve(("ip", TWO))
