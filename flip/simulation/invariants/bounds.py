@@ -9,6 +9,7 @@ from flip.config.values import Check, System
 from flip.simulation.machine import Machine
 from flip.simulation.services import JOB_TIME
 
+DRIFT = 0.05  # the most by which a clock runs slow, as a fraction
 SLACK = 1.0  # seconds allowed for scheduling delays
 _INTERVAL_MARGIN = 1.1  # maximum ratio of the actual to the nominal time between check results
 _QUEUED_STAGES = 3  # the stages that precede a data point's `alive`; see `queueing`

@@ -13,8 +13,9 @@ from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import Phase
 from flip.config import System
 from flip.simulation.cloud import CloudCall, CloudWatcher
+from flip.simulation.invariants.bounds import DRIFT
 from flip.simulation.invariants.slow_machines import CALLS
-from flip.simulation.invariants.truth import DRIFT, PACE, GroundTruth
+from flip.simulation.invariants.truth import PACE, GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World

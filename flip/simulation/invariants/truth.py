@@ -2,29 +2,21 @@
 
 The invariants read it to decide whether a rule applies, and how long a node may take (a *bound*).
 A `Point` is a system's name and a data point's ID. Times are those of `World.now`.
-
-`GroundTruth` is the entry point. The other classes are its parts, each with one kind of history:
-`GracePeriods` (`restarts`) and `PromisedLeases` (`leases`).
 """
 
 from __future__ import annotations
 
-import math
-from collections.abc import Iterable, Iterator, Mapping
-from functools import partial
+from collections.abc import Iterable, Iterator
 
-from flip.addresses.vips.managed import placed
 from flip.allocation.topology import TOPOLOGIES
 from flip.base.points import Point
 from flip.cluster.membership.detector import rotation
 from flip.cluster.membership.health import WORST
-from flip.cluster.membership.member import Change, State
-from flip.cluster.wire.messages import RESTART_GRACE, Record, RestartState
-from flip.config.values import System
-from flip.kernel.addressing.narrowing import is_advertisable
+from flip.cluster.membership.member import Change
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import Configurations
-from flip.simulation.invariants.predicates import holds
+from flip.simulation.invariants.grace_periods import GracePeriods
+from flip.simulation.invariants.promised_leases import PromisedLeases
 from flip.simulation.invariants.slow_machines import CALLS, SlowMachines
 from flip.simulation.machine import Machine
 from flip.simulation.observer import WorldObserver
@@ -33,7 +25,6 @@ from flip.simulation.world import World
 
 PACE = 0.25  # seconds between periodic checks of long-lasting conditions
 STRETCH = 1 + WORST  # maximum factor by which a node's local health score lengthens its probes
-DRIFT = 0.05  # the most by which a clock runs slow, as a fraction
 _SCHEDULING = 1.0  # seconds of `GroundTruth.settling` that allow for scheduling delays
 _NO_EPOCH = -1  # differs from every `GroundTruth.epoch`, so the first use fills the cache
 
@@ -383,141 +374,3 @@ class GroundTruth(WorldObserver):
         members = [id for id in ids if not self.world.machines[id].has_left]
         voters = [id for id in members if self.world.needed(id) <= len(members)]
         return members if len(voters) >= needed else []
-
-
-class GracePeriods:
-    """The time that announced restarts add to the bounds, derived from the announcements alone.
-
-    A node may wait for a peer for `RESTART_GRACE` from when it receives the peer's announcement.
-    That ends early when it learns that the peer is back, has cancelled, or has a vote against it.
-    An attempt that is never announced adds nothing.
-    """
-
-    def __init__(self, world: World) -> None:
-        self._world = world
-        self._waits: dict[Machine, dict[str, float]] = {}  # by peer, the end of the last wait
-        self._deadlines: dict[Machine, float] = {}  # see `deadline`
-
-    def roster_changed(self, machine: Machine, change: Change) -> None:
-        """Record the start or the end of a grace period."""
-        record = change.record
-        before = change.record_before
-        if record is None or not (_announces(record) or _announces(before)):
-            return
-        if change.member == machine.id:
-            if not _announces(record):
-                self._deadlines.pop(machine, None)
-            elif not _announces(before):
-                self._deadlines[machine] = machine.clock.seconds() + RESTART_GRACE
-            return
-        # The change concerns a peer: it ends the wait, or a new announcement begins one.
-        waits = self._waits.setdefault(machine, {})
-        now = self._world.now
-        if not _announces(record) or change.state is not State.ALIVE:
-            waits[change.member] = min(waits.get(change.member, -math.inf), now)
-        elif before is None or before.stamp != record.stamp:
-            waits[change.member] = now + RESTART_GRACE / (1 - DRIFT)
-
-    def waits(self, machine: Machine) -> Mapping[str, float]:
-        """Return, by peer, until when a node was or is allowed not to probe it."""
-        return self._waits.get(machine, {})
-
-    def until(self, member: str) -> float:
-        """Return until when any node was or is allowed not to probe a member."""
-        ends = (waits[member] for waits in self._waits.values() if member in waits)
-        return max(ends, default=-math.inf)
-
-    def deadline(self, machine: Machine) -> float:
-        """Return when the last restart that a machine announced is due, by its own clock."""
-        return self._deadlines.get(machine, -math.inf)
-
-
-def _announces(record: Record | None) -> bool:
-    return record is not None and record.restart == RestartState.RESTARTING
-
-
-class PromisedLeases(WorldObserver):
-    """The lease that bounds the lifetime of each address on each machine.
-
-    This is the lease in the machine's configuration. An address that had a longer one before a
-    change keeps that until a node has held it for a whole new lease, and so must have renewed it.
-    """
-
-    def __init__(self, world: World, configs: Configurations) -> None:
-        self._world = world
-        self._configs = configs
-        self._former: dict[tuple[Machine, Point], float] = {}  # the longer leases that still count
-        self._disturbed: dict[Machine, float] = {}  # when each last may have been unable to renew
-
-    def lease(self, machine: Machine, point: Point) -> float:
-        """Return the seconds for which the kernel may keep a data point without a renewal."""
-        return max(self._configured(machine, point), self._former.get((machine, point), 0.0))
-
-    def _configured(self, machine: Machine, point: Point) -> float:
-        system = self._configs.system(machine, point[0])
-        return math.inf if system is None else lease_of(system, point[1])
-
-    def reconfigured(self, machine: Machine) -> None:
-        """Record the addresses whose lease has become shorter."""
-        before = self._configs.previous(machine).systems
-        for point in sorted(machine.addressed):
-            former = lease_of(before[point[0]], point[1]) if point[0] in before else 0.0
-            if former > self._configured(machine, point):
-                self._former[machine, point] = max(former, self.lease(machine, point))
-                self._disturbed[machine] = self._world.now
-                self._schedule_end(machine, point)
-
-    def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
-        """Forget the former lease of an address that is gone."""
-        self._former.pop((machine, point), None)
-
-    def process_changed(self, machine: Machine) -> None:
-        """Record that a node may have missed a renewal."""
-        self._disturbed[machine] = self._world.now
-
-    def link_changed(self, machine: Machine, interface: str, up: bool) -> None:
-        """Record that a node may have missed a renewal."""
-        self._disturbed[machine] = self._world.now
-
-    def fault_changed(self, fault: FaultFacts, began: bool) -> None:
-        """Record the kernels that have rejected renewals up to now."""
-        refusing = (machine for machine in self._world.machines.values() if machine.failing)
-        self._disturbed |= dict.fromkeys(refusing, self._world.now)
-
-    def _schedule_end(self, machine: Machine, point: Point) -> None:
-        """Schedule `_end_former_lease` for one configured lease from now."""
-        if (lease := self._configured(machine, point)) < math.inf:
-            self._world.schedule(
-                lease, partial(self._end_former_lease, machine, point, self._world.now)
-            )
-
-    def _end_former_lease(self, machine: Machine, point: Point, since: float) -> bool:
-        """Forget a former lease if the node has renewed undisturbed, or else wait again.
-
-        :returns: False, which tells the agenda that the world has not changed.
-        """
-        if self._disturbed[machine] <= since and holds(machine, point) and not machine.failing:
-            self._former.pop((machine, point), None)
-        elif (machine, point) in self._former:
-            self._schedule_end(machine, point)
-        return False
-
-
-def lease_of(system: System, datum: str) -> float:
-    """Return the seconds until the kernel removes an unrenewed address; infinite if never."""
-    if system.addressing is None:
-        return math.inf
-    if system.exclusive:
-        return system.lease
-    if system.addressing.has_default_lease and _has_ipv6_subnet(system, datum):
-        return math.inf
-    return system.addressing.kernel_lease or math.inf
-
-
-def _has_ipv6_subnet(system: System, datum: str) -> bool:
-    """Return whether a data point has an IPv6 VIP with a prefix, other than a link-local one."""
-    point = system.points.get(datum)
-    if point is None:
-        return False
-    prefix = point.config.get("prefix")
-    return any(is_advertisable(placed(member, "", prefix)) for member in point.members)

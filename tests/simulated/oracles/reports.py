@@ -14,8 +14,9 @@ from flip.cluster.wire.eligibility import EligibilityState
 from flip.monitoring.movement.move_messages import TAKEN
 from flip.process.programs.call import HookCall
 from flip.simulation.faults.facts import FaultFacts
+from flip.simulation.invariants.bounds import DRIFT
 from flip.simulation.invariants.invariant import Invariant
-from flip.simulation.invariants.truth import DRIFT, GroundTruth
+from flip.simulation.invariants.truth import GroundTruth
 from flip.simulation.machine import Machine
 from flip.simulation.world import World
 from tests.simulated.oracles.true_health import true_health
