@@ -137,7 +137,7 @@ class AssignsRightly(CloudInvariant, CloudWatcher):
         # An answer from after the change shows that the majority had not taken over by then.
         if in_minority > max(elsewhere, notice) and not self._has_majority(machine):
             return "has no majority"
-        if self.cloud.unconfirmed[machine.id, address] == 1:  # it is no retry
+        if self.cloud.history(machine.id, address).unconfirmed == 1:  # it is no retry
             self._repairs[machine.id, address].append(now)
         recent = sum(now - time < HOUR * 0.9 for time in self._repairs[machine.id, address])
         # The first may be owed to a peer that had the address.

@@ -162,7 +162,7 @@ class UnableReported(RoutingInvariant):
             raise self.violated(f"{machine.id} cannot use the API, but does not report that")
         knows = partial(self.cloud.must_know_elsewhere, machine, system)
         is_useless = all(
-            knows(address) and not self.cloud.unconfirmed[machine.id, address]
+            knows(address) and not self.cloud.history(machine.id, address).unconfirmed
             for _, address in addresses(machine, system)
         )
         if is_useless and self.cloud.is_informed(machine, system):
@@ -214,7 +214,7 @@ class AnswerStands(RoutingInvariant):
                     " routes that there"
                 )
         working = min(self.cloud.working_for(machine), self.cloud.writing_for(machine))
-        has_failed = any(self.cloud.unconfirmed[machine.id, address] for _, address in own)
+        has_failed = any(self.cloud.history(machine.id, address).unconfirmed for _, address in own)
         has_failed |= any(address in self.world.cloud.missing for _, address in own)
         bound = max(notice_bound(machine, system) + RECOVERY, allowance(machine, FIRST_TEST))
         if is_excluded and working > bound and not has_failed:
@@ -288,8 +288,8 @@ class RouteRestored(RoutingInvariant):
         return may_repair or not self.cloud.is_confirmed(machine, point, address)
 
     def _waits_for_effect(self, machine: Machine, address: str, bound: float) -> bool:
-        count = self.cloud.accepted[machine.id, address]
+        count = self.cloud.history(machine.id, address).accepted
         if not count:
             return False
         wait = allowance(machine, EFFECT * 2 ** (count - 1))
-        return self.world.now < self.cloud.assigned_at[machine.id, address] + wait + bound
+        return self.world.now < self.cloud.history(machine.id, address).assigned_at + wait + bound
