@@ -16,8 +16,9 @@ from typing import NamedTuple
 from flip.base.points import Point
 from flip.simulation.faults import read
 from flip.simulation.report.answers import Answers, Ownership
+from flip.simulation.report.events import ProcessState
 from flip.simulation.report.failures import Opinion, detect
-from flip.simulation.report.recording import ProcessState, Recording
+from flip.simulation.report.recording import Recording
 from flip.simulation.report.series import Interval, Series, common
 
 NOTABLE = 0.15  # seconds without a live owner from which a gap is more than a handover
@@ -111,7 +112,7 @@ class Scene:
         point = ownership.system, ownership.datum
         return [
             (interval, id)
-            for (id, live_point), series in self.recording.live.items()
+            for (id, live_point), series in self.recording.availability.live.items()
             if live_point == point
             for interval in common(series.when(True, self.end), self._sound[id])
         ]
@@ -136,7 +137,7 @@ class Scene:
         return combined.spans(self.end)
 
     def _bars(self, id: str) -> Iterator[Bar]:
-        for (server, point), series in self.recording.served.items():
+        for (server, point), series in self.recording.availability.served.items():
             if server == id:
                 yield from (Bar(interval, point) for interval in series.when(True, self.end))
 

@@ -16,7 +16,8 @@ from typing import NamedTuple
 
 from flip.cluster.membership.member import State
 from flip.simulation.report.answers import NodeFailure
-from flip.simulation.report.recording import ProcessState, Recording, View
+from flip.simulation.report.events import ProcessState, View
+from flip.simulation.report.recording import Recording
 from flip.simulation.report.series import Series
 
 # The name of a failure, by the state of the process that has stopped being sound.

@@ -16,7 +16,8 @@ from flip.allocation.topology import TOPOLOGIES
 from flip.base.points import Point
 from flip.config import Config
 from flip.simulation.report.answers import Ownership
-from flip.simulation.report.recording import Recording, Sharing
+from flip.simulation.report.events import Sharing
+from flip.simulation.report.recording import Recording
 from flip.simulation.report.series import Interval, Series, common, union, without
 
 Planned = Mapping[Point, str]  # the expected owner of each data point
@@ -39,10 +40,10 @@ class Ownerships:
             for id in ids:
                 self._sound[id].append(interval)
         # By data point, then by machine; `Recording` defines them.
-        self._served = _by_point(recording.served)
-        self._live = _by_point(recording.live)
-        self._answering = _by_point(recording.answering)
-        self._failing = _by_point(recording.failing)
+        self._served = _by_point(recording.availability.served)
+        self._live = _by_point(recording.availability.live)
+        self._answering = _by_point(recording.availability.answering)
+        self._failing = _by_point(recording.availability.failing)
         self._plan_cache: dict[tuple[str, frozenset[str], bytes], Planned] = {}
 
     def __iter__(self) -> Iterator[Ownership]:
@@ -119,7 +120,7 @@ class Ownerships:
     def _while_asked(self, point: Point, flags: Mapping[str, Series[bool]]) -> Iterator[Interval]:
         """Yield the intervals in which a machine had its flag set, and received the traffic."""
         single = TOPOLOGIES[self._recording.points[point].type].single_owner
-        asked = self._recording.asked.get(point)
+        asked = self._recording.availability.asked.get(point)
         for id, series in flags.items():
             times = series.when(True, self._end)
             if single:  # only the machine that has announced it last receives the traffic

@@ -18,7 +18,8 @@ from flip.base.points import Point
 from flip.cluster.membership.member import State
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.cluster.wire.roles import ServiceRole
-from flip.simulation.report.recording import ProcessState, Recording, Sharing, View
+from flip.simulation.report.events import ProcessState, Sharing, View
+from flip.simulation.report.recording import Recording
 from flip.simulation.services import UnitState
 
 APART = 1.0  # maximum seconds between two events that are merged into one line
@@ -233,19 +234,19 @@ def _of_units_and_hooks(recording: Recording, naming: _Naming) -> Iterator[_RawE
 
 
 def _of_ownership(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
-    for (id, point), live in recording.live.items():
+    for (id, point), live in recording.availability.live.items():
         for at, is_live in live.changes[1:]:
             if is_live:
                 yield at, id, HOLDS, (naming.point(point),)
-    for (id, point), served in recording.served.items():
+    for (id, point), served in recording.availability.served.items():
         for at, serves in served.changes[1:]:
             if not serves:
                 yield at, id, RELEASES, (naming.point(point),)
 
 
 def _of_services(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
-    for (id, point), failing in recording.failing.items():
-        answering = recording.answering.get((id, point))
+    for (id, point), failing in recording.availability.failing.items():
+        answering = recording.availability.answering.get((id, point))
         for at, fails in failing.changes[1:]:
             if fails:
                 yield at, id, SERVICE_FAILS, (naming.point(point),)
@@ -272,7 +273,7 @@ def _of_overlaps(recording: Recording, naming: _Naming) -> Iterator[_RawEvent]:
     for point, sharing in recording.sharing.items():
         for interval, how in sharing.spans(recording.end):
             if how is not Sharing.NONE and interval.length >= BRIEF:
-                owners = recording.owners(point, interval.begin)
+                owners = recording.availability.owners(point, interval.begin)
                 yield interval.begin, naming.point(point), SHARED[how], tuple(owners)
 
 

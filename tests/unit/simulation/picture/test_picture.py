@@ -22,7 +22,8 @@ from flip.simulation.picture import draw, page
 from flip.simulation.picture.palette import PROBLEM, colour, on, pale
 from flip.simulation.picture.svg import Canvas, fitted_name
 from flip.simulation.playback import RecordedRun, answer
-from flip.simulation.report.recording import FaultMark, ProcessState, Recording
+from flip.simulation.report.events import FaultMark, ProcessState
+from flip.simulation.report.recording import Recording
 from flip.simulation.report.timeline import timeline
 from flip.simulation.schedules import Schedule
 from flip.simulation.world import World

@@ -9,8 +9,9 @@ from hamcrest import assert_that, close_to, empty, equal_to, none
 from flip.cluster.membership.member import State
 from flip.simulation.playback import answer
 from flip.simulation.report.answers import Answers, NodeFailure, Ownership
+from flip.simulation.report.events import ProcessState, View
 from flip.simulation.report.failures import Opinion, detect
-from flip.simulation.report.recording import ProcessState, Recording, View
+from flip.simulation.report.recording import Recording
 from flip.simulation.report.series import Interval, Series
 from tests.simulated.scenarios.case import EXAMPLE_CONFIG, ONE, TWO, ClusterTestCase, system
 from tests.support.matchers import contains_exactly, has_properties
@@ -44,7 +45,7 @@ class RecordingCase(ClusterTestCase):
     def lose(self, id: str, at: float, life: ProcessState = ProcessState.STOPPED) -> None:
         self.recording.process_states[id].set(at, life)
         self._sound(self.recording, at, self.recording.sound.now - {id})
-        live = self.recording.live.get((id, POINT))
+        live = self.recording.availability.live.get((id, POINT))
         if live is not None and life is ProcessState.STOPPED:
             live.set(at, False)
 
@@ -54,7 +55,11 @@ class RecordingCase(ClusterTestCase):
 
     def own(self, id: str, begin: float, end: float | None = None) -> None:
         """Record a machine as the live owner of TWO from `begin`, until `end` if given."""
-        for where in (self.recording.served, self.recording.live, self.recording.answering):
+        for where in (
+            self.recording.availability.served,
+            self.recording.availability.live,
+            self.recording.availability.answering,
+        ):
             series = where.setdefault((id, POINT), Series(False))
             series.set(begin, True)
             if end is not None:

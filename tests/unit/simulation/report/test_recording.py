@@ -19,7 +19,7 @@ from flip.simulation.distributions import Uniform
 from flip.simulation.observer import WorldObserver
 from flip.simulation.playback import LARGE, RECOVERY, RecordedRun, replay
 from flip.simulation.report.answers import Ownership
-from flip.simulation.report.recording import ProcessState
+from flip.simulation.report.events import ProcessState
 from flip.simulation.report.series import Interval, total
 from flip.simulation.report.timeline import timeline
 from flip.simulation.schedules import Schedule

@@ -6,14 +6,8 @@ from hamcrest import assert_that, equal_to
 
 from flip.cluster.membership.member import State
 from flip.simulation.faults.language import read
-from flip.simulation.report.recording import (
-    FaultMark,
-    HookChange,
-    PenaltyChange,
-    Recording,
-    Sharing,
-    View,
-)
+from flip.simulation.report.events import FaultMark, HookChange, PenaltyChange, Sharing, View
+from flip.simulation.report.recording import Recording
 from flip.simulation.report.series import Series
 from flip.simulation.report.timeline import Tone, timeline
 from tests.simulated.scenarios.case import ONE, TWO, ClusterTestCase, larger
@@ -34,7 +28,7 @@ class TimelineTests(ClusterTestCase):
         self.recording.views.append(View(at, by, member, State.ALIVE, after))
 
     def hold(self, at: float, id: str, datum: str) -> None:
-        series = self.recording.live.setdefault((id, ("ip", datum)), Series(False))
+        series = self.recording.availability.live.setdefault((id, ("ip", datum)), Series(False))
         series.set(at, True)
 
     def test_single_event_gets_one_line_with_its_time(self) -> None:
@@ -103,7 +97,7 @@ class TimelineTests(ClusterTestCase):
     def test_split_brain_is_listed_but_a_momentary_overlap_is_not(self) -> None:
         sharing = self.recording.sharing[("ip", TWO)] = Series(Sharing.NONE)
         for id in ("flip", "flip1"):
-            served = self.recording.served[id, ("ip", TWO)] = Series(False)
+            served = self.recording.availability.served[id, ("ip", TWO)] = Series(False)
             served.set(1, True)
         for at, how in ((20, Sharing.APART), (30, Sharing.TOGETHER), (30.05, Sharing.NONE)):
             sharing.set(at, how)
@@ -140,7 +134,7 @@ class TimelineTests(ClusterTestCase):
         world.run(10)
         lines = [line.text for line in timeline(recording) if "exit" in line.text]
         assert_that(lines, equal_to(["flip1 exits for a graceful restart"]))
-        held = [one.now for (id, _), one in recording.live.items() if id == "flip1"]
+        held = [one.now for (id, _), one in recording.availability.live.items() if id == "flip1"]
         assert_that(held[-1:], equal_to([True]))
 
     def test_penalty_is_listed_with_its_amount_and_its_end(self) -> None:
@@ -173,7 +167,9 @@ class LargeClusterTests(ClusterTestCase):
     def test_many_nodes_holding_different_data_points_share_a_line(self) -> None:
         for number in range(7):
             for datum in (number, number + 7):
-                series = self.recording.live[f"n{number}", ("ip", f"d{datum}")] = Series(False)
+                series = self.recording.availability.live[f"n{number}", ("ip", f"d{datum}")] = (
+                    Series(False)
+                )
                 series.set(3, True)
         assert_that(self.lines(), contains_exactly("7 nodes hold 14 data points"))
 
