@@ -3,8 +3,7 @@
 This generalizes `flip.allocation.topology.shard`, and gives the same result when there are no
 weights or preferences.
 
-The servers form a *ring*, and a *position* or *place* is an index into it. An *item* is the index
-of a data point.
+The ring, positions and items are those of `flip.allocation.topology`.
 """
 
 from __future__ import annotations

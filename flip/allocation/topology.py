@@ -5,8 +5,8 @@ the set of eligible servers, and returns the data points that each server should
 function, with no clock, randomness or state, so nodes with the same membership view agree. To add a
 topology, write the function and register it in `TOPOLOGIES`.
 
-In `shard`, the servers form a *ring*, and a *position* or *place* is an index into it. An *item* is
-the index of a data point.
+In `shard`, the servers form a ring. A `position` or `place` is the index of a server in it, and an
+`item` that of a data point.
 """
 
 from __future__ import annotations

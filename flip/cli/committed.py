@@ -1,8 +1,8 @@
 """The committed placement for commands such as `flip plan`, from a local state directory.
 
-A *revision* is a configuration that the cluster has committed. It may record default owners that
-differ from those that follow from a file alone. A node's *base* is its file as it last accepted it,
-so the difference between file and base is what the operator has edited since.
+A revision may record default owners that differ from those that follow from a file alone. The
+difference between a node's file and its base (see `flip.cluster.consensus.base`) is what the
+operator has edited since the node last accepted that file.
 
 Throughout, `path` is the file that the command was given, and `file` is its JSON value. `shared`
 and `local` select the cluster-wide and the node-local settings of such a value.

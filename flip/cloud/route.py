@@ -1,7 +1,8 @@
 """What a node knows about one address in a cloud, and when it wants to assign it; no I/O.
 
-An assignment is a *takeover* until a read has found the address on its new holder, and a *repair*
-from then on. Times are those of the reactor, and survive ``flip restart``.
+The first assignment of an address takes it over. Once a read has found the address on its new
+holder, each further assignment is a *repair*. Times are those of the reactor, and survive
+``flip restart``.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Conversion of a validated configuration file into typed values.
 
 `flip.config.loading` calls `config` once a file has no errors. Durations change from milliseconds
-to seconds here. The *digest* is a hash of the settings that determine placement; nodes compare it
-to notice that their configurations differ, so its input must never change for an existing file.
+to seconds here. `Config.digest` is a hash of the settings that determine placement; nodes compare
+it to notice that their configurations differ, so its input must never change for an existing file.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """The identity of a resource, independent of the system and the group that contain it.
 
-A *resource* is a member of a data point (such as a VIP) or one of its systemd units. A change of
-configuration can move it to a different data point or system; the functions here let the reconciler
-and the consensus follow it. A *slot* is a resource together with its present place.
+Both the members of a data point (such as VIPs) and its systemd units count as resources. A change
+of configuration can move one to a different data point or system; the functions here let the
+reconciler and the consensus follow it. A *slot* is a resource together with the system and data
+point that have it.
 """
 
 from __future__ import annotations

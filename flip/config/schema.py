@@ -1,6 +1,7 @@
 """JSON schema validation, with readable errors for missing, unknown and invalid settings.
 
-jsonschema finds the errors, which are reworded here. A *form* is one alternative of an "anyOf".
+jsonschema finds the errors, which are reworded here. The alternatives of an "anyOf" are the forms
+that a value may have.
 """
 
 from __future__ import annotations

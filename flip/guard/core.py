@@ -1,11 +1,11 @@
 """The logic of the guard (lease watchdog), free of I/O so that the simulator can share it.
 
-The daemon sends *orders*, and the guard answers with *reports* (`flip.guard.messages`). A data
-point is *armed* while it has a deadline, which the daemon extends with each renewal of its lease.
-The rules (E10 to E12 and E18 in docs/internals/leases.md) are:
+The daemon sends orders, and the guard answers with reports (`flip.guard.messages`). The daemon
+extends the deadline of an armed data point with each renewal of its lease. The rules (E10 to E12
+and E18 in docs/internals/leases.md) are:
 
 - At most one hook runs per data point.
-- When a deadline passes or the daemon exits, the guard *forces a release*: a running `alive` is
+- When a deadline passes or the daemon exits, the guard forces a release: a running `alive` is
   killed, and `down` is retried until it succeeds. A later deadline does not call that off.
 - Units that have not stopped shortly before their lease ends are killed: a `down` that does so
   replaces the running one. A later deadline postpones that, even during a forced release.

@@ -1,7 +1,8 @@
 """The Linux watchdog device, and the file that records that this node has armed it.
 
-Once opened (*armed*), the device resets the host unless it is *fed* within its timeout. This module
-only performs the system calls; `flip.guard.device_keeper` decides when they are safe.
+Opening the device arms it. It then resets the host unless it is fed, with a keepalive, within its
+timeout. This module only performs the system calls; `flip.guard.device_keeper` decides when they
+are safe.
 """
 
 from __future__ import annotations

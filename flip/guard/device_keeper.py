@@ -1,20 +1,19 @@
 """The use of the watchdog device, free of I/O so that the simulator can share it.
 
-An *armed* device resets the host unless it receives a keepalive (is *fed*) within its timeout. The
-driver's *delay* until that reset is one or two timeouts. A data point is *active* from the start of
-`alive` until `down` succeeds. The *record* is a file that tells the next process that this node has
-armed the device, and for which data points.
+An armed device resets the host unless it is fed with a keepalive within its timeout. The driver's
+delay until that reset is one or two timeouts (`flip.guard.drivers`). A data point counts as active
+from the start of `alive` until `down` succeeds. The *arming record* is a file that tells the next
+process that this node has armed the device, and for which data points.
 
-The *rule* (E12 in docs/internals/leases.md): a keepalive is sent only if the reset
-that it allows still precedes the end of every lease under which something may be active here. With
-nothing active, the device is disarmed. Opening the device and setting its timeout count as
-keepalives. Linux also sends one when the device is closed without being disarmed, as when its
-holder dies, so each allows twice the driver's delay.
+The rule (E12 in docs/internals/leases.md) is that a keepalive is sent only if the reset that it
+allows still precedes the end of every lease under which something may be active here. With nothing
+active, the device is disarmed. Opening the device and setting its timeout count as keepalives.
+Linux also sends one when the device is closed without being disarmed, as when its holder dies, so
+each allows twice the driver's delay.
 
-A lease that is *inherited* from an earlier version may be too short for this, and the rule would
-then reset a healthy host. Keepalives then continue until the release is due, and the device is
-closed while one delay still fits. No flag marks such a lease: `_last_keepalive` takes the later of
-both limits.
+An inherited lease (see `flip.guard.fence`) may be too short for this, and the rule would then reset
+a healthy host. Keepalives then continue until the release is due, and the device is closed while
+one delay still fits. No flag marks such a lease: `_last_keepalive` takes the later of both limits.
 
 For example, a lease runs from 0 to 24 s, with its release due at 8 s. A TCO timer gets a timeout of
 3 s, so its delay is 6 s. If the lease is not renewed and `down` hangs:
@@ -68,10 +67,10 @@ class DeviceKeeper:
 
     The device is in one of three states:
 
-    - *disarmed*: there is no record. The device is inspected every `INSPECTION` seconds. A new path
-      or timeout is *tried* once, by arming and disarming it, to learn what the driver makes of it.
-    - *open*: this process has armed it, and the record exists.
-    - *left armed*: the record exists, but this process does not have the device open. It opens the
+    - Disarmed: there is no record. The device is inspected every `INSPECTION` seconds. A new path
+      or timeout is tried once, by arming and disarming it, to learn what the driver makes of it.
+    - Open: this process has armed it, and the record exists.
+    - Left armed: the record exists, but this process does not have the device open. It opens the
       device if the rule allows a keepalive. Otherwise the host is reset, unless the releases end.
 
     Every active data point is in `ends`. The owner calls `act` after each event, and at `due`.

@@ -1,7 +1,8 @@
 """How late each watchdog driver of Linux resets its host.
 
-The *delay* from the last keepalive to the reset is the timeout times `Driver.countdowns`. A driver
-is recognized by the identity and the firmware version that sysfs reports.
+The *driver's delay* is the time from the last keepalive to the reset: the timeout times
+`Driver.countdowns`. A driver is recognized by the identity and the firmware version that sysfs
+reports.
 """
 
 from __future__ import annotations

@@ -1,18 +1,18 @@
 """The watchdog device as the daemon and the guard see it, and the timeouts that suit a lease.
 
-A *fenced* system relies on the device to reset the host if a release is late. Once opened
-(*armed*), the device resets the host unless it gets a keepalive within its timeout. The last part
-of a lease must hold two such delays, because closing the device also sends a keepalive. Leases are
-in seconds here, except where stated.
+A fenced system relies on the device to reset the host if a release is late. Once armed, the device
+resets the host unless it gets a keepalive within its timeout. The last part of a lease must hold
+two such delays, because closing the device also sends a keepalive. Leases are in seconds here,
+except where stated.
 
-The *timeout* is the value that is set in the driver. The *delay* from the last keepalive to the
-reset is one timeout or, with some drivers, two. Despite their names, `wanted_timeout` and
+The timeout is the value that is set in the driver. The driver's delay from the last keepalive to
+the reset is one timeout or, with some drivers, two. Despite their names, `wanted_timeout` and
 `longest_timeout` return delays.
 
-Earlier versions took the timeout for the delay. A lease is *inherited* if such a version ran with
-it on this node and device. A lease that is too short for the delay has a *shortfall*. That is an
-*objection*, which keeps the node from owning the system, unless the lease is inherited and long
-enough for the timeout; it then only causes a warning.
+Earlier versions took the timeout for the delay. An *inherited lease* is one with which such a
+version ran on this node and device. A lease that is too short for the delay (`shortfall`) keeps the
+node from owning the system (`objection`), unless it is inherited and long enough for the timeout;
+it then only causes a warning.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """The reconciler's interface to the guard (E10 in docs/internals/leases.md).
 
-The guard (lease watchdog) is a process that runs the hooks of exclusive systems. A data point is
-*armed* while the guard has a deadline for it. If that passes, the guard runs `down` unasked, which
-is a *forced release*. `flip.guard.remote.RemoteGuard` implements the interface.
+The guard (lease watchdog) is a process that runs the hooks of exclusive systems. An *armed data
+point* is one for which the guard has a deadline. If that passes, or the daemon exits, the guard
+runs `down` unasked, which is a *forced release*. `flip.guard.remote.RemoteGuard` implements the
+interface.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """The lock file, in the state directory, that lets only one of a node's guards run hooks.
 
-The holder of the lock also keeps a *record* for the next holder. Its first line is the holder's
-PID, or 0 if there is none that may be killed. Each further line is a JSON list for one hook: the
-time by which it ends (0 once it has exited), the system, the data point and, if known, its PID
-with the kernel's boot ID:
+The holder of the lock also keeps a record of its hooks for the next holder. Its first line is the
+holder's PID, or 0 if there is none that may be killed. Each further line is a JSON list for one
+hook: the time by which it ends (0 once it has exited), the system, the data point and, if known,
+its PID with the kernel's boot ID:
 
     4711
     [812.5, "db", "primary", 4790, "8c1f0a52-6f0e-4d0b-9a53-0d7e1c2b3a41"]

@@ -1,7 +1,7 @@
 """Starts the daemon's guard processes, and replaces those that die or stop responding.
 
-There is at most one *active* guard, which receives all orders. A *standby* is started while the
-active guard is silent. It receives the deadlines and settings, but no hook orders, and only the
+There is at most one *active guard*, which receives all orders. A *standby guard* is started while
+the active guard is silent. It receives the deadlines and settings, but no hook orders, and only the
 first of the two to respond stays:
 
     event                      consequence

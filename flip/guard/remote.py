@@ -4,10 +4,10 @@ The guard (lease watchdog) is a child process that runs the hooks of exclusive s
 `down` when a lease's deadline passes (E10 and E11 in docs/internals/leases.md). `RemoteGuard`
 connects these parts:
 
-- `GuardProcesses` starts the *active* guard, and a *standby* that replaces it if it stays silent.
+- `GuardProcesses` starts the active guard, and a standby that replaces it if it stays silent.
 - `ArmedDeadlines` and `OrderedHooks` record what has been sent, so that a new guard can be told.
-- `FallbackGuard`, the *fallback*, runs `down` in the daemon itself. A lock lets only one process
-  run hooks at a time.
+- `FallbackGuard` runs `down` in the daemon itself. A lock lets only one process run hooks at a
+  time.
 - `_Monitor` notices that no guard responds, and decides when the standby and the fallback start.
 
 A `GuardHandle` follows each order with a ping, whose response shows that the order was read. The
@@ -105,8 +105,8 @@ class _Absence:
 class _Monitor:
     """Checks that the active guard responds, and does what cannot wait while it does not.
 
-    A guard is *absent* while it is missing, starting, or has left a ping unanswered for `PATIENCE`
-    (0.2 s). It may only be starved of CPU, so the daemon takes over step by step:
+    A guard counts as absent while it is missing, starting, or has left a ping unanswered for
+    `PATIENCE` (0.2 s). It may only be starved of CPU, so the daemon takes over step by step:
 
         absent for   the daemon
         any time     runs `down` for each deadline that has passed, and kills overdue units

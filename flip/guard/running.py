@@ -1,7 +1,6 @@
 """The guard's state for each data point and running hook, and the hooks' time limits.
 
-`GuardCore` owns this state. A *forced release* is a `down` that the guard runs unasked, because a
-deadline has passed or the daemon has exited.
+`GuardCore` owns this state. `flip.guard.interface` describes forced releases.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
 """The helper units of a guarded mount, as the units hook knows them.
 
-systemd starts a guarded mount only while its *gate* is active. Its *evictor* ends the processes
-that keep it busy, and frees its disk. Both are instances of templates that `flip allow` installs.
+systemd starts a guarded mount only while its *gate unit* is active. Its *evictor* ends the
+processes that keep it busy, and frees its disk. Both are instances of templates that `flip allow`
+installs.
 
-The gate writes a *record* of the mounts that the host already has. The evictor leaves those alone,
-and deletes the record once the disk is free. Until then, the release is incomplete.
+The gate writes a file that records the mounts that the host already has. The evictor leaves those
+alone, and deletes the file once the disk is free. Until then, the release is incomplete.
 
 Do not move this file. The guard applies only while it exists, because a flip without it opens no
 gate.

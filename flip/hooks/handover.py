@@ -1,7 +1,7 @@
 """Lets a hook leave the announcement of an address to the daemon.
 
 A node without quorum must not draw clients away from another owner. Its daemon then listens on an
-abstract socket, the *gate*, and decides itself when to announce; see
+abstract socket (FLIP_GATE), and decides itself when to announce; see
 `flip.addresses.neighbours.hooked`. If the hook cannot connect, it announces as usual.
 """
 

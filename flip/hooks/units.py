@@ -10,9 +10,9 @@ whether systemd runs (`stop`), the control group of a unit with uncounted tasks 
 whether the disk of a guarded mount is still to be freed (`stop`).
 
 - A *trigger* is a socket, timer, path or target that may start other units at any time.
-- A unit's *parts* are the units that systemd stops with it (PartOf=, BindsTo=).
+- A unit's parts are the units that systemd stops with it (PartOf=, BindsTo=).
 - A unit's *followers* are ordered after it, so its stop job waits for theirs.
-- A *guarded* mount has a gate and an evictor; see `flip.hooks.guarded_mounts`.
+- A guarded mount has a gate and an evictor; see `flip.hooks.guarded_mounts`.
 """
 
 from __future__ import annotations

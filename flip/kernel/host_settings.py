@@ -1,8 +1,8 @@
 """Pure rules for the sysctls that decide whether VIPs answer ARP and neighbour discovery.
 
 `for_macvlan` and `for_parent` give the settings that flip makes for a virtual MAC. The other
-functions explain a setting that flip cannot correct: an *obstacle* keeps VIPs from working, and
-under a *flaw* they work, but not as configured.
+functions explain a setting that flip cannot correct: `setting_obstacle` one that keeps VIPs from
+working, and `setting_warning` one under which they work, but not as configured.
 
 Linux combines an interface's IPv4 setting with that of "all": it uses the greater of two numbers,
 and either of two switches. flip changes neither "all" nor "default", which concern the whole host,

@@ -3,16 +3,17 @@
 A VIP without a configured interface goes to the one whose subnet contains it. If several do,
 their state decides:
 
-- A *dead* interface is enabled but has no carrier. Linux keeps routing through it, so replies from
+- A *dead interface* is enabled but has no carrier. Linux keeps routing through it, so replies from
   a VIP on a different interface in the same subnet would be lost.
-- A *stuck* interface is dead, but was detected while it was up. It takes precedence.
-- An *unusable* interface is not up or is a port, as of a bridge, and is not stuck. It counts only
-  if no other matches.
-- A subnet is *contested* if it is part of an overlap between a dead interface and a different one.
-  It is *diverted* if Linux does route it through a dead interface, which is then detected.
-- A subnet is *shared* if several usable interfaces have it. The one that already has VIPs wins.
+- A *stuck interface* is dead, but was detected while it was up. It takes precedence.
+- Any other interface is unusable if it is not up or is a port, as of a bridge. It counts only if no
+  other matches.
+- A *contested subnet* is part of an overlap between a dead interface and a different one. It is
+  *diverted* if Linux does route it through a dead interface, which is then detected.
+- If several usable interfaces share a subnet, the one that already has VIPs wins.
 
-A *routed* VIP, as in a cloud, may be in no subnet. It then goes where its replies leave.
+A VIP that is routed to the host, as in a cloud, may be in no subnet. It then goes where its replies
+leave.
 """
 
 from __future__ import annotations

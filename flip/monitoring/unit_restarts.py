@@ -3,7 +3,7 @@
 A restart that is known to follow a failure counts as a failed verification. Any other one may be a
 worker that recycles itself, so it can only raise a warning.
 
-A *survey* is the periodic query of systemd by `UnitWatch`.
+`UnitWatch` supplies the periodic surveys of the units.
 """
 
 from __future__ import annotations

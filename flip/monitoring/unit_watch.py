@@ -1,6 +1,6 @@
 """Watches a node's systemd units for faults and strays, whether or not the node owns them.
 
-Every `PERIOD` seconds, a *survey* asks systemd which of the configured units are running, and which
+Every `PERIOD` seconds, a survey asks systemd which of the configured units are running, and which
 have a fault, such as a missing unit file or permission.
 """
 

@@ -1,7 +1,7 @@
 """The objects that the reconciler consists of, and the order in which they start, switch and stop.
 
-`flip.reconciler.reconciler` passes events to them, and calls them in each pass. An *outgoing*
-system is one that a configuration change removes from this node or recreates.
+`flip.reconciler.reconciler` passes events to them, and calls them in each pass. A system is
+outgoing if a configuration change removes it from this node or recreates it.
 """
 
 from __future__ import annotations

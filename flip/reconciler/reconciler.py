@@ -1,8 +1,9 @@
 """The reconciler for all of this node's systems, driven by membership changes.
 
 It implements rules R1 to R9 of docs/internals/design.md, and drives R11 through `Roles`. A trigger
-only *marks* data points, which queues them for a decision, and schedules a *pass* (`_run_pass`).
-`flip.reconciler.parts` creates the objects that a pass calls.
+only marks data points, which queues them for a decision, and schedules a *pass*: one run of the
+reconciler over the marked data points (`_run_pass`). `flip.reconciler.parts` creates the objects
+that a pass calls.
 
 The node applies a configuration change by calling `prepare`, then the lease client's `switch`, and
 then `switch`.

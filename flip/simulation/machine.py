@@ -6,8 +6,8 @@ Its processes are the daemon, which runs the node, and the guards (lease watchdo
 pair of a system's name and a data point's ID. Its members are the resources that it groups; a plain
 data point is its own only member.
 
-A *service* is a data point's systemd units, or its hooks if it also has VIPs. Such hooks are
-simulated as one unit with the data point's name. Hooks alone activate a *plain* resource.
+A data point's service is its systemd units, or its hooks if it also has VIPs. Such hooks are
+simulated as one unit with the data point's name. Hooks alone activate a plain resource.
 """
 
 from __future__ import annotations

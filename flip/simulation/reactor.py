@@ -33,7 +33,7 @@ class VirtualReactor:
     sockets nor runs its timers; on resuming, it handles the whole backlog, with either timers or
     sockets first.
 
-    A process is *slow* while `work` is above `WORK`. Its iteration then takes simulated time:
+    While `work` is above `WORK`, the process is slow, and its iteration takes simulated time:
     `_begin_round` queues the callbacks in `_round`, and each call of `iterate` runs at most one of
     them, when `_busy_until` is reached. A round that has begun is finished in this way even if
     `work` is lowered.

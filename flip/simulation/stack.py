@@ -4,8 +4,8 @@ Each `Machine` has one `Stack`. A simulated process changes it through `kernel.S
 faults change it directly. An address with a lifetime expires as it does in Linux (`lifetimes`). A
 macvlan is an extra interface on top of a parent, which gives its addresses a virtual MAC address.
 
-An *anchor* is an address in 127.0.0.0/8 that carries one lifetime for several IPv4 /32 addresses of
-an interface, which all expire with it. Here it has a lifetime, but no entry of its own.
+An anchor (see `flip.kernel.addressing.table.AnchorIndex`) has a lifetime here, but no entry of its
+own.
 """
 
 from __future__ import annotations

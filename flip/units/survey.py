@@ -1,4 +1,7 @@
-"""Finds the units that a host cannot run, and those that are running. It blocks."""
+"""Finds the units that a host cannot run, and those that are running. It blocks.
+
+A *survey* is one such reading of the configured units from systemd.
+"""
 
 from __future__ import annotations
 

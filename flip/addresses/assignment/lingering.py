@@ -1,4 +1,4 @@
-"""Lets released VIPs *linger*: they stay on their interface, with a last lifetime.
+"""Lets released VIPs linger on their interface, with a last lifetime.
 
 That is for networks that ignore announcements, in which a second copy of a VIP draws no traffic.
 """

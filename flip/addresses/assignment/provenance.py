@@ -5,17 +5,17 @@ For each configured address of a data point, `down` follows the first rule that 
 | the address | action |
 |---|---|
 | is held by a different data point | leave it |
-| belongs to a *touched* data point | remove it, even if flip did not add it |
+| belongs to a touched data point | remove it, even if flip did not add it |
 | is absent | do nothing |
-| is *recognized* | remove it |
+| is recognized | remove it |
 | is none of these | leave it, and log a warning |
 
 A data point is *touched* from the moment that this run of flip or the previous one tries to acquire
 it, until a `down` succeeds. An address is *recognized* if it has flip's mark (since Linux 5.18) or
 label, or if this run has added it.
 
-The same IP on another interface, or with another prefix length, is a *stale copy*. Both `alive` and
-`down` remove it, but only if it is recognized. A *cohost* is another node on the same host.
+Both `alive` and `down` also remove a stale copy of the IP, on another interface or with another
+prefix length, but only if it is recognized. For cohosts, see `flip.reconciler.cluster.cohosts`.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """Runs `alive`, `down` and `check` for VIPs without spawning a process.
 
 All calls made within one event-loop iteration reach the kernel as one batch, so a thousand
-addresses fail over at once. Each `alive` or `down` becomes a *job*, which passes three steps:
+addresses fail over at once. Each `alive` or `down` becomes an `AddressJob`, which passes three
+steps:
 
 1. `run_all` queues it.
 2. `_flush` computes the address changes of all queued jobs, and sends them.
@@ -10,8 +11,8 @@ addresses fail over at once. Each `alive` or `down` becomes a *job*, which passe
 Finishing a job can run its caller's callbacks, which may call the provider again. That is safe,
 because `_flush` first takes its jobs out of the queue, and a new job waits for the next `_flush`.
 
-`flip.addresses.assignment.provenance` decides which addresses may be removed. A *point* is a pair
-of a system and a data point, and a *cohost* is another node on the same host.
+`flip.addresses.assignment.provenance` decides which addresses may be removed. A `Point` is a pair
+of a system and a data point. For cohosts, see `flip.reconciler.cluster.cohosts`.
 """
 
 from __future__ import annotations

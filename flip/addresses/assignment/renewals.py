@@ -2,7 +2,7 @@
 
 `flip.addresses.vips.managed` describes cohorts and their groups. A data point is *intact* if none
 of its addresses is missing or expired, and no renewal of it is in flight or failing. One that is
-*exempt* from the default lease joins no group, and is renewed only to take its lifetime away.
+exempt from the default lease joins no group, and is renewed only to take its lifetime away.
 """
 
 from __future__ import annotations

@@ -4,8 +4,9 @@ Each pass reads the kernel's state and corrects the difference, so the result do
 history. Clusters on one host share flip's mark, so only entries of this node's current or earlier
 configurations are ever deleted.
 
-An *entry* is a route or a rule. It is *wanted* while one of its *spots*, the interface and IP of a
-VIP, is on this host. Its *forms* are the entries that the kernel lists once it is installed.
+Routes and rules are both entries of the kernel's tables. An entry is wanted while one of its
+*spots*, the interface and IP of a VIP, is on this host. Its *forms* are the entries that the kernel
+lists once it is installed.
 
 For example, an IPv4 route to 0.0.0.0/0 without a metric has to override the host's default route,
 and its forms may then be routes to 0.0.0.0/1 and 128.0.0.0/1. Three functions relate the two:

@@ -1,7 +1,7 @@
 """Watches the host's links, routes and kernel settings for what would keep VIPs from answering.
 
 `LinkMonitor` makes this node ineligible for a system while one of its interfaces is unusable, or
-while a setting or a missing route is an *obstacle* to its VIPs. A *flaw* is a lesser problem, which
+while a setting or a missing route keeps its VIPs from working. A lesser problem is a warning, which
 only raises an alarm. `SharedLeaseCheck` watches the settings that `shared_lease` depends on.
 """
 

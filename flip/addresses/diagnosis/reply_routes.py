@@ -5,8 +5,8 @@ until DHCP or a router advertisement has configured the interface. That affects 
 subnet where hosts are known to have addresses. Elsewhere, a script may add the route with the VIP,
 or replies may be meant to leave through a different interface.
 
-A missing route is thus an *obstacle*, which makes this node ineligible, or only a *flaw*, which
-raises an alarm. `flip.addresses.diagnosis.links` applies both.
+A missing route thus either makes this node ineligible (`exclusion_reason`), or only raises an alarm
+(`warning`). `flip.addresses.diagnosis.links` applies both.
 """
 
 from __future__ import annotations

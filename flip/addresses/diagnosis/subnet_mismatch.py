@@ -2,7 +2,7 @@
 
 Routers deliver such a VIP to the peer's LAN, so it is dead here although this host has routes. A
 routed VIP is in no server's subnet, or on a link without neighbours. Two subnets can share a LAN,
-so a *mismatch* only draws a warning, and never affects the placement.
+so such a mismatch only draws a warning, and never affects the placement.
 
 A host judges only itself, because a peer that reports no subnet may be starting, or be too old.
 """

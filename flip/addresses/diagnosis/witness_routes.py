@@ -1,7 +1,7 @@
 """Finds the witnesses that a node would lose together with its peer.
 
-A witness is *dependent* if its next hop is a VIP or a peer. It answers pings as long as the peer
-runs, and falls silent just when the node needs it for a failover.
+A witness depends on a peer if its next hop is that peer or a VIP. It answers pings as long as the
+peer runs, and falls silent just when the node needs it for a failover.
 
 A route or source address that exists only with a VIP needs no rule in a running node: the standby
 lacks it, so its pings fail, or take a route that is judged here. Commands send no pings, so

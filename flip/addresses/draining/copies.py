@@ -1,8 +1,9 @@
 """The old owner's side: keeps a copy of each released VIP on the loopback interface.
 
 Connections live as long as their IP is anywhere on the host. A copy also serves whatever reaches
-this host until the neighbours have learnt of the new owner. The node *offers* each copy in its
-record: from before it drops its claim, until after it has reset the remaining connections.
+this host until the neighbours have learnt of the new owner. The node offers each copy to its peers,
+in its gossiped record: from before it drops its claim, until after it has reset the remaining
+connections.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ The repeats reach devices that missed the first announcement: a switch port that
 late (spanning tree takes 15 to 30 s), a switch that rate-limits ARP, or a busy router. They are
 therefore paced and shuffled, and every address gets one packet before any gets a second.
 
-A *series* is the schedule of one set of addresses. At each of its times it starts a *round*, which
-announces every address with every kind of packet. Rounds are sent in *bursts* of `AT_ONCE` packets.
+A *series* is the schedule of one set of addresses. At each of its times it starts a round, which
+announces every address with every kind of packet. Rounds are sent in bursts of `AT_ONCE` packets.
 An address follows only the series that it joined last.
 """
 

@@ -5,9 +5,9 @@ votes reach a quorum. A node that is down should not reply, but its kernel does 
 was killed. An address acquired without a vote is probed shortly afterwards, and a reply then means
 that it is a duplicate. `flip.addresses.peers.duplicates` asks for later probes.
 
-A *conflict* is a data point whose last probe got a reply. Before the acquisition, it blocks the
-data point only in a *waiting system*, one with `on_conflict: wait`. A conflict of a held data point
-is *open*: it is probed and announced periodically until `SILENT_PROBES` probes in a row get no
+A data point has a conflict if its last probe got a reply. Before the acquisition, that blocks it
+only in a *waiting system*, one with `on_conflict: wait`. A conflict stays open while its data point
+is held: that is probed and announced periodically until `SILENT_PROBES` probes in a row get no
 reply. `ConflictDetector` lists the states.
 
 A probe that cannot be sent is logged, and counts as unanswered.

@@ -3,8 +3,8 @@
 With quorum, frames pass at once. Without it, `flip.addresses.neighbours.passive_link` decides, and
 the kernel is kept from answering for a VIP that another host has.
 
-That is called *muting*. A *contested* VIP, which another host has too, is muted entirely. On a
-*deaf* link, where no neighbour answers, only the kernel's own requests from the VIPs are muted.
+That is called *muting*. A contested VIP, which another host has too, is muted entirely. On a *deaf*
+link, where no neighbour answers, only the kernel's own requests from the VIPs are muted.
 """
 
 from __future__ import annotations

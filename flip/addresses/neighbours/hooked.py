@@ -63,7 +63,7 @@ class _Requests(LineOnlyReceiver):
 class HookedAddresses:
     """Runs an `AnnouncementGate` for the systems with hooks, while this node has no quorum.
 
-    It passes through these states, and returns to *idle* from any of them with quorum or `stop`::
+    It passes through these states, and returns to idle from any of them with quorum or `stop`::
 
         state       has                  entered when
         idle        nothing

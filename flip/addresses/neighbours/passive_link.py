@@ -5,8 +5,8 @@ so a link that has lost the probes or their replies is likely to lose that answe
 waiting for an address is sent right after a check in which every neighbour request was answered
 and no probe was. No result is kept for a later announcement.
 
-An address is *urgent* if it is to be checked before the others. It is *contested* from another
-host's answer until that host has missed `SILENT` checks. `flip.addresses.neighbours.gate` has one
+Urgent addresses are checked before the others. An address counts as contested from another host's
+answer until that host has missed `SILENT` checks. `flip.addresses.neighbours.gate` has one
 `PassiveLink` for each link, and mutes the contested addresses.
 """
 

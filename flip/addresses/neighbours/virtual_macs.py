@@ -1,7 +1,7 @@
 """Keeps the virtual MACs of held data points reachable, and the gateways behind them.
 
 A virtual MAC address moves between nodes with its VIPs. On the owner, it belongs to a macvlan
-interface on top of the configured one, the *parent*.
+interface whose parent is the configured interface.
 """
 
 from __future__ import annotations

@@ -4,8 +4,9 @@ Probing thousands of addresses every few seconds would flood the network. An add
 probed when a neighbour announces it or asks for it, which is when a duplicate starts to attract
 traffic. A sweep at a constant rate finds the duplicates that stay silent.
 
-A duplicate is a *leftover* if it is on the host of a peer that last claimed its data point, as
-after a kill of that daemon. flip removes it when it starts there, so the alarm gives that advice.
+A duplicate counts as a peer's leftover if it is on the host of the peer that last claimed its data
+point, as after a kill of that daemon. flip removes it when it starts there, so the alarm gives that
+advice.
 """
 
 from __future__ import annotations

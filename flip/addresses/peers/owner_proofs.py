@@ -1,4 +1,4 @@
-"""Challenges the peer of a witness pair on a VIP's link, and answers its challenges (R12).
+"""Challenges the other of two nodes on a VIP's link, and answers its challenges (R12).
 
 A reply to an ordinary probe can come from the kernel of a dead daemon, a switch or a hypervisor.
 A proof needs the cluster key and the challenge's nonce, so it comes from the running peer.
@@ -6,8 +6,8 @@ A proof needs the cluster key and the challenge's nonce, so it comes from the ru
 Two nodes never accept each other's proofs. A node that sends one discards its own challenges, and
 a node that has accepted one sends none. Each proof would thus have to precede the other.
 
-A *witness pair* is a cluster of two nodes with a witness. If gossip between them fails, both can
-have quorum. `flip.addresses.peers.yielding` then uses the proofs to leave each VIP to one of them.
+This applies to a pair of nodes with a witness. If gossip between them fails, both can have quorum.
+`flip.addresses.peers.yielding` then uses the proofs to leave each VIP to one of them.
 """
 
 from __future__ import annotations

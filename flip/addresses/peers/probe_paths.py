@@ -3,8 +3,9 @@
 A round without any reply says nothing about a VIP: the peer may not share the link at all. It says
 something about the link only if the same two nodes have reached each other there before.
 
-Each system has its own paths, and so its own findings. The paths that differ only in their system
-form a *bundle*. While a bundle has replies, a probe over one of its paths stands for all of them.
+A *probe path* is the way from one peer to the VIPs on one link. Each system has its own paths, and
+so its own findings. The paths that differ only in their system form a *bundle*. While a bundle has
+replies, a probe over one of its paths stands for all of them.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class _PathState:
 class ProbePaths:
     """The paths that have worked, and the evidence against each.
 
-    Only some of the proven paths are *watched*: normally one per link. Those have an entry in
+    Only some of the proven paths are watched, normally one per link. Those have an entry in
     `_states`, and only they can be stale or lost.
 
     :param can_ask: returns whether a peer is running and able to probe.

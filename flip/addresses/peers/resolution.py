@@ -1,7 +1,8 @@
 """Decides from a peer's probes whether a VIP answers; pure.
 
-In one round, a peer asks for the VIP and then for a *control*: one of the owner's own addresses on
-that link. docs/internals/design.md derives the probability of a false alarm.
+In one round, a peer asks for the VIP and then for a *control address*: one of the owner's own
+addresses on that link, whose reply shows that the link works. docs/internals/design.md derives the
+probability of a false alarm.
 """
 
 from __future__ import annotations
@@ -62,7 +63,7 @@ def path_outcome(
 class Evidence(NamedTuple):
     """The rounds since the last answer for a VIP, or over a path.
 
-    A *turn* is a series of rounds that follow each other at once, for as long as this is `open`.
+    While this is `open`, the rounds follow each other at once, and count as one turn.
 
     :ivar misses: those with the outcome `SILENT`.
     :ivar unknown: those with the outcome `UNKNOWN` since the last miss, in the present turn.

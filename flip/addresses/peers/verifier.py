@@ -1,7 +1,7 @@
 """The peer's side of peer probes: asks for a VIP as a client would, and reports the responder.
 
-The owner's side is `flip.addresses.peers.peer_probes`. A request names some VIPs and a *control*,
-one of the owner's own addresses on the link, whose reply shows that the link works.
+The owner's side is `flip.addresses.peers.peer_probes`. A request names some VIPs and a control
+address (see `flip.addresses.peers.resolution`).
 """
 
 from __future__ import annotations

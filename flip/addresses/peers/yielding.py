@@ -4,8 +4,8 @@ No acquisition waits for a challenge, and the first one follows the reply to a c
 failover from a dead host thus costs no extra time or packet.
 
 This applies to two nodes with a witness; `flip.addresses.peers.owner_proofs` exchanges the
-challenges and proofs. A data point is *yielded* from the peer's first proof until the peer falls
-silent, or until gossip works again.
+challenges and proofs. This node yields a data point from the peer's first proof until the peer
+falls silent, or until gossip works again.
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ class Yielding:
     """Decides when to challenge the peer, and maintains `ClusterView.yielded`.
 
     A data point is in that set exactly while it is in `_watched`. `_attempts` has the conflicts
-    that are challenged but not yielded. Each *round* sends the challenges that are due for both.
+    that are challenged but not yielded. Each round sends the challenges that are due for both.
 
     A round challenges the first `SAMPLE` yielded data points of each link. A proof moves its data
     point to the end, so the others take turns while an unanswered one stays in the sample.

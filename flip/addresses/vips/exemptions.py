@@ -2,8 +2,8 @@
 
 A `kernel_lease` that the configuration sets covers every VIP. The default one spares:
 
-- An IPv4 VIP on an *unnumbered* interface, which has no IPv4 address of the host. When its last
-  address expires, Linux deletes the host's routes through it.
+- An IPv4 VIP on an interface that has no IPv4 address of the host. When its last address expires,
+  Linux deletes the host's routes through it.
 - An IPv6 VIP with a prefix length, which Linux could then only have as a /128; see
   `flip.kernel.addressing.narrowing`.
 

@@ -1,8 +1,8 @@
 """The calls that the address provider has in progress, and the rules for their results.
 
-A *job* is one `alive` or `down` of one data point. The jobs that a caller submits together form a
-`CallBatch`. Each job must be finished exactly once; finishing the last one of a batch runs the
-caller's callbacks at once.
+An `AddressJob` is one `alive` or `down` of one data point. The jobs that a caller submits together
+form a `CallBatch`. Each job must be finished exactly once; finishing the last one of a batch runs
+the caller's callbacks at once.
 """
 
 from __future__ import annotations

@@ -5,10 +5,10 @@ argument for exclusive systems.
 
 - In an ordinary system, the lifetime is the kernel lease, or infinite without one. See
   `flip.addresses.vips.exemptions` for the data points that the default lease does not cover.
-- In an exclusive system, each data point has a *deadline*, which follows from the lease voters'
-  grants. Its addresses must expire by its *end*, which is earlier by the *sweep*: the time that the
-  kernel needs to remove the addresses of all systems with that lease, which expire together.
-- With `shared_lease`, a system's addresses expire together with one loopback address, its *anchor*,
+- In an exclusive system, each data point has a deadline, which follows from the lease voters'
+  grants. Its addresses must expire by an end that is earlier by `sweep`: the time that the kernel
+  needs to remove the addresses of all systems with that lease, which expire together.
+- With `shared_lease`, a system's addresses expire together with one loopback address, its anchor,
   so that one renewal covers them all.
 
 In an exclusive system, these times follow each other::

@@ -1,14 +1,14 @@
 """Maps data points to kernel addresses, and tracks which of them this node holds.
 
 A data point is an entry of a system's `data`. A `Point` identifies it as (system, name), and its
-*members* are its VIPs. `assignment` parses them into the addresses that the kernel gets.
+members are its VIPs. `assignment` parses them into the addresses that the kernel gets.
 
 `ManagedAddresses` is the table of held data points, which all parts of the address provider share.
-An address can have a *valid lifetime*, after which the kernel removes it unless flip renews it. To
-renew thousands of addresses cheaply, data points are gathered into a `LifetimeGroup`, and then
-share one `LifetimeTerm` object. A data point that leaves its group is not removed from it at once:
-the group is only marked as no longer `whole`, and `prune_groups` replaces it with its `remainder`
-before the next renewal.
+An address can have a lifetime (`valid_lft` in Linux), after which the kernel removes it unless flip
+renews it. To renew thousands of addresses cheaply, data points are gathered into a `LifetimeGroup`,
+and then share one `LifetimeTerm` object. A data point that leaves its group is not removed from it
+at once: the group is only marked as no longer `whole`, and `prune_groups` replaces it with its
+`remainder` before the next renewal.
 
 A group can span the systems of one *cohort*, whose addresses all get the same lifetime. A cohort is
 named after one of its systems; see `flip.addresses.vips.lifetimes.Lifetimes.cohorts`.

@@ -1,7 +1,7 @@
 """``flip config --save``: write the committed settings to this host's file.
 
 `flip.node.reconfiguration.save_command` describes the two requests, between which the file is
-written. A *plan* is the response to the first.
+written. `plan` is the response to the first.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Completes the ``--unit`` options of ``flip init`` from this host's systemd. It blocks.
 
-A release stops only the listed units, so a mount that one of them starts must be listed too. A
-*disk* is a mount that is corrupted if two hosts have it at once, and so needs a lease and a fence.
+A release stops only the listed units, so a mount that one of them starts must be listed too. The
+mount of a disk, which is corrupted if two hosts have it at once, needs a lease and a fence.
 """
 
 from __future__ import annotations

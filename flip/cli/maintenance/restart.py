@@ -1,6 +1,6 @@
 """``flip restart``: replace a running node with the installed version, without a failover.
 
-The node replaces its own process, which *adopts* the resources. If that is not possible, it hands
+The node replaces its own process, which adopts the resources. If that is not possible, it hands
 them over to its peers first, and its response gives the reason in `handover`. This command only
 sends the request and waits for the new process.
 """

@@ -4,7 +4,7 @@ Every member is a Paxos acceptor, and its vote is tied to its *disk*: the identi
 directory. A node that loses that directory has forgotten its promises, so it has no vote until a
 revision records its new disk.
 
-A revision is *committed* once this node has stored it as decided, and *active* once this node has
+For this node, a revision is committed once it has stored it as decided, and active once it has
 applied it. Peers gossip the number of their active revision.
 """
 
@@ -130,7 +130,7 @@ class AcceptorSet:
         """Return the acceptors and the quorum for the revision after `document`.
 
         Normally, a majority of the members decides. If so many votes are lost (`_is_lost`) that no
-        majority remains, which includes the loss of exactly half, the reconfiguration is *forced*:
+        majority remains, which includes the loss of exactly half, the reconfiguration is forced:
         all remaining acceptors must agree, and the result's `base` replaces `document`.
 
         Forcing is safe because a lost vote is never cast again, so the old members cannot form a

@@ -31,10 +31,10 @@ class AcceptorState(msgspec.Struct, frozen=True):
     :ivar promised: the highest ballot promised for the next revision.
     :ivar accepted: the ballot with which `proposal` was accepted as the next revision, if any.
 
-    Reloads. A reload commits only the differences between the node's file and its *base*: the last
-    version of that file whose edits the cluster is known to have.
+    Reloads. A reload commits only the differences between the node's file and its base; see
+    `flip.cluster.consensus.base`.
 
-    :ivar base: the cluster-wide settings of that version, as JSON; empty if they are unknown.
+    :ivar base: the cluster-wide settings of the base, as JSON; empty if they are unknown.
     :ivar base_revision: the latest revision whose change is reflected in `base`.
     :ivar own_file: written by earlier versions, which kept only a digest of the base.
     :ivar reloaded: usually empty. If the file is edited to say what the cluster already runs, it

@@ -1,10 +1,10 @@
 """Decides when a lease barrier can be lifted.
 
-A *barrier* is a revision's record that a change has ended some leases, which may still be in use;
-see `flip.cluster.consensus.successors`. It is *prolonged* in a system with a watchdog device, whose
-voters renew those leases until they are released (E13 in docs/internals/leases.md).
+`flip.cluster.consensus.successors` creates the barriers. One is `prolonged` in a system with a
+watchdog device, whose voters renew the ended leases until they are released (E13 in
+docs/internals/leases.md).
 
-A voter is *unaware* of a barrier until it is known to have applied the barrier's revision. A
+A voter counts as unaware of a barrier until it is known to have applied the barrier's revision. A
 failure verdict says nothing about it: behind a partition, unaware voters renew the lease of an
 owner with `"on_isolation": "hold"` indefinitely (E16).
 """

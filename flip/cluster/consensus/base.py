@@ -1,11 +1,12 @@
 """The base of a reload: the cluster-wide settings of the file as this node last accepted it.
 
-A reload commits only the differences between the file and its base. This module decides which base
-stays valid when a revision arrives, and detects revisions that have *diverged*: neither descends
-from the other, as after a forced reconfiguration on one side of a partition.
+A reload commits only the differences between the file and its *base*: the last version of the file
+whose edits the cluster is known to have. This module decides which base stays valid when a revision
+arrives, and detects revisions that have diverged: neither descends from the other, as after a
+forced reconfiguration on one side of a partition.
 
-A *document* is an encoded revision. A file without a "cluster" setting is the minimal one with
-which an invited node joins; it has no edits.
+A file without a "cluster" setting is the minimal one with which an invited node joins; it has no
+edits.
 """
 
 from __future__ import annotations

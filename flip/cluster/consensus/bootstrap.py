@@ -18,11 +18,11 @@ founders could commit a revision that would override the reload.
 Until a change needs that revision, the record of the founders is all that a node stores, and
 nothing that runs changes.
 
-A node's *disk* is the identity of its state directory. In its response, `running` is the
-fingerprint of its active file, `pending` that of an edited file that it has restarted with,
-`in_force` the number of its committed revision, and `founded` whether it knows the founders. (The
-stored `founded` is instead the fingerprint of their file.) A gossiped record has `revision` 0 if
-its node's version has no revisions.
+In a node's response, `disk` is the identity of its state directory, `running` the fingerprint of
+its active file, `pending` that of an edited file that it has restarted with, `in_force` the number
+of its committed revision, and `founded` whether it knows the founders. (The stored `founded` is
+instead the fingerprint of their file.) A gossiped record has `revision` 0 if its node's version has
+no revisions.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Sends the committed revision to nodes that may lack it, and detects a revoked key.
 
-In an *exchange*, both nodes end up with the later of their revisions. The request also names the
-sender's storage, which is how the cluster learns of a new node, or of one that has lost its state.
+After an exchange, both nodes have the later of their revisions. The request also names the sender's
+storage, which is how the cluster learns of a new node, or of one that has lost its state.
 
-If a peer reports that this node's key is revoked, the node is *locked out*: it holds nothing, and
+If a peer reports that this node's key is revoked, the node is locked out: it holds nothing, and
 asks that peer on every tick. Any other outcome, even silence, ends the lockout, because only a peer
 that is alive can be serving instead.
 """

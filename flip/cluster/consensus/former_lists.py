@@ -1,8 +1,9 @@
 """Decodes the claims of outdated peers with the data lists of this node's stored revisions.
 
-Claims are bitmaps over a system's *data list*, its data points in order, and name that list only by
-its digest. A peer whose claims cannot be decoded may hold anything, so nothing is acquired beside
-it (R2). If blocked TCP has kept it from fetching a revision, it cannot be asked for its lists.
+Claims are bitmaps over a system's data list (see `flip.cluster.wire.claims`), and name that list
+only by its digest. A peer whose claims cannot be decoded may hold anything, so nothing is acquired
+beside it (R2). If blocked TCP has kept it from fetching a revision, it cannot be asked for its
+lists.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The Paxos proposer: commits the next revision, after completing any that may be chosen.
 
 A round has two phases. PREPARE collects promises to reject lower ballots; if an acceptor has
-already accepted a value, the round must propose that one. ACCEPT then asks for the votes. The value
-is *chosen* once a quorum has accepted it, even if no node knows that yet.
+already accepted a value, the round must propose that one. ACCEPT then asks for the votes. Once a
+quorum has accepted the value, it is chosen, even if no node knows that yet.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Recognizes the files that ``flip config --save`` has replaced.
 
 A save makes the new file the base of a reload. If a tool then restores the former file, the lack of
-the saved changes looks like an edit. A node therefore stores a *mark* of that file: the fingerprint
-of its cluster-wide settings. It omits the key, because a key file is not restored along with the
-file, unless the key is all that the save has changed.
+the saved changes looks like an edit. A node therefore marks that file, by storing the fingerprint
+of its cluster-wide settings. The mark omits the key, because a key file is not restored along with
+the file, unless the key is all that the save has changed.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """A revision of the cluster's configuration: the desired settings and the progress to them.
 
-A *file* is the JSON value of a configuration file, and a *document* an encoded revision. The names
+`file` is the JSON value of a configuration file, and a *document* is an encoded revision. The names
 `fences` and `fenced` refer to lease barriers, and are unrelated to a system's `fence` setting.
 
 A server passes through these states, each in a revision of its own:

@@ -4,13 +4,13 @@ An operator commits the desired configuration in one revision. The cluster then 
 steps, one revision each. Any member can take a remaining step, so a node failure never leaves a
 change half done.
 
-`ConsensusService` wires the parts together, and looks for such a step once per `TICK`. A *document*
-is an encoded revision. A *forced reconfiguration* continues without a majority that is permanently
-lost; see docs/internals/consensus.md.
+`ConsensusService` wires the parts together, and looks for such a step once per `TICK`. A *forced
+reconfiguration* continues without a majority that is permanently lost; see
+docs/internals/consensus.md.
 
-The *predecessor* of a change is the document from which it derives its revision. The *base* is the
-version of the node's own file with which a reload compares that file; `accept` records it, and is
-unrelated to Paxos's ACCEPT. The *coordinator* is the first present member.
+A change derives its revision from a `predecessor`, which is a document (an encoded revision).
+`accept` records the base of a reload (see `flip.cluster.consensus.base`), and is unrelated to
+Paxos's ACCEPT. The first present member is the `coordinator`.
 """
 
 from __future__ import annotations

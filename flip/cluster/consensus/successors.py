@@ -4,12 +4,12 @@ Throughout, `before` is a revision, `document` its encoding, and `now` the succe
 `flip.cluster.consensus.revision` draws the states of a server, and lists the phases of a key
 rotation.
 
-A *barrier* keeps a resource exclusive while it moves to a different data point. Leases are granted
-per system and data point, so a renamed, moved, regrouped or re-added resource would get a second
-lease beside the old one. The revision that takes a resource out of an exclusive data point
-therefore records a barrier, in its field `fences`. Until a later revision lifts it, voters grant
-neither the old data point nor any that has gained the resource. docs/internals/leases.md has the
-argument.
+A *lease barrier* is a revision's record that a change has ended some leases, which may still be in
+use. It keeps a resource exclusive while it moves to a different data point. Leases are granted per
+system and data point, so a renamed, moved, regrouped or re-added resource would get a second lease
+beside the old one. The revision that takes a resource out of an exclusive data point therefore
+records a barrier, in its field `fences`. Until a later revision lifts it, voters grant neither the
+old data point nor any that has gained the resource. docs/internals/leases.md has the argument.
 
 A change can also end a lease of a system with a watchdog device while the resource stays in its
 data point. That is recorded as a barrier too, which blocks only further changes; see
@@ -175,9 +175,9 @@ def with_revoked(revision: Revision, former: Iterable[str]) -> Revision:
 def forced_revision(before: Revision, document: bytes, members: Mapping[str, str]) -> Revision:
     """Return the base of a forced reconfiguration, in which only `members` remain.
 
-    The result is never committed itself; its successor is, and begins the next *era* of numbers.
-    With an `ERA` of 1,000,000, revision 17 gives 999,999. If the excluded nodes are in fact alive,
-    they cannot reach that number unless they force a reconfiguration too.
+    The result is never committed itself; its successor is, and begins the next block of `ERA`
+    numbers. With an `ERA` of 1,000,000, revision 17 gives 999,999. If the excluded nodes are in
+    fact alive, they cannot reach that number unless they force a reconfiguration too.
     """
     next_era = (before.number // ERA + 1) * ERA
     start = next_era - 1  # so that its successor, which is what gets committed, begins the era
@@ -332,8 +332,8 @@ def without(before: Revision, document: bytes, id: str) -> Revision:
 def default_owners_after(before: Revision, now: Revision) -> dict[str, dict[str, str]]:
     """Return the default owners of each sharded system that differs from a fresh placement.
 
-    The *default owner* of a data point has it while all servers are up. A fresh placement deals
-    the data points round-robin, so a join would move most of them. This keeps as many as possible:
+    A fresh placement deals the data points round-robin, so a join would move most of them. This
+    keeps as many as possible:
 
         before                       a: 1 3 5    b: 2 4 6
         c joins, fresh placement     a: 1 4      b: 2 5      c: 3 6

@@ -285,9 +285,10 @@ class Journal(Part):
     def inherit_fences(self, device: str | None, leases: Iterable[float]) -> None:
         """Record the watchdog device and leases with which this node ran before an upgrade.
 
-        A *fence* is such a pair. A lease that is too short for its device makes a node ineligible.
-        An inherited one is judged as the earlier version did, so that an upgrade causes no outage.
-        Only the first call on a database records anything, and a new node inherits nothing.
+        Each such pair is one fence. A lease that is too short for its device makes a node
+        ineligible. An inherited one is judged as the earlier version did, so that an upgrade causes
+        no outage. Only the first call on a database records anything, and a new node inherits
+        nothing.
 
         Call this right after `open`, while a new node still has no state. The grant store also
         proves an earlier run, so that a damaged database makes no node ineligible.

@@ -4,9 +4,10 @@ SQLite reads the WAL up to the first damaged frame and treats that as the end, a
 a power failure. Later frames are discarded silently. This module checks whether there were any. The
 formats are described at https://www.sqlite.org/walformat.html.
 
-A *frame* is one changed database page in the WAL, numbered from 1. A *checkpoint* copies frames to
-the database. A *reset* then reuses the WAL from its start, with two new *salts*, which mark the
-frames that belong to it. The *index* is the `-shm` file, in which SQLite notes how far it has come.
+In SQLite's documentation, a frame is one changed database page in the WAL, numbered from 1. A
+checkpoint copies frames to the database. A reset then reuses the WAL from its start, with two new
+salts, which mark the frames that belong to it. The WAL index is the `-shm` file, in which SQLite
+notes how far it has come.
 """
 
 from __future__ import annotations

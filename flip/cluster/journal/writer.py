@@ -1,8 +1,9 @@
 """The journal's write path, including recovery from a disk that fails or hangs.
 
-Memory always has the current state, and the database follows it. A transaction that takes `OVERDUE`
-seconds is *overdue*: hooks stop waiting for it, and the database is marked as stale, so that the
-next run does not trust it. After `HUNG` more seconds it is *hung*, which is reported as an error.
+Memory always has the current state, and the database follows it. Once a transaction has taken
+`OVERDUE` seconds, hooks stop waiting for it, and the database is marked as stale, so that the next
+run does not trust it. After `HUNG` more seconds the transaction is reported as hung, which is an
+error.
 
 Two records tell the next run that the database may lack claims. The *stale mark* is a separate
 file, for times when the database cannot be written. The fact "complete" is in the database. `open`

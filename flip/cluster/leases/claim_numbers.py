@@ -1,8 +1,8 @@
 """Strictly increasing numbers for this node's claims (E1 in docs/internals/leases.md).
 
-A claim is one attempt to get the lease of a data point. A release covers all claims up to its
-number, so a number must never be reused, even by a later run of this node. A number is a pair: the
-*generation*, which is at least the node's incarnation, and a counter within that generation.
+A lease claim is one attempt to get the lease of a data point. A release covers all claims up to its
+number, so a number must never be reused, even by a later run of this node. A number is a pair: a
+`generation`, which is at least the node's incarnation, and a counter within that generation.
 """
 
 from __future__ import annotations

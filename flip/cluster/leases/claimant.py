@@ -1,9 +1,9 @@
 """The claimant's state machine: this node's lease requests and grants for one system.
 
-A *claim* is one numbered attempt to get the lease of a data point. It is *permitted* while a quorum
-of voters has granted requests that were sent less than `LeaseTerms.permit` ago. It is *contested*
-if a different node holds or requests the same data point. Claims with identical grants share a
-`RenewalBatch`, which has their times.
+A *lease claim*, here simply a claim, is one numbered attempt to get the lease of a data point. It
+is *permitted* while a quorum of voters has granted requests that were sent less than
+`LeaseTerms.permit` ago. It is contested while a different node holds or requests the same data
+point. Claims with identical grants share a `RenewalBatch`, which has their times.
 
 The rules that this module keeps are:
 
@@ -80,8 +80,8 @@ class Claimant:
     `relinquish` leads from any state to idle. `refused` may replace a requested claim with one that
     has a higher number.
 
-    A data point is also a *leftover* until its first `relinquish`, because an earlier run may have
-    left it active. The caller must run `down` and `relinquish` before it first calls `pursue`:
+    A data point also counts as a leftover until its first `relinquish`, because an earlier run may
+    have left it active. The caller must run `down` and `relinquish` before it first calls `pursue`:
     the release of any new claim would also free the earlier run's grant.
 
     Two methods drop grants but keep the claims. `disregard` keeps the deadlines, so the resources

@@ -3,8 +3,7 @@
 After losing its state, or after a forced reconfiguration, a voter cannot know which leases were
 granted, so it does not vote until all of them have expired.
 
-A *revision* is a numbered configuration that the cluster has agreed on. A *forced reconfiguration*
-removes voters without their consent, and starts a new `Config.era`.
+A forced reconfiguration removes voters without their consent, and starts a new `Config.era`.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """The claims that a lease voter still renews although the configuration no longer allows them.
 
 In a system with a watchdog device, the holder's host is reset if a lease ends before its release
-does. When a change of configuration ends a granted claim of such a system, the claim becomes
-*outgoing*: it is renewed until it is released or has expired once (E13 in
+does. When a change of configuration ends a granted claim of such a system, the result is an
+*outgoing claim*, which is renewed until it is released or has expired once (E13 in
 docs/internals/leases.md). Only a graceful restart keeps the outgoing claims, because the stored
 grants do not show whether they have expired.
 

@@ -1,8 +1,8 @@
 """The lease voter: decides which claim gets the grant for each data point.
 
 A voter holds at most one *grant* per data point, to one numbered claim of one node. Each positive
-answer is a *promise* to keep the grant for a little longer than the lease. Leases are in
-milliseconds, as in the messages; all other times are in seconds. A data point has these states:
+answer promises to keep the grant for a little longer than the lease. Leases are in milliseconds, as
+in the messages; all other times are in seconds. A data point has these states:
 
     state     meaning                                   ends with
     free      no grant, or all its promises have ended  a request or a queued claim -> awarded
@@ -14,7 +14,7 @@ Safety rests on these rules, which docs/internals/leases.md numbers:
 
 - A grant is on disk, with a lease that covers its promises, before it is sent (E1, E4).
 - It passes to a different claim only after its release, or when all promises have ended (E3).
-- After a failed write, the data point is *doubtful*, and gets no answer until a write succeeds.
+- After a failed write, the data point is in doubt, and gets no answer until a write succeeds.
 - A voter that may have lost grants answers nothing until they have expired: its *hold-down* (E4).
 - Requests with a different voter list or a longer lease than configured are ignored (E9).
 

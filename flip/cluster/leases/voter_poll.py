@@ -4,7 +4,7 @@ A renewal needs no disk, but a new grant does (E1). An owner that released while
 hang would thus end a working service. The poll only postpones a release, so safety does not depend
 on it. `flip.cluster.leases.lease_server` answers it.
 
-A *roll call* is the same poll on this node's own behalf
+A *roll call* is the same poll on this node's own behalf, which lasts until a majority answers
 (`flip.reconciler.supervision.voter_watch`). All systems with the same voters share one. It tests no
 disk, because that would delay the grants of a slow one.
 """

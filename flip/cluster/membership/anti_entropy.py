@@ -1,15 +1,15 @@
 """Anti-entropy scheduling: the choice of time and peer for full state exchanges.
 
-Every packet carries a *digest* of its sender's roster. Where gossip alone does not make the digests
+Every packet carries a digest of its sender's roster. Where gossip alone does not make the digests
 equal, or a member's claims do not fit a datagram, two nodes exchange their whole state over TCP
 (`flip.cluster.membership.sync`). A node also needs an *initial sync* with a quorum, by equal
 digests or by an exchange, before it is ready. `Membership` calls this module after each event that
 may make an exchange due.
 
-An exchange also serves as a *test* of TCP. A stateful firewall can pass gossip through a closed
-port, which would otherwise go unnoticed until a move or a configuration change is refused.
+An exchange also tests TCP. A stateful firewall can pass gossip through a closed port, which would
+otherwise go unnoticed until a move or a configuration change is refused.
 
-A *large* cluster has more than `SMALL` peers. There `start_due` paces the exchanges of the initial
+In a large cluster, with more than `SMALL` peers, `start_due` paces the exchanges of the initial
 sync; in a small one, `acked` starts them at once.
 """
 

@@ -1,13 +1,13 @@
 """Keeps this node's claims small while it releases the data points of an earlier configuration.
 
-`OwnRecord` encodes its claims into a *body* here. Claims are normally bitmaps over a system's
-configured list of data points. Claims to data points that are no longer in that list are
-*leftovers*.
+`OwnRecord` encodes its claims into a body here (see `flip.cluster.wire.claims`). Claims are
+normally bitmaps over a system's configured list of data points. A node may also claim data points
+that are no longer in that list.
 
-Leftovers are sent by name while they fit a datagram, because every node can read names. Otherwise
-peers would have to fetch each update over TCP, and could acquire nothing in the meantime (R2). They
-then become bitmaps over a *former list*: that of the earlier configuration, which the peers have
-already, or else a list of the names, which they fetch once.
+Such unlisted claims are sent by name while they fit a datagram, because every node can read names.
+Otherwise peers would have to fetch each update over TCP, and could acquire nothing in the meantime
+(R2). They then become bitmaps over a former list: that of the earlier configuration, which the
+peers have already, or else a list of the names, which they fetch once.
 
 A renamed system does not wait until its names are too long. Bitmaps cost less CPU, and peers need
 the same list for the claims under the new name anyway.
@@ -48,7 +48,7 @@ class ClaimEncoder:
 
     def switch(self, data: Lists, names: Lists, claims: Claims) -> None:
         """Apply a new configuration. A release can outlast several of them."""
-        # A system that has leftovers already keeps its former list. For the others, the list that
+        # A system that has unlisted claims keeps its former list. For the others, the list that
         # was configured until now becomes the former one.
         releasing = unlisted(claims, self._data)
         kept = {system: former for system, former in self._former.items() if system in releasing}
@@ -71,7 +71,7 @@ class ClaimEncoder:
         return encode_claims(claims, self._data, former)
 
     def _encode_by_name(self, claims: Claims, leftovers: Claims) -> bytes | None:
-        """Return a body that has any leftovers by name, or None if they are too many for that."""
+        """Return a body that has any unlisted claims by name, or None if they are too many."""
         if not leftovers:
             return encode_claims(claims, self._data)
         renamed = all(self._is_renamed(system, points) for system, points in leftovers.items())
@@ -82,11 +82,11 @@ class ClaimEncoder:
         return body if self._fits(body) else None
 
     def _is_renamed(self, system: str, leftovers: Mapping[str, Phase]) -> bool:
-        """Return whether a system's former list is still configured, and has all `leftovers`."""
+        """Return whether a system's former list is still configured, and has all `points`."""
         return system in self._still_configured and self._former[system].covers(leftovers)
 
     def _covering(self, system: str, leftovers: Mapping[str, Phase]) -> DataList:
-        """Return a list with all `leftovers`, if possible the one that the peers have."""
+        """Return a list with all `points`, if possible the one that the peers have."""
         former = self._former.get(system)
         if former is None or not former.covers(leftovers):
             former = DataList.of(tuple(sorted(leftovers)))

@@ -4,15 +4,14 @@ It uses SWIM's round-robin probing and indirect probes (Das, Gupta, Motivala, 20
 local health multiplier (arXiv 1707.00788). Votes replace SWIM's suspicion timer: each vote is the
 voter's first-hand evidence, and a quorum of votes marks a member down.
 
-A member is probed in the *rotation*, a few per round, and also when there is a reason to suspect
-it. A probe that is *missed* leads to a vote only if this node had quorum throughout, and other
-peers answered it meanwhile (D3). The vote accuses the incarnation that was known when the probe
-began (D4). `Membership` drives the `Detector`; rules D1 to D10 and R9 are in
-docs/internals/design.md.
+The members are probed in rotation, a few per round, and also when there is a reason to suspect one.
+A missed probe leads to a vote only if this node had quorum throughout, and other peers answered it
+meanwhile (D3). The vote accuses the incarnation that was known when the probe began (D4).
+`Membership` drives the `Detector`; rules D1 to D10 and R9 are in docs/internals/design.md.
 
-A *sweep* probes a sample of other peers, to tell a member's failure from this node's own. A *large*
-cluster has more than `SMALL` peers. An *epoch* begins at startup, after a long stall, and when
-quorum is lost; earlier replies no longer count.
+A *sweep* probes a sample of other peers, to tell a member's failure from this node's own. A cluster
+counts as large with more than `SMALL` peers. Replies count only within an epoch; see
+`flip.cluster.membership.quorum`.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 Every change is sent at most lambda * log2(n + 1) times, newest first (SWIM, section 4.1). An update
 that is too large for a packet is sent with its claims compressed; failing that, without them, so
-that the receiver fetches them over TCP; failing that, with a subset of its votes. A record that is
-too large by itself is *oversized*. It gets a larger datagram of its own, which the network may
+that the receiver fetches them over TCP; failing that, with a subset of its votes. An oversized
+record, which is too large by itself, gets a larger datagram of its own, which the network may
 fragment, so that probes never depend on fragments.
 
 A peer whose digest differs also gets any other state that fits, this node's record first, so that

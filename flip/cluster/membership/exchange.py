@@ -3,10 +3,10 @@
 Only an ack that carries the nonce of a ping proves liveness, and only as of the time that ping was
 sent.
 
-A node that gets no ack asks *helpers* to ping the target for it (`PingReq`). A helper relays the
-target's ack, or sends a *nack*, which shows that the helper itself is reachable.
+A node that gets no ack asks some peers, its helpers, to ping the target for it (`PingReq`). A
+helper relays the target's ack, or sends a `Nack`, which shows that the helper itself is reachable.
 
-An ack may carry a *challenge*, a number that this node returns in its next ping to that peer. It
+An ack may carry a challenge: a number that this node returns in its next ping to that peer. It
 saves the peer a probe of its own (`flip.cluster.membership.rounds`).
 """
 

@@ -1,12 +1,12 @@
-"""Whether this host has the node's *own address*: `bind`, or else the server's `ip`.
+"""Whether this host has the node's own address: `bind`, or else the server's `ip`.
 
 With `ip_nonlocal_bind`, the sockets also open on a host that lacks it, such as a copy of a virtual
 machine. Such a node hears no peer, so with a witness it would serve everything a second time. Its
 packets may still arrive, and peers would take them for a restart of the original.
 
-A starting node therefore *awaits* its address: it has no quorum and contacts no peer (R1). A node
-that has been ready keeps its quorum, because the address of a direct link can vanish when the peer
-loses power. It only ranks last as an owner (R12).
+A starting node therefore waits for its address, and meanwhile has no quorum and contacts no peer
+(R1). A node that has been ready keeps its quorum, because the address of a direct link can vanish
+when the peer loses power. It only ranks last as an owner (R12).
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ A node that sees failure votes against itself, or a record of itself that it did
 its incarnation above every one seen, which voids the votes. Two live processes with the same ID
 would outbid each other forever, so the one that started later must exit.
 
-Each process, or *run*, has a random *boot ID*, which its records carry. A record of this node that
-supersedes the one that this process wrote is *foreign*.
+Each process, or *run*, has a random *boot ID*, which its records carry. A record of this node is
+*foreign* if it supersedes the one that this process wrote.
 """
 
 from __future__ import annotations

@@ -1,20 +1,18 @@
 """The peers that answer no ping although their daemon is running (R1, refusal).
 
-Such a peer *refuses* this node. An *inquiry* over TCP tells it from a dead one
+Such a peer is refusing this node. An inquiry over TCP tells it from a dead one
 (`flip.cluster.membership.inquiry`).
 
-A *witness* is an outside host that breaks a tie against a silent peer. A peer that refuses this
-node is not silent: it keeps serving, so a starting node that outvoted it would serve everything a
-second time. A node that has been ready keeps its witness, or starting a misconfigured peer would
-take away its quorum.
+The witness breaks a tie against a silent peer. A peer that refuses this node is not silent: it
+keeps serving, so a starting node that outvoted it would serve everything a second time. A node that
+has been ready keeps its witness, or starting a misconfigured peer would take away its quorum.
 
 Two starting nodes that answer each other's inquiries would both wait forever, so one of them
-*yields*: its answer tells the other to use the witness. Both never do so. The yielding node is
-itself blocked by the other's answers, and stays blocked, because those continue once the other
-serves.
+yields: its answer tells the other to use the witness. Both never do so. The yielding node is itself
+blocked by the other's answers, and stays blocked, because those continue once the other serves.
 
-In a *tie*, exactly half of the members are silent. They are a starting node's *opponents*: the
-peers that it would outvote with its witness.
+In a tie, exactly half of the members are silent. They are a starting node's *opponents*: the peers
+that it would outvote with its witness.
 """
 
 from __future__ import annotations

@@ -1,16 +1,16 @@
 """The order and the timing of routine probes, and the passive monitoring that saves some of them.
 
-`Detector` probes some members in each *round*, once per gossip interval; `Rotation` chooses them.
+`Detector` probes some members in each round, once per gossip interval; `Rotation` chooses them.
 
 `RoundTimer` spreads the rounds of a small cluster over the interval. A failure is noticed at the
 next probe by any peer. If three nodes probe at the same instant, that takes half an interval on
 average; a third of an interval apart, it takes 0.28 of one. No clocks are compared: the nodes form
-a ring by ID, and each times its rounds from the pings of its *predecessor*.
+a ring by ID, and each times its rounds from the pings of its predecessor in that ring.
 
 With `PassiveMonitor`, one exchange per interval serves both nodes of a pair. A node puts a
-*challenge* into each ack to its predecessor, and the predecessor's next ping returns it. That
-proves liveness as an ack does, so the node omits its own routine probe for as long as those pings
-arrive on time. A peer that returns no challenge is always probed.
+challenge into each ack to its predecessor, and the predecessor's next ping returns it. That proves
+liveness as an ack does, so the node omits its own routine probe for as long as those pings arrive
+on time. A peer that returns no challenge is always probed.
 """
 
 from __future__ import annotations

@@ -6,8 +6,7 @@ The *roster* is the gossiped state of all members. The `QuorumTracker` has this 
 evidence about them, which the `Detector` collects with probes. `Membership` creates these parts and
 passes events between them; docs/internals/failure-detection.md describes the rules.
 
-Evidence counts only within an *epoch*, which begins at startup, after a long stall, and when quorum
-is lost.
+Evidence counts only within an epoch; see `flip.cluster.membership.quorum`.
 """
 
 from __future__ import annotations

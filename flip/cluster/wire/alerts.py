@@ -1,6 +1,6 @@
 """A member's *notice*: what it has reported to the operator, so that its peers need not.
 
-A problem is named by its *tag*, a hash. A destination is named by its place in the `alert` setting.
+A problem is named by a hash, its `tag`. A destination is named by its place in the `alert` setting.
 """
 
 from __future__ import annotations

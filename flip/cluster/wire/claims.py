@@ -1,13 +1,13 @@
 """The encoding of a member's claims as bitmaps over the configured data points.
 
-A *claim* says that a member is acquiring, holds or is releasing a data point (`Phase`). A system's
+A claim says that a member is acquiring, holds or is releasing a data point (`Phase`). A system's
 *data list* has its data points in order, and is identified by a digest. The encoded claims of one
 member are a *body*, which is identified by its hash.
 
 A body is a msgpack map from system to [digest of the system's data list, {phase: bitmap}, {phase:
 [names]}]. Bit i of a bitmap (least significant first, trailing zero bytes omitted) represents the
 i-th data point. Data points left over from an older configuration are named, or follow as the
-digest of a *former list* and bitmaps over that.
+digest of a former data list and bitmaps over that.
 
 A system can have thousands of data points, so the code works on whole bitmaps, held as integers,
 and avoids loops in Python over all data points.
@@ -49,7 +49,7 @@ Claims = Mapping[str, Mapping[str, Phase]]  # by system, then data point
 class _Entry(msgspec.Struct, array_like=True, forbid_unknown_fields=True):
     """The encoded claims of one system.
 
-    `bitmaps` refer to the data list with `digest`. The *leftovers*, which that list lacks, are in
+    `bitmaps` refer to the data list with `digest`. Claims to data points that it lacks are in
     `names`, or in `former_bitmaps` over the list with `former_digest`.
     """
 
@@ -284,7 +284,7 @@ def _decode_system(
 ) -> Phases:
     former = lists.get(entry.former_digest, ())
     if entry.former_bitmaps and not entry.bitmaps:
-        # All claims are leftovers, as in an emptied system. Treat the former list as the system's
+        # All claims are unlisted, as in an emptied system. Treat the former list as the system's
         # own: turning its bitmaps into names would prevent the reuse of `before`.
         return _build_phases(system, entry.former_bitmaps, entry.names, former, before)
     leftovers = _leftovers(system, entry, former)

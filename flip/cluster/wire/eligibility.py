@@ -2,7 +2,7 @@
 
 A member's record lists the systems for which it is not FIT in `ineligible`. Its `standings` then
 has three parts: one byte with the state for each of those systems, one byte with the cause for
-each, and a msgpack map of *penalties*, which rank members of the same state. The later parts may be
+each, and a msgpack map of penalties, which rank members of the same state. The later parts may be
 missing.
 
 A *host setting* is a setting or a missing route that keeps a host's VIPs from answering. Such a
@@ -10,8 +10,8 @@ member advertises DRAINED, and encodes the state that it would otherwise have in
 
     penalty = SETTING_PENALTY x (1 + that state) + the penalties of its failing checks
 
-A *role check* says whether a node's service is the primary (R11 in docs/internals/design.md). A
-node that passes it beside the owner is a *second primary*, and is *barred* if that lasts too long.
+A node whose role check passes beside the owner's is a second primary, and is barred if that lasts
+too long; see `flip.reconciler.candidacy.role_states`.
 
 A member's state can be read in these ways:
 

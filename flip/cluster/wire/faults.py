@@ -1,7 +1,7 @@
 """A member's faults, and how long each had lasted when the member first reported it.
 
-A *fault* is a cause of ineligibility with which the member's service may not work. Its *age* is the
-time from the last passing health check to the first record with the fault. It is a duration, so
+These are the causes of ineligibility with which the member's service may not work. A fault's age is
+the time from the last passing health check to the first record with the fault. It is a duration, so
 the clocks of the nodes need not agree, and it stays the same in later records.
 
 `Record.fault_ages` is empty, or has the order of `Record.ineligible`. Each entry is an age in

@@ -1,7 +1,7 @@
 """What a member gossips about each system that follows a primary.
 
-Such a system has a *role check*, which says whether the service on a node, such as a database, is
-the primary. The reports travel in the `roles` field of the member's record.
+Such a system has a role check, which says whether the service on a node, such as a database, is the
+primary. The reports travel in the `roles` field of the member's record.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Gives the text of a JSON object a new value, and keeps its comments and layout where it can.
 
-An *item* is a member of an object or an element of a list. The comments above an item, and those
-after it on its last line, belong to it: they move with it, and are removed with it.
+Members of objects and elements of lists are treated alike, as items. The comments above an item,
+and those after it on its last line, belong to it: they move with it, and are removed with it.
 """
 
 from __future__ import annotations

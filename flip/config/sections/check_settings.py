@@ -1,8 +1,8 @@
 """Declarations of the health check and failback settings.
 
-A *check* is an object with the settings in `CHECK`. A system's `check` has one or a list of them,
-and decides whether a node may serve. Its `verify` tests a data point on its owner, and is either a
-program or one check.
+A check is written as an object with the settings in `CHECK`. A system's `check` has one or a list
+of them, and decides whether a node may serve. Its `verify` tests a data point on its owner, and is
+either a program or one check.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Parsing and validation of data points, each written as a string, a list or an object.
 
-A data point is the unit of failover. Its *members* are the resources that move together: a string
-is its own only member, and a list or an object can have several. `Written` is any of the three JSON
+A data point is the unit of failover. Its members are the resources that move together: a string is
+its own only member, and a list or an object can have several. `Written` is any of the three JSON
 forms.
 """
 

@@ -1,8 +1,9 @@
 """Warnings about flip's own settings in a `config` object in which they have no effect.
 
-A `config` accepts any name, because it also holds the parameters of the operator's programs. A
-*layer* is one such object: that of the cluster, a system, a server or a data point. If a program
-may read a layer, common names such as `port` draw no warning in it.
+A `config` accepts any name, because it also holds the parameters of the operator's programs. Each
+such object is a layer (see `flip.config.sections.per_server`): that of the cluster, a system, a
+server or a data point. If a program may read a layer, common names such as `port` draw no warning
+in it.
 """
 
 from __future__ import annotations

@@ -2,10 +2,9 @@
 
 The site and `twisted.web` are imported only if the configuration enables HTTP.
 
-The layers, from the socket inwards, are the *listener* (`RateLimitedFactory`), the TLS factory if
-TLS is configured, and the *site* (`flip.control.web.site.Site`), which answers the requests. The
-last two are typed `Any` because of that late import. A site counts metrics from `begin` until
-`close`.
+The layers, from the socket inwards, are the listener (`RateLimitedFactory`), the TLS factory if TLS
+is configured, and the site (`flip.control.web.site.Site`), which answers the requests. The last two
+are typed `Any` because of that late import. A site counts metrics from `begin` until `close`.
 """
 
 from __future__ import annotations

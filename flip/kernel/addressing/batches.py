@@ -7,11 +7,11 @@ A batch is sent in one of two ways:
 | in bulk | at least `FEWEST` IPv4 /32s that differ only in their IP | once | only with errors |
 | individually | all others, and a bulk without a clear success | per change | to each request |
 
-To *plan* a change is to translate it into netlink requests. That happens at the last moment,
-because the table and the time left until a deadline can change while a batch waits for its turn.
-The exchange therefore takes a batch's `build` method, and calls it just before it sends.
+A change is planned, that is, translated into netlink requests, at the last moment, because the
+table and the time left until a deadline can change while a batch waits for its turn. The exchange
+therefore takes a batch's `build` method, and calls it just before it sends.
 
-An *anchor* is an address in 127.0.0.0/8 whose lifetime other addresses share.
+For anchors, see `table.AnchorIndex`.
 """
 
 from __future__ import annotations

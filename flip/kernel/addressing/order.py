@@ -6,9 +6,9 @@ neither, so it has scope "global" behind the host's own address, and scope "host
 none on that interface, unless `flip.kernel.addressing.sources` finds that the interface needs it as
 a source. Scope and position only change when an address is deleted and added again.
 
-An *anchor* (see `table.AnchorIndex`) is placed like a VIP. The addresses that share its lifetime
-are secondaries, and have no position of their own. Nor has the copy of a VIP whose connections
-drain: it always has scope "host", which hides it from ARP and from source selection.
+An anchor (see `table.AnchorIndex`) is placed like a VIP. The addresses that share its lifetime are
+secondaries, and have no position of their own. Nor has the copy of a VIP whose connections drain:
+it always has scope "host", which hides it from ARP and from source selection.
 """
 
 from __future__ import annotations

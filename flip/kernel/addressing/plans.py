@@ -7,8 +7,7 @@ Most changes need one request. The others work around these properties of Linux:
 - IPv6 addresses share the route to their subnet; see `flip.kernel.addressing.subnet_routes`.
 - An IPv6 prefix must not get a VIP's lifetime; see `flip.kernel.addressing.narrowing`.
 
-An interface's `number` is its index. An *anchor* is an address in 127.0.0.0/8 whose lifetime other
-addresses share; see `flip.kernel.addressing.table.AnchorIndex`.
+An interface's `number` is its index. For anchors, see `flip.kernel.addressing.table.AnchorIndex`.
 
 Planning is not pure. It records in the table which addresses are flip's, and what it has planned
 for routes and for promote_secondaries, so a plan is meant to be sent.

@@ -3,8 +3,8 @@
 `flip.kernel.addressing.batches` calls this after each batch. The table is updated from the replies,
 because the kernel's notifications may come later, and are filtered out for changes in bulk.
 
-A `Plan` has one change, its netlink requests and `number`, the index of its interface. An *anchor*
-is an address in 127.0.0.0/8 whose lifetime other addresses share.
+A `Plan` has one change, its netlink requests and `number`, the index of its interface. For anchors,
+see `table.AnchorIndex`.
 """
 
 from __future__ import annotations

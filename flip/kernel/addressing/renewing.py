@@ -1,10 +1,10 @@
 """Fast paths for many addresses, which `changes` and `batches` in this package try first.
 
-In a *bulk change* of IPv4 /32 addresses, only the first is planned, and its request is copied for
-the rest. A *renewal* sets the lifetimes of the same addresses again and again, so its messages are
-packed once and reused. Whenever an address needs more than that, the caller plans each one.
+When many IPv4 /32 addresses change in bulk, only the first is planned, and its request is copied
+for the rest. A `Renewal` sets the lifetimes of the same addresses again and again, so its messages
+are packed once and reused. Whenever an address needs more than that, the caller plans each one.
 
-An *anchor* is an address whose lifetime others share; see `table.AnchorIndex`.
+For anchors, see `table.AnchorIndex`.
 """
 
 from __future__ import annotations

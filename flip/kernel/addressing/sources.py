@@ -2,16 +2,16 @@
 
 That is so on an interface that has no address of its own, such as the uplink of a NAT gateway:
 Linux would otherwise send from the address of a different interface, and get no answer. An address
-on `lo` or a dummy is *shared*: it is there to be the source on unnumbered links, and so counts for
-all interfaces of its VRF. An interface that has lost its address, as in a network restart, gets
-`PATIENCE` to regain one first, because a connection from a VIP breaks at the next failover. Each IP
-version is judged separately.
+on `lo` or a dummy is there to be the source on unnumbered links, and so is shared by all interfaces
+of its VRF. An interface that has lost its address, as in a network restart, gets `PATIENCE` to
+regain one first, because a connection from a VIP breaks at the next failover. Each IP version is
+judged separately.
 
 `needs_vip` is the decision. `flip.kernel.addressing.order` passes all addresses on to this module,
 and `plans` acts on it, through the scope of an IPv4 VIP or the deprecation of an IPv6 one.
 
-A *single* address is a /32 or /128. An interface's `number` is its index. A *wait* is one period of
-`PATIENCE`; it ends early if the lost address turns out to have been a VIP.
+`single` refers to a /32 or /128. An interface's `number` is its index. The wait for a lost address
+lasts `PATIENCE`, but ends early if the address turns out to have been a VIP.
 """
 
 from __future__ import annotations

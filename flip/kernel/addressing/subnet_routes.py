@@ -9,15 +9,15 @@ Every VIP therefore has that flag, and gets a route with its own metric and life
 all others. It needs none beside a static address, whose route it borrows: while a subnet has an
 address with the flag, Linux does not delete the route together with another address.
 
-An address without the flag is an *owner* of the kernel's route. A VIP that keepalived or an earlier
-flip has added is one, until flip first changes it, which *disowns* it. A *lender* is a static owner
-that is not a VIP.
+An address without the flag owns the kernel's route. That includes a VIP that keepalived or an
+earlier flip has added, until flip first changes it, which disowns it. A *lender* is a static
+address that owns the route, and is not a VIP.
 
 | VIP | when it is added or renewed | when it is deleted |
 |---|---|---|
 | has its own route | the route is set first, with the same lifetime | the route is deleted |
 | borrows a route | nothing; once the lender has gone, it is `unrouted` | see `_abandoned` |
-| is an owner | as one of the above, and it is disowned | it is disowned |
+| owns the route | as one of the above, and it is disowned | it is disowned |
 
 `plans` asks `SubnetRoutes` for the requests that must surround each change of an address. The
 `batch` that it passes along holds (subnet, IP) for each VIP that the same batch disowns. The kernel

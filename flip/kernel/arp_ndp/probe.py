@@ -5,7 +5,7 @@ solicitation from a link-local address. Any host that has the address replies, a
 A solicitation from the unspecified address would be answered to all nodes (RFC 4861, 7.2.4), which
 draws the clients to the responder. Given a source, a probe is an ordinary request from that.
 
-A neighbour *claims* an address with any ARP frame from it, or with an advertisement for it. The
+Any ARP frame from an address, or an advertisement for it, counts as a neighbour's claim to it. The
 readers at the end pass what they receive to `PendingProbes`, which matches it with the probes.
 """
 

@@ -1,8 +1,8 @@
 """The interface through which connection draining uses the kernel.
 
-The old owner of a VIP keeps a *copy* of it on the loopback interface, which it adds and removes
-like any other address. The new owner *forwards* the TCP segments of connections that are not its
-own to the old owner's MAC address.
+The old owner of a VIP keeps a copy of it on the loopback interface, which it adds and removes like
+any other address. The new owner forwards the TCP segments of connections that are not its own to
+the old owner's MAC address.
 """
 
 from __future__ import annotations

@@ -28,7 +28,7 @@ def installed_as(entry: Entry, state: RoutingState) -> tuple[Entry, ...]:
     An IPv4 route without a metric has to override the host's route of metric 0 without blocking
     it. Routes to both halves of the destination do that, because the longer prefix wins. If the
     halves cannot be used (see `RoutingState`), the route goes in front of the host's at metric 0.
-    A route that is not *contested*, because the host has no such route, needs neither.
+    Neither is needed unless the host has such a route (`RoutingState.contested`).
 
     A configured IPv6 route always has a metric, and so is installed as it is.
     """

@@ -4,9 +4,9 @@ In between, it keeps the settings that `flip.kernel.host_settings` prescribes, a
 that is damaged, so that it is created again with its addresses.
 
 A `Macvlan` describes what is wanted, and a `Link` what exists. A link is a macvlan if it has a
-`lower` interface; `is_macvlan` only tests whether a name has the form of flip's macvlans. A
-*rival* is a macvlan with a different name but the same parent and MAC address, such as one of
-keepalived. Linux lets only one of them be up.
+`lower` interface; `is_macvlan` only tests whether a name has the form of flip's macvlans. A rival
+macvlan has a different name but the same parent and MAC address, such as one of keepalived. Linux
+lets only one of them be up.
 """
 
 from __future__ import annotations

@@ -1,7 +1,8 @@
 """The frames that keep a virtual MAC known to the switches, and those that other hosts send for it.
 
-A *refresh* is a RARP request from the virtual MAC. Its padding names the *sender*: the MAC address
-of the macvlan's parent. A host thus recognizes its own frames if a bridge or a bond reflects them.
+A RARP request from the virtual MAC refreshes the switches' tables. Its padding names the sender, by
+the MAC address of the macvlan's parent. A host thus recognizes its own frames if a bridge or a bond
+reflects them.
 """
 
 from __future__ import annotations

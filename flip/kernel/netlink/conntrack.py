@@ -1,6 +1,6 @@
 """The format of conntrack entries, from <linux/netfilter/nfnetlink_conntrack.h>.
 
-An entry has two *tuples* of addresses and ports, for the original and the reply direction.
+An entry has two tuples of addresses and ports, for the original and the reply direction.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Encodes and commits nftables transactions.
 
 Every table belongs to the socket that creates it (Linux 5.12): it disappears when that is closed,
-and no other program can change or flush it. A rule is a sequence of *expressions*, which pass
-values through registers of 4 bytes.
+and no other program can change or flush it. A rule is a sequence of expressions, which pass values
+through registers of 4 bytes.
 """
 
 from __future__ import annotations

@@ -3,8 +3,7 @@
 The formats are those of <linux/netlink.h>, <linux/if_addr.h> and <linux/if_link.h>, in host byte
 order. Truncated input or an invalid length field raises `MalformedMessage` and nothing else.
 
-An interface's `number` is its index. An *anchor* is an address in 127.0.0.0/8 whose lifetime other
-addresses share; see `flip.kernel.addressing.table.AnchorIndex`.
+An interface's `number` is its index. For anchors, see `flip.kernel.addressing.table.AnchorIndex`.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ Linux then forgets every connection that it has masqueraded to that address, eve
 also on a different interface. It does not forget a translation that was entered through netlink, so
 the cutover replaces each entry by an equal one before it stops a daemon.
 
-An *entry* is a connection in the kernel's conntrack table. It has two *tuples* of addresses and
+The kernel's conntrack table has an entry for each connection, with two tuples of addresses and
 ports, for the original and the reply direction. In a masqueraded entry, the destination of the
 reply tuple is the VIP. Entries and their parts are handled as netlink attributes, by type.
 

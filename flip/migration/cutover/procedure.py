@@ -1,9 +1,10 @@
 """Carries out the steps of a cutover on one host, in step with the other hosts, or rolls them back.
 
-An *owner* is a host that has VIPs; the others are *standbys*. The old daemon stops on the standbys
-first, and the new one starts there last, so that no standby sees a reason to take over. Each step
-is a barrier: a host publishes it, and continues when all have. Throughout, the *hold* keeps the
-VIPs working without a daemon. A rollback is the same procedure with the daemons exchanged.
+The hosts that have VIPs are the owners, and the others the standbys. The old daemon stops on the
+standbys first, and the new one starts there last, so that no standby sees a reason to take over.
+Each step is a barrier: a host publishes it, and continues when all have. Throughout, the hold
+(`flip.migration.cutover.hold`) keeps the VIPs working without a daemon. A rollback is the same
+procedure with the daemons exchanged.
 
     step              an owner                               a standby
     HELD              puts the hold in place                 prepares likewise, without VIPs
@@ -14,19 +15,19 @@ VIPs working without a daemon. A rollback is the same procedure with the daemons
     DONE              pauses, and checks again               the same
 
 Several owners cannot stop or start at exactly the same time, so a daemon may take over the VIPs of
-another owner for a while. Each owner therefore *mutes* those VIPs for as long as its hold lasts.
+another owner for a while. Each owner therefore mutes those VIPs for as long as its hold lasts.
 
 A rollback begins at STANDBYS_STOPPED, and skips a daemon that is already stopped or running.
 
-The cutover is *committed* once a host has seen that all are DONE, and has published FINISHED:
+The cutover is committed once a host has seen that all are DONE, and has published FINISHED:
 
     event                              before this host is DONE  after it  after a FINISHED
     an interruption, or a new rival    rollback                  ignored   ignored
     a peer publishes a failure         rollback                  rollback  ignored
     a peer goes silent before DONE     rollback                  rollback  ignored
 
-A *rival* is a keepalived on a host that was omitted from the cutover. It shows itself by taking
-over VIPs once the old daemons have stopped.
+The rival in this table is a keepalived on a host that was omitted from the cutover. It shows itself
+by taking over VIPs once the old daemons have stopped.
 
 Work that is passed to `Cutover._attended` runs while this thread serves the peers and the
 neighbours, so it must not use the `CutoverPeers` or the `Advertisers`.

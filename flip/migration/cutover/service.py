@@ -1,7 +1,7 @@
 """Checks and works around what systemd does when the daemon that flip replaces is stopped.
 
-systemd kills the *jobs*, the processes that the daemon's scripts have left running, and it follows
-the dependencies between the daemon's unit and other services. Neither is visible in the daemon's
+systemd kills the background jobs that the daemon's scripts have left running, and it follows the
+dependencies between the daemon's unit and other services. Neither is visible in the daemon's
 configuration. `processes` are always the daemon's directories in /proc.
 
 keepalived's processes form this tree:

@@ -57,9 +57,9 @@ def only_sources(table: Table, addresses: Collection[Address]) -> list[Address]:
 def yielding(table: Table, addresses: Collection[Address]) -> list[str]:
     """Return the VIPs that are sources under keepalived, but not under flip.
 
-    An address of the host on `lo` or a dummy is *shared*: flip leaves it the source on every link
-    without an address, instead of a /32 VIP. keepalived does not, and neither does the hold. This
-    is unrelated to the yielding of R12. It changes `table`, by telling it which IPs are VIPs.
+    flip leaves an address of the host on `lo` or a dummy as the source on every link without an
+    address, instead of a /32 VIP. keepalived does not, and neither does the hold. This is unrelated
+    to the yielding of R12. It changes `table`, by telling it which IPs are VIPs.
     """
     sources = table.order.sources
     sources.expect({address.ip for address in addresses})

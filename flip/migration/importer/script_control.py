@@ -2,8 +2,8 @@
 
 Many check scripts cause a failover by stopping keepalived, which has no effect under flip.
 `script_review` first asks whether a pipeline `concerns` keepalived, and then for its `verb`. Both
-are heuristics. A *message* is an argument that is only logged or sent, such as "stopping
-keepalived"; messages are ignored.
+are heuristics. They ignore messages: arguments that are only logged or sent, such as "stopping
+keepalived".
 
 In the patterns, lookarounds before and after a name make it match only as a whole word.
 """

@@ -6,7 +6,7 @@ cutover use that to decide whether flip can run a script in keepalived's place. 
 heuristic, and blocks while it reads files.
 
 A *reader* is a command that any user can run and that changes nothing, except with arguments such
-as those of `curl -X POST`. A *wrapper*, such as `sudo` or `timeout`, only runs the command that
+as those of `curl -X POST`. A wrapper, such as `sudo` or `timeout`, only runs the command that
 follows it. `at` is the position of a statement in its script.
 """
 

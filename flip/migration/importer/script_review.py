@@ -5,9 +5,9 @@ with a status other than 0, and that status must reach flip through every subshe
 script. No script may start keepalived. The import and the cutover refuse scripts that break these
 rules. `script_status` follows the status.
 
-A *mention* is a statement that stops, starts or tests keepalived. It has a *guard* if `GUARD`
-precedes it, which makes the script exit there under flip only. `at` is the position of a statement
-in its script. The functions that take `argv` block while they read files.
+A *mention* is a statement that stops, starts or tests keepalived. It may be preceded by a guard
+clause (`GUARD`), which makes the script exit there under flip only. `at` is the position of a
+statement in its script. The functions that take `argv` block while they read files.
 """
 
 from __future__ import annotations
@@ -148,7 +148,7 @@ def guard_status(code: Sequence[Statement], at: int) -> int | None:
     """Return the status with which a script exits under flip just before a statement, or None."""
     nearby = code[max(at - script_status.NEAR, 0) : at]
     texts = [statement.text for statement in nearby if statement.text]  # not a lone `then` or `fi`
-    # A guard is two statements: the test of FLIP_NODE, and the exit.
+    # A guard clause is two statements: the test of FLIP_NODE, and the exit.
     return script_status.status(_GUARDED.search(" ".join(texts[-2:])))
 
 
@@ -286,8 +286,8 @@ def _unwanted_start(mention: Mention) -> ImportObstacle:
 def _obstacles(mention: Mention, seen: set[Source | Compound]) -> Iterator[ImportObstacle]:
     """Yield what must change so that a mention in a check has the right effect under flip.
 
-    A guard keeps the statement from running under flip. Only a stop may run there without one,
-    because a restart would also start keepalived::
+    A guard clause keeps the statement from running under flip. Only a stop may run there without
+    one, because a restart would also start keepalived::
 
         verb       acceptable if
         tests      always

@@ -1,7 +1,7 @@
 """Works out whether a script fails at a statement, and whether that failure reaches flip.
 
 An `exit` ends only its own process. If that is a subshell or a called script, the statement that
-started it must *pass the status on*. With CALL for that statement::
+started it must pass the status on. With CALL for that statement::
 
     CALL                         passes: it is the last statement, except for `fi`, `esac` and `}`
     CALL; exit                   passes: `exit` and `exit $?` keep the status
@@ -154,7 +154,7 @@ def ignoring_statements(
 ) -> Iterator[tuple[Source, int]]:
     """Yield the subshells and calls around a statement at which the status of its exit is lost.
 
-    The search moves outwards, through *scopes*: the compound commands around the statement, its
+    The search moves outwards, through these scopes: the compound commands around the statement, its
     script, and then the same for each call of that script, or of a function on the way.
 
     :param seen: the scopes that have been left already; this adds to them. Recursive calls thus

@@ -2,9 +2,9 @@
 
 It removes comments, and resolves these forms:
 
-- `@ID LINE` and `@^ID LINE`: a *condition*; the line applies only on that host, or on all others.
-- `$NAME=VALUE`: a variable. If backslashes continue it over several lines, it is a *macro*.
-- `~SEQ(...) LINE` and `~LST(...) LINE`: a *loop*, which repeats the line with different values.
+- `@ID LINE` and `@^ID LINE`: a condition; the line applies only on that host, or on all others.
+- `$NAME=VALUE`: a variable. If backslashes continue it over several lines, it is a macro.
+- `~SEQ(...) LINE` and `~LST(...) LINE`: a loop, which repeats the line with different values.
 - `include PATTERN`: the lines of other files.
 
 All work is limited, because variables, loops and includes can expand without end.

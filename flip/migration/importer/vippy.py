@@ -1,9 +1,9 @@
 """Validates the vippy.conf files of one cluster, and converts them to a flip cluster.
 
-A file lists `nodes`, and in `vips` the *groups* of addresses that move together, each with an
-optional preferred node. Of several files, the *newest* is the one with the highest `version`; it
-decides the settings. A group on one interface becomes a data point of the shard system "vips", and
-a group on several becomes a failover system. `flip import` calls `convert`.
+A file lists `nodes`, and in `vips` the groups of addresses that move together, each with an
+optional preferred node. Of several files, the newest, with the highest `version`, decides the
+settings. A group on one interface becomes a data point of the shard system "vips", and a group on
+several becomes a failover system. `flip import` calls `convert`.
 """
 
 from __future__ import annotations

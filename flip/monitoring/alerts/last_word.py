@@ -1,7 +1,7 @@
 """Keeps the latest report at one destination true, whichever node has sent it.
 
 Its readers rely on that report alone. So if it does not name a data point that has been out of
-service for a while, a *correction* is due, whatever earlier reports have said.
+service for a while, a correction is due, whatever earlier reports have said.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
 """What one destination has been told of one problem.
 
-A problem is *open* from the first report of it until the report of its end. It ends once it has
-been absent for its *hold*, which grows if it keeps coming back. A return within the hold is a
-*relapse*. A problem is *owed* once it has become news, and stays so even if it heals.
+A problem is open from the first report of it until the report of its end. It ends once it has been
+absent for its *hold time*, which grows if it keeps coming back. A return within that time is a
+relapse. A problem is *owed* once it has become news, and stays so even if it heals.
 
 Peers advertise a `Mark` for what they have reported. That opens a problem here too, so this node
-reports its end if the peer does not. Nodes wait for their *turn*, so that only the first one sends.
+reports its end if the peer does not. Nodes take turns, so that only the first one sends.
 """
 
 from __future__ import annotations

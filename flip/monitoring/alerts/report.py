@@ -1,4 +1,4 @@
-"""A *report* is one message to the operator, and a *destination* is a place that receives it."""
+"""A message to the operator (`Report`), and the places that receive it (`Destination`)."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Compares the problems of a node with those last delivered, and reports the difference.
 
-A *review* finds the node's problems, updates the ledger of each destination, and sends what is due.
-It follows each change of the cluster, but waits until the changes have settled, because it would
-take time from a failover.
+Each review finds the node's problems, updates the ledger of each destination, and sends what is
+due. It follows each change of the cluster, but waits until the changes have settled, because it
+would take time from a failover.
 """
 
 from __future__ import annotations

@@ -1,9 +1,9 @@
 """Which data points are served, and by how many nodes: the first two questions of the verdict.
 
-A *gap* is a data point that no host serves, from the start of its release: it is *moving* during a
-planned handover that is on schedule, and otherwise *unserved*. A *failing* data point has an owner
-whose health check fails. The *defects* of a host are the faults that it reports and that its claims
-do not show (`flip.cluster.wire.impairments.Defects`).
+A *gap* is a data point that no host serves, from the start of its release: the verdict calls it
+"moving" during a planned handover that is on schedule, and otherwise "unserved". It calls a data
+point "failing" if its owner's health check fails. The defects of a host are the faults that it
+reports and that its claims do not show (`flip.cluster.wire.impairments.Defects`).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Whether the health checks of a server give any evidence that its service works.
 
 A check with a penalty, or a hung service, moves resources only to a better server. If there is
-none, the owner stays eligible, and the verdict calls its data points *doubtful*.
+none, the owner stays eligible, and the verdict calls its data points "doubtful".
 """
 
 from __future__ import annotations

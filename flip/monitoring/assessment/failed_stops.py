@@ -1,7 +1,7 @@
 """Finds the stops that have failed, and words the remedy for a system with units.
 
-The usual cause is a *busy* mount, which a process still uses. Only the node whose stop has failed
-has the error, so its peers can only suggest that cause.
+The usual cause is a mount that a process still uses. Only the node whose stop has failed has the
+error, so its peers can only suggest that cause.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """The alarms about peers whose planned absence does not end.
 
-A peer is *awaited* after its graceful stop, after this node's start, and after its addition to the
-configuration. None of that is news at first, so an alarm follows only after `PLANNED_WORK` seconds.
-A peer that fails is not awaited, because the `down` event reports it at once.
+A node awaits a peer after the peer's graceful stop, after its own start, and after the peer's
+addition to the configuration. None of that is news at first, so an alarm follows only after
+`PLANNED_WORK` seconds. A peer that fails is not awaited, because the `down` event reports it at
+once.
 
 A start after a crash is no planned work. If it finds no quorum, the alarms follow much sooner.
 """

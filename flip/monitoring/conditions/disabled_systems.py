@@ -1,7 +1,7 @@
 """The alarms of disabled systems, which are healthy if they run nowhere.
 
-An alarm that says only that such a system could not be served is *suspended*: it is not active, and
-is raised when the system is enabled, if its cause remains.
+An alarm that says only that such a system could not be served is suspended: it is raised only when
+the system is enabled, if its cause remains.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The alarms that planned work explains.
 
-Such an *expected* alarm counts for `flip health` like any other, but is logged as information, and
+Such an *expected alarm* counts for `flip health` like any other, but is logged as information, and
 its events are routine. No explanation hides a problem permanently: either it ends, or a different
 alarm takes over (`flip.monitoring.conditions.absences`).
 """

@@ -1,7 +1,7 @@
 """The marks with which a lasting failure is told once, although its events keep coming.
 
-Every event is recorded and delivered. One that is neither `routine` nor `repeated` is *told*: it
-is meant for people. An *incident* collects the events of one scope, such as a system. A *condition*
+Every event is recorded and delivered. One that is neither `routine` nor `repeated` is *told*: it is
+meant for people. An *incident* collects the events of one scope, such as a system. A condition
 lasts from one event to another, as from `down` to `alive`.
 
 These rules keep the last told event true:

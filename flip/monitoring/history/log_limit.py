@@ -1,9 +1,9 @@
 """The limit on log lines that a lasting failure repeats.
 
-In "db: alive main failed: timed out", the *subject* ends at the first colon and the *topic* at the
-second. A topic is logged freely for `GRACE` seconds. After that, a line is a *repetition* if it has
-occurred twice before, and otherwise a *variation*. While the lines of a subject are being omitted,
-its new topics are variations too, unless they are warnings.
+Lines are grouped by their beginnings. In "db: alive main failed: timed out", `subject` ends at the
+first colon and `topic` at the second. A topic is logged freely for `GRACE` seconds. After that, a
+line counts as a repetition if it has occurred twice before, and otherwise as a variation. While the
+lines of a subject are being omitted, its new topics are variations too, unless they are warnings.
 
 Repetitions and variations have hourly allowances; the rest is only counted.
 """

@@ -4,10 +4,10 @@ Each program runs at most once at a time. A slow or failing program delays only 
 unless `MOST_RUNNING` programs are already running, or a resource has moved from its system to that
 of a different program.
 
-`ProgramQueue` runs the calls. It orders the jobs of one *lane*, and keeps a backlog per *topic*;
-here both are the program's command. An event is *marked* if it is routine or repeated. Failures are
-kept per kind of event and its marks, because programs skip events by these, and then succeed. A
-*member* is a resource that a data point names.
+`ProgramQueue` runs the calls. It orders the jobs of one lane, and keeps a backlog per topic; here
+both are the program's command. An event can be marked as routine or repeated. Failures are kept per
+kind of event and its marks, because programs skip events by these, and then succeed. "Member" means
+a resource of a data point here, never a node.
 """
 
 from __future__ import annotations
@@ -224,8 +224,8 @@ class Notifier(Service):
     async def finish(self, limit: float | None = None) -> None:
         """Deliver the queued events; see `ProgramQueue.drain`.
 
-        The last event about each of this node's own resources is *final*: it is delivered even if
-        the backlog before it has to be skipped.
+        The last event about each of this node's own resources is delivered even if the backlog
+        before it has to be skipped.
         """
         if self._subscriber is not None:
             self._subscriber.catch_up()

@@ -4,8 +4,8 @@ A move is reported only once the next owner is known, and not at all if the same
 point after a split brain. Notify programs infer local ownership from these events, so this module
 compares the events with what the node actually holds and adds the missing ones.
 
-A `Resource` is a system and a *member*, which here is a member of a data point's group, or the data
-point itself. It is not a member of the cluster.
+A `Resource` is a system and a member of a data point's group, or the data point itself. "Member"
+never means a node here.
 """
 
 from __future__ import annotations

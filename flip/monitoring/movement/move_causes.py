@@ -4,8 +4,8 @@ If the previous owner is down, leaving or ineligible, that is the cause. A healt
 data point only because the placement changed; the cause is then the most recent change that
 affected the placement.
 
-A *host setting* is a condition of a member's host, such as a sysctl, that may keep its VIPs from
-answering. It can make the member ineligible, and then hides the other causes in its record.
+A host setting (see `flip.cluster.wire.eligibility`) can make a member ineligible, and then hides
+the other causes in its record.
 """
 
 from __future__ import annotations

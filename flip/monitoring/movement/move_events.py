@@ -1,6 +1,6 @@
 """The recording of move events; `flip.monitoring.movement.moves` derives the moves from the claims.
 
-An event is *pending* until it is flushed. Meanwhile, similar moves are merged into it.
+Until a pending event is flushed, similar moves are merged into it.
 """
 
 from __future__ import annotations

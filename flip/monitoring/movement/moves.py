@@ -30,8 +30,8 @@ shutdowns cause to the nodes that stay.
 changes. A replica, or a data point that is disabled or no longer configured, is never vacant: it is
 reported as released instead.
 
-The *phase* of a claim is `TAKING`, `HELD`, `RELEASING` or `UNSURE`; None stands for no claim. A
-*member* is a node, except in the `members` of an event: those are the resources of its data points.
+The phase of a claim is `TAKING`, `HELD`, `RELEASING` or `UNSURE`; None stands for no claim. A
+member is a node, except in the `members` of an event: those are the resources of its data points.
 """
 
 from __future__ import annotations

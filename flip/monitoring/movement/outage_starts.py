@@ -1,9 +1,9 @@
 """When clients lost a data point, as far as this node can know.
 
 An outage begins with the earliest of: the start of the release, the last contact with an owner that
-is down, and the start of a *fault*, which is any reported condition in which the owner's service
-may not work. The owner dates a fault by its last passing check (`flip.cluster.wire.faults`). If the
-start is unknown, as when a resource has crashed, it is None, and events give no figure.
+is down, and the start of a fault with which the owner's service may not work. The owner reports
+such a fault, and dates it by its last passing check (`flip.cluster.wire.faults`). If the start is
+unknown, as when a resource has crashed, it is None, and events give no figure.
 """
 
 from __future__ import annotations

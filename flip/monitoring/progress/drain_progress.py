@@ -1,8 +1,8 @@
 """Whether the resources of a drained node have left it, and other nodes serve them.
 
-A command that waits for a drain asks repeatedly. An *obstacle* needs an operator, and makes the
-drain "blocked"; anything else that is still *awaited* makes it "moving". An *outdated* node is one
-whose configuration a peer outranks (R7 in docs/internals/design.md).
+A command that waits for a drain asks repeatedly. The drain is "blocked" by anything that needs an
+operator, and "moving" while it awaits anything else. R7 in docs/internals/design.md covers outdated
+nodes.
 
 A drain is not complete while connections finish on the node, or it forwards those of a peer.
 """

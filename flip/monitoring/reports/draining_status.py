@@ -1,7 +1,7 @@
 """What the status document and the commands that wait know about connection draining.
 
-After a planned move, connections *finish* on the old owner of a VIP, and the new owner *forwards*
-their segments to it. A stop of either node breaks them.
+After a planned move, connections finish on the old owner of a VIP, and the new owner forwards their
+segments to it. A stop of either node breaks them.
 """
 
 from __future__ import annotations

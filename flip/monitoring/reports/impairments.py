@@ -1,6 +1,6 @@
 """Determines this node's impairments, and publishes them in its record.
 
-An *impairment* is a fault that only the node itself can see, such as a silent witness or a missing
+Impairments are the faults that only the node itself can see, such as a silent witness or a missing
 address. Peers need them for the health verdict; the placement does not depend on them.
 """
 
@@ -75,8 +75,9 @@ def _lacks_witness(node: NodeParts) -> bool:
 def _defects(node: NodeParts) -> Defects:
     """Add what the reconciler and the units show to the defects of the address provider.
 
-    A data point is *missing* if it is held although its resource is gone, *failing* if its last
-    hook has failed, and a *leftover* if it may still be active here although a peer holds it.
+    A data point is listed as `missing` if it is held although its resource is gone, as `failing` if
+    its last hook has failed, and as a leftover if it may still be active here although a peer holds
+    it.
     """
     addresses = Defects() if node.addresses is None else node.addresses.defects()
     missing: set[Point] = set()

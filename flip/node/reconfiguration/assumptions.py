@@ -1,6 +1,6 @@
 """Substitutes for the forecast of a host that sent none, from its gossiped state; pure.
 
-A *forecast* says what a change would mean on one host, with an *outlook* for each of its systems.
+A `Forecast` says what a change would mean on one host, with an `Outlook` for each of its systems.
 The preview needs one for every present node, but a node may be silent or object to the change.
 `forecast_of` then assumes the worst.
 """

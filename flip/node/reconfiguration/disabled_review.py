@@ -1,6 +1,6 @@
 """The part of a review that concerns disabled systems, whichever command has made the change.
 
-A change *wakes* a disabled system if it enables it, or gives its resources to an enabled one.
+A change wakes such a system by enabling it, or by giving its resources to an enabled one.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def _switches(before: Config, after: Config) -> Iterator[tuple[str, str]]:
 async def start_refusals(
     consensus: ConsensusService, roster: Roster, before: Config, after: Config
 ) -> list[str]:
-    """Ask the hosts what runs of the systems that a change wakes; return the refusals.
+    """Ask the hosts what runs of the disabled systems that a change wakes; return the refusals.
 
     :raises CannotAgree: a stray unit runs. No option overrides that, so that forcing a change past
         a dead host cannot also start a service beside a restore.

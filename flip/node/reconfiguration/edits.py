@@ -1,9 +1,9 @@
 """Reloads as a three-way merge: only the file's edits since its base are submitted.
 
-The *base* is the version of this node's file whose edits the cluster has already committed. The
-file may be behind the cluster, so submitting all of it would undo changes made through other nodes.
-An edit *conflicts* if the cluster has changed the same value, or a command has undone it since.
-A file without a "cluster" setting is that of an invitation, with which a new node joins.
+`flip.cluster.consensus.base` describes the base. This node's file may be behind the cluster, so
+submitting all of it would undo changes made through other nodes. An edit conflicts if the cluster
+has changed the same value, or a command has undone it since. A file without a "cluster" setting is
+that of an invitation, with which a new node joins.
 
 The versions of the cluster-wide settings are:
 
@@ -13,10 +13,11 @@ The versions of the cluster-wide settings are:
 - The base. It follows the file without a reload once a peer has committed the file's edits.
   `AcceptorState.reloaded` then keeps `loaded` as JSON.
 
-That last case can hide an *undone* edit: a deployment adds a VIP to every file, a peer reloads, the
-base here follows, and an operator removes the VIP from the cluster. A reload here would now find no
-edit, although the file is not in effect. `_uncover_undone` reports that as a conflict. If a
-different file has undone the edit, it moves the base back instead, so that the reload commits it.
+That last case can hide an edit that has been undone: a deployment adds a VIP to every file, a peer
+reloads, the base here follows, and an operator removes the VIP from the cluster. A reload here
+would now find no edit, although the file is not in effect. `_uncover_undone` reports that as a
+conflict. If a different file has undone the edit, it moves the base back instead, so that the
+reload commits it.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
 """Tracks whether a node's file is in effect, and commits a file that all nodes restarted with.
 
-The *base* is the version of the file whose edits are committed (see `edits.py`). A file is
-*requested* once a start or a reload has asked for it; an alarm then lasts until it is in effect. A
-file that is merely behind the cluster gets only a note in the status. Before the first revision
-there is nothing committed to compare with, so the node compares its file with those of its peers.
+`flip.cluster.consensus.base` describes the file's base. A file counts as requested once a start or
+a reload has asked for it; an alarm then lasts until it is in effect. A file that is merely behind
+the cluster gets only a note in the status. Before the first revision there is nothing committed to
+compare with, so the node compares its file with those of its peers.
 
-A file is *pending* if the node has started with it, but still runs the settings from before its
-edits; `Reload.pending` is then its fingerprint, and otherwise empty. The file of an *invitation*
-has no "cluster" setting, only what a new node needs to join.
+A *pending file* is one with which the node has started, although it still runs the settings from
+before its edits; `Reload.pending` is then its fingerprint, and otherwise empty. The file of an
+invitation has no "cluster" setting, only what a new node needs to join.
 
 `shared(file)` is the cluster-wide part of a file, and `local(file)` the rest. `loaded.file` is the
 file of the last start or reload, whereas `loaded.shared` has the cluster-wide settings that the

@@ -1,6 +1,6 @@
 """Forecasts which data points this host could not serve, from its interfaces and its past hooks.
 
-`forecast.py` calls these functions, which only read the running node. An *obstacle* is an
+`forecast.py` calls these functions, which only read the running node. Each result is an
 `Impediment`: a reason, the data points that it affects, and one of two kinds.
 
 ===============  ========================================================================
@@ -9,7 +9,7 @@
 ===============  ========================================================================
 
 A `SystemReconciler` runs one system of the active configuration, whereas a `System` argument is
-from the new one. The *members* of a data point are its resources; only a group has several.
+from the new one. The members of a data point are its resources; only a group has several.
 """
 
 from __future__ import annotations

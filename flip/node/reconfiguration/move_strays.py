@@ -1,6 +1,6 @@
 """The last step of ``flip move``: finds the other hosts that run a unit of what has moved.
 
-Each host gets a new query, because gossip shows such a *stray* only after two periodic surveys.
+Each host gets a new query, because gossip shows such a stray unit only after two periodic surveys.
 Gossip is the fallback for a host that does not answer.
 """
 

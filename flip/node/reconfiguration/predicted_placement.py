@@ -5,15 +5,15 @@ then does (law L2 in docs/internals/design.md), so this module uses the reconcil
 and follows the same steps:
 
 1. Without quorum or enough lease voters, nothing is acquired.
-2. Each node gets its final *health*: the eligibility state and penalty that it would gossip.
-3. Nodes reach that health at different times, so *interim* placements may move a data point.
-4. A node that fails to acquire a data point is *quarantined*, and the placement runs again (R3).
-5. A data point is *unserved* if it has no owner, or a *defect* on each of its owners.
+2. Each node gets its final `NodeHealth`: the eligibility state and penalty that it would gossip.
+3. Nodes reach that health at different times, so interim placements may move a data point.
+4. A node that fails to acquire a data point is quarantined, and the placement runs again (R3).
+5. A data point is unserved if it has no owner, or would work on none of its owners.
 
 A `Proposal` has the active configuration (`before`), the one that the cluster reaches unless a new
 server is started (`settled`), and the one after all servers have joined or left (`final`). A host's
-`Forecast` has an *outlook* for each system: its health after the change, and its *obstacles*, which
-are the reasons why it could not serve some data points.
+`Forecast` has an `Outlook` for each system: its health after the change, and the reasons why it
+could not serve some data points.
 
 Eligibility states and `NodeHealth` values are ordered best first, so `<` means "healthier".
 """

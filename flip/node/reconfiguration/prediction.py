@@ -5,12 +5,12 @@ reconciler's placement to these answers, and this module compares the result wit
 owners.
 
 A `Proposal` has the active configuration (`before`), the one that the cluster reaches unless a new
-server is started (`settled`), and the one after all servers have joined or left (`final`). A node
-is *staying* if it is present and not shutting down, and *objects* if it has sent objections instead
-of a forecast.
+server is started (`settled`), and the one after all servers have joined or left (`final`). The
+staying nodes are those that are present and not shutting down. A node may have sent objections
+instead of a forecast.
 
 A change can move a resource to a different data point or system, so outages and outcomes are judged
-by resource. `linked_resource` returns a resource's identity, and a *slot* pairs that with its data
+by resource. `linked_resource` returns a resource's identity, and a slot pairs that with its data
 point.
 """
 

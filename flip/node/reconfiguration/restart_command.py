@@ -2,7 +2,8 @@
 
 The node first has the installed version try its start in a separate process, so that a broken
 upgrade leaves the running one alone. It then stops, and executes the new version in the same
-process. A *ticket* in the environment tells that *run* which resources it may adopt (rule R9).
+process. A ticket in the environment (see `flip.node.daemon`) tells that run which resources it may
+adopt (rule R9).
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Lists the refusals, the warnings and the changes of servers that the review of a change reports.
 
-A *refusal* prevents the change unless it is forced; a warning does not. `current` is the committed
+A refusal prevents the change unless it is forced; a warning does not. `current` is the committed
 revision, and `wanted` the proposed one. A revision's `members` have joined the cluster, whereas its
 own `wanted` lists the servers of its file, including those that are only invited.
 """

@@ -1,7 +1,7 @@
 """Follows a resource from one system to another, so that the calls about it stay in order.
 
-A *member* is one resource of a data point, such as a VIP. Jobs that share a *lane* run in order;
-see `flip.process.programs.queue`.
+The resources are the members of data points, such as VIPs. Jobs that share a lane run in order; see
+`flip.process.programs.queue`.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class ResourceListing:
     """The members that each of a node's systems lists in one configuration.
 
     Two systems that both list a member are independent. A member that a system no longer lists has
-    *departed*, and the systems that list it now are its *successors*.
+    *departed*; `successors` returns the systems that list it now.
     """
 
     def __init__(self, members: Mapping[str, frozenset[str]]) -> None:

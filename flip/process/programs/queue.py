@@ -4,9 +4,9 @@ State hooks, keepalived's notify scripts and notify programs each have a `Progra
 own, so a slow program never delays one of a different kind. Each supplies a `ProgramKind`, which
 turns jobs into calls.
 
-A *job* is one piece of news, such as the acquisition of a data point. Its *topic* is what the news
-is about, its *lane* orders it among other jobs, and its *subject* selects the alarm that reports
-its failure. A *run* is some jobs of one lane, together with the calls that deliver them.
+A *job* is one piece of news, such as the acquisition of a data point. Its `topic` is what the news
+is about, its *lane* orders it among other jobs, and its `subject` selects the alarm that reports
+its failure. Several jobs of one lane can be delivered together, by the same calls.
 
 All queues follow the same rules:
 
@@ -166,9 +166,9 @@ class _Run[T]:
 class ProgramQueue[T]:
     """Runs the jobs of one kind of program.
 
-    A job *waits* in both `_waiting` and `_topics`, from `add` until `_remove` or `discard`. It then
-    *runs* in both `_runs` and `_running`, from `_start` until `_ended`. If it fails, it stays in
-    `_failed`, and a retry is a new job.
+    A waiting job is in both `_waiting` and `_topics`, from `add` until `_remove` or `discard`. A
+    running job is in both `_runs` and `_running`, from `_start` until `_ended`. If it fails, it
+    stays in `_failed`, and a retry is a new job.
 
     :param alarm: raises and clears alarms; without it, failures are only logged.
     """

@@ -176,8 +176,8 @@ class _Forget(Protocol):
 class _Run:
     """A running hook with its timeout, output and result.
 
-    A run is *terminating* from the first signal on, which a timeout, `terminate` or a cancellation
-    sends. It has *exited* once its process is reaped, with or without a signal.
+    The hook is terminating from the first signal on, which a timeout, `terminate` or a cancellation
+    sends. It counts as exited once its process is reaped, with or without a signal.
 
     :ivar done: fires when the process exits. A cancellation fails it at once instead, but the run
         still continues until the exit.

@@ -1,9 +1,9 @@
 """Counts the crashes of this node or its host, for flap damping (R8).
 
 A new run is rarely told that its predecessor was voted down, because its higher incarnation voids
-the votes. Each run therefore stores the boot IDs of some *rivals*, the other servers of its damped
-systems, and deletes them when it is told to stop. If the next run reaches a rival that still has
-the stored ID, this node has crashed and that rival has not. A power failure of all hosts thus
+the votes. Each run therefore stores the boot IDs of some rivals, that is, other servers of its
+damped systems, and deletes them when it is told to stop. If the next run reaches a rival that still
+has the stored ID, this node has crashed and that rival has not. A power failure of all hosts thus
 counts for none, and no clock has to survive the crash.
 """
 

@@ -54,7 +54,7 @@ class DrainState(msgspec.Struct, frozen=True):
     def configured(self, resources: Resources) -> DrainState:
         """Return the result of a start or a change, given the resources of the node's systems.
 
-        A system *continues* itself or, after a rename, split or merger, those whose resources it
+        A system continues itself or, after a rename, split or merger, those whose resources it
         takes. If the drained "web" is renamed to "www", then "www" is drained, and "web" is not.
         """
         predecessors = origins(self.resources, resources)  # by system, those that it continues

@@ -1,12 +1,12 @@
 """The wait of a primary for the peers that may have replaced it (R11).
 
 A majority always includes a node that knows the latest term. A smaller quorum, as in a pair, need
-not, so a node cannot know whether a silent peer was promoted while it was away. It is *away* before
-its start, and while it has no quorum although such a peer may be running. It then *waits*: it
-acquires nothing until it has heard from enough peers, or an operator has decided.
+not, so a node cannot know whether a silent peer was promoted while it was away: before its start,
+or while it had no quorum although such a peer may have been running. It then waits, and acquires
+nothing until it has heard from enough peers, or an operator has decided.
 
-An owner that was away only for a moment does not wait. It renews a *pass* for that, which is a time
-on the host's monotonic clock. The passes survive a crash of flip, but not a reboot.
+An owner that was away only for a moment does not wait. It renews an exemption for that, which ends
+at a time on the host's monotonic clock. The exemptions survive a crash of flip, but not a reboot.
 """
 
 from __future__ import annotations
@@ -21,16 +21,16 @@ from flip.config.quorum import smallest_quorum
 from flip.reconciler.candidacy.role_states import RoleState, RoleView
 from flip.reconciler.cluster.membership import ClusterMembership
 
-RENEWAL = 1.0  # seconds between the renewals of a pass
-MOMENT = 5.0  # seconds that a pass lasts; a running peer needs about as long to replace the owner
+RENEWAL = 1.0  # seconds between the renewals of an exemption
+MOMENT = 5.0  # seconds that an exemption lasts; a peer needs about as long to replace the owner
 MOMENT_ALONE = 60.0  # the same while the rivals are down, because one would first have to start
-STARTUP = 30.0  # seconds for a node with a pass to become ready, once its first probes have failed
+STARTUP = 30.0  # seconds for an exempt node to become ready, once its first probes have failed
 
 
 class PeerWaits:
-    """Tracks the systems in which this node waits for its *rivals*, the other servers of each.
+    """Tracks the systems in which this node waits for its rivals, the other servers of each.
 
-    :param record: stores the passes for the next run.
+    :param record: stores the exemptions for the next run.
     :ivar awaited: the silent rivals, by each system in which this node is ready and waits.
     """
 
@@ -46,7 +46,7 @@ class PeerWaits:
         self._trusted: set[str] = set()  # the systems in which this node has no need to wait
 
     def follow(self, config: Config, name: str, state: RoleState, view: RoleView) -> None:
-        """Update a system's wait and its pass; an owner must call this every `RENEWAL` seconds."""
+        """Update a system's wait and exemption; an owner must call this every `RENEWAL` seconds."""
         self.awaited.pop(name, None)
         if not can_miss_a_term(config) or name not in config.me.systems:
             return
@@ -84,7 +84,7 @@ class PeerWaits:
         return peer in roster.confirmed or bool(has_spoken and roster[peer].record)
 
     def _renew(self, name: str, now: float, seconds: float) -> None:
-        """Extend a pass, and store it unless the stored one ends at about the same time."""
+        """Extend an exemption, and store it unless the stored one ends at about the same time."""
         end = now + seconds
         self._passes[name] = end
         if abs(end - self._stored.get(name, -math.inf)) >= RENEWAL / 2:
@@ -103,7 +103,7 @@ def _smallest_quorum(config: Config) -> int:
 
 
 def _load(record: BootRecord) -> dict[str, float]:
-    """Return the end of each system's stored pass."""
+    """Return the end of each system's stored exemption."""
     try:
         return msgspec.json.decode(record.load(), type=dict[str, float])
     except msgspec.DecodeError:

@@ -109,9 +109,9 @@ class QuarantineHistory(NamedTuple):
 class Quarantine:
     """This node's quarantine state for one system.
 
-    A data point is in `given_up` because `alive` failed, or because of its *losses*: it disappeared
-    while it was held. The *version* is a checksum of the hooks. The failures, and a negative trust
-    level (see `QuarantineState`), count only for the version under which they occurred.
+    A data point is in `given_up` because `alive` failed, or because it was lost: it disappeared
+    while it was held. The failures, and a negative trust level (see `QuarantineState`), count only
+    for the version of the hooks (a checksum) under which they occurred.
 
     The reconciler calls `update` in each pass, and these at the turning points:
 

@@ -2,9 +2,9 @@
 
 A node that fails to hold a resource is ineligible until it shows recovery, because each retry
 disrupts clients. `flip.reconciler.candidacy.quarantine` supplies the inputs. A state records when
-the wait began, and the times of the *reviews* follow from the present `retry_after`.
+the wait began, and the times at which it is reviewed follow from the present `retry_after`.
 
-Each quarantine lowers the *trust* level by one, and holding resources for `CALM` restores it:
+Each quarantine lowers the *trust level* by one, and holding resources for `CALM` restores it:
 
     trust       meaning
     1           proven: the next quarantine ends with one retry

@@ -2,7 +2,7 @@
 
 `flip.reconciler.candidacy.lifecycle` has the rules. This module feeds them and applies the result.
 
-The *gate* is open while this node has quorum, is ready, and has waited for `delay`. The reconciler
+The gate is open while this node has quorum, is ready, and has waited for `delay`. The reconciler
 calls `update` whenever quorum or readiness may have changed.
 """
 

@@ -7,11 +7,11 @@ one. A node that has deferred for `OVERLAP` seconds has diverged from it. It is 
 is ready, and has either served or sees that primary pass too.
 
 A `Term` is ordered by (number, appointed, owner). It is *appointed* if an operator has named its
-owner, which has not acquired anything yet; that lifts the owner's bar. A node is *stale* if it has
-served, and the latest term is a different node's.
+owner, which has not acquired anything yet; that lifts the owner's bar. A node is a stale primary if
+it has served, and the latest term is a different node's.
 
-A *silent* check says nothing about the role, so it neither demotes nor bars. The owner keeps what
-it holds until a peer is promoted, or until it could no longer learn of that.
+A check that gets no answer (`silent`) says nothing about the role, so it neither demotes nor bars.
+The owner keeps what it holds until a peer is promoted, or until it could no longer learn of that.
 
 `flip.reconciler.candidacy.roles` builds the `RoleView`, and applies the result.
 """

@@ -3,8 +3,8 @@
 This module feeds them, and stores, gossips and imposes the result. Every node takes part, even an
 arbiter, so that any quorum remembers the latest term.
 
-A *role check* says whether the service on a node is the primary. Each change of owner begins a
-numbered *term*. A node that may lack the writes of the latest term is excluded (R11).
+Each change of owner begins a numbered term, and a node that may lack the writes of the latest one
+is excluded (R11).
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Roles:
 
     :param claims: returns this node's present claims in a system.
     :param isolated: returns `Readiness.isolated`.
-    :param passes: see `PeerWaits`.
+    :param exemptions: see `PeerWaits`.
     :ivar states: by system.
     """
 
@@ -319,7 +319,7 @@ class Roles:
         return RoleReport(role_states.role_of(state, view), state.term)
 
     def _recheck(self, name: str) -> None:
-        """Update for an overlap, a pass or a wait; `name` only keys the timer."""
+        """Update for an overlap, an exemption or a wait; `name` only keys the timer."""
         self._membership.check_stall()
         self.update()
 

@@ -5,13 +5,13 @@ that it has stopped. Its last known claim therefore counts until it drops it, le
 is confirmed down. A failed peer's claim also ends once a present peer holds the resource with a
 lease. docs/internals/leases.md has the limits.
 
-A *slot* is a resource together with the system and data point that have it. A *former holder* is a
-peer that could hold a slot without a lease before a change. The reconciler registers
-`FormerHolders.obstacle` with the cluster view, so that the new data point waits for those slots.
+A former holder is a peer that could hold a slot (see `flip.config.resources`) without a lease
+before a change. The reconciler registers `FormerHolders.obstacle` with the cluster view, so that
+the new data point waits for those slots.
 
-A peer *follows* a change once it runs this node's configuration. A data point may keep its name
-when it becomes exclusive, so a following peer's claim on a slot is either the old one or a *new*
-one, made with a lease. Only the old one blocks. A former holder passes through these stages:
+A peer follows a change once it runs this node's configuration. A data point may keep its name when
+it becomes exclusive, so a following peer's claim on a slot is either the old one or a new one, made
+with a lease. Only the old one blocks. A former holder passes through these stages:
 
     stage                        `since`  its slots that block
     its claims are unknown       as was   those that it last claimed

@@ -1,7 +1,7 @@
 """Keeps this node from acquiring a data point whose resource may still have a lease.
 
 A revision that moves an exclusive resource lists its new data point in `System.fenced`. That is a
-*lease barrier*: the voters grant no lease for it until a later revision lifts the barrier. It is
+lease barrier: the voters grant no lease for it until a later revision lifts the barrier. It is
 unrelated to `System.fence`, the watchdog device.
 
 The reconciler registers `LeaseBarriers.obstacle` with the cluster view.

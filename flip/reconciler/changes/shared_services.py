@@ -4,11 +4,11 @@ A *hook service* is what `alive` and `down` control beside the address provider.
 each data point, and flip cannot tell whether they control one service for all of them. `alive` must
 be safe to repeat, so it assumes that they do.
 
-A *former* is a data point that this node must release with the settings of an earlier
-configuration. When one has been released, `alive` is *due* again for what the node still holds of
-the system. A system is *stopping* until the `down` of each former has ended once; a failing one may
-never succeed. Meanwhile the due starts wait, and so do new VIPs. No other VIP waits, because that
-would prolong a failover.
+The former data points are those that this node must release with the settings of an earlier
+configuration. When one has been released, `alive` is due again for what the node still holds of the
+system. The due starts wait, and so do new VIPs, until the `down` of each former data point has
+ended once; a failing one may never succeed. No other VIP waits, because that would prolong a
+failover.
 """
 
 from __future__ import annotations
@@ -142,7 +142,7 @@ class SharedServices:
         return holding or Holding()
 
     def _is_left(self, former: Point) -> bool:
-        """Return whether a former's `down` is still to run, or runs despite a forced release."""
+        """Return whether a point's `down` is still to run, or runs despite a forced release."""
         holding = self._holding(former)
         return (
             former in self._orphaned
@@ -151,7 +151,7 @@ class SharedServices:
         )
 
     def _is_stopping(self, former: Point) -> bool:
-        """Return whether the first `down` of a former is running or about to run."""
+        """Return whether the first `down` of `former` is running or about to run."""
         if former in self._orphaned:
             return former not in self._orphaned.errors
         holding = self._holding(former)

@@ -6,8 +6,8 @@ claim therefore does not conflict with that of the node which is still releasing
 When a system becomes replicated, new replicas wait too, because an owner that has yet to apply the
 change would yield to them (R7).
 
-A *slot* is a resource together with the system and data point that have it. A change that moves a
-resource *loses* one slot and *gains* a different one.
+A change that moves a resource loses one slot (see `flip.config.resources`), and gains a different
+one.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """An index of the data points that wait for releases from an earlier configuration.
 
-`Overlap` and `Succession` each have one. A *former* is what a data point waits for: a data point or
-a resource slot of the earlier configuration.
+`Overlap` and `Succession` each have one. What a data point waits for is given as `former`: a data
+point or a resource slot of the earlier configuration.
 """
 
 from __future__ import annotations

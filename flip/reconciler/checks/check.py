@@ -1,10 +1,10 @@
 """One running health check: it obtains results, and reports what follows from them.
 
-`flip.reconciler.checks.health` has one `HealthCheck` for each check of each system. Its results are
-*probes*, which `flip.reconciler.checks.schedule` runs, or the events of a link. It passes them to a
-state machine in `flip.reconciler.checks.states`, which has the rules, and applies the effect to
-this node's eligibility: a failing check either excludes the node from the system, or *demotes* it
-by a penalty.
+`flip.reconciler.checks.health` has one `HealthCheck` for each check of each system. Its results
+come from probes, which `flip.reconciler.checks.schedule` runs, or from the events of a link. It
+passes them to a state machine in `flip.reconciler.checks.states`, which has the rules, and applies
+the effect to this node's eligibility: a failing check either excludes the node from the system, or
+gives it a penalty.
 """
 
 from __future__ import annotations

@@ -1,8 +1,9 @@
 """Notices at once that the service behind a local port has crashed, and will not come back.
 
 The kernel names the control group of the port's listener, and systemd names that group's unit. A
-signal that the unit has failed only prompts a query, and the query only prompts a connection. The
-port is *dead* if that is refused. If any step lacks its answer, the periodic probes decide alone.
+signal that the unit has failed only prompts a query, and the query only prompts a connection. If
+that is refused, the port counts as dead. If any step lacks its answer, the periodic probes decide
+alone.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Ranks a node whose service accepts the connection of a plain TCP check, but does not react.
 
-Such *silence* is weak evidence: a proxy is silent on all nodes while its backend hangs, and some
+Such silence is weak evidence: a proxy is silent on all nodes while its backend hangs, and some
 services never react. It therefore never makes a node unhealthy, and moves resources only to a peer
 whose service reacts. Each node gossips its `Silence`. Once the service of any node is hung, a node
 whose own is silent takes a penalty in two cases:

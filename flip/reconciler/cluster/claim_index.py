@@ -4,8 +4,8 @@ The roster stores claims by peer, but a decision asks for those on one data poin
 last readable claims of every listed peer, even of one that is down, and even on data points that
 are not configured here. It never has this node's own claims.
 
-A *group* is a data point with several members. A peer's configuration may list each member as a
-separate data point, so a claim on a member also concerns the group.
+A peer's configuration may list each member of a group as a separate data point, so a claim on a
+member also concerns the group.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Which lease voters are about to exit, and whether a system's stop can do without them (E17).
 
-A voter is *exiting* once its shutdown has nothing left to release. Until then it counts like any
+A voter is exiting once its shutdown has nothing left to release. Until then it counts like any
 other, because a release that is stuck can keep it in the cluster indefinitely.
 """
 

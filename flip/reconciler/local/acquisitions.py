@@ -1,7 +1,7 @@
 """Decides whether a resource that is active still matches a different configuration; pure.
 
-An *acquisition* is the set of arguments with which a data point was activated. On a configuration
-change, a resource stays active only if its acquisition *carries over* to the new one (L1).
+An `Acquisition` has the arguments with which a data point was activated. On a configuration change,
+a resource stays active only if they are compatible with the new ones (`carries_over`; L1).
 `ResourceTable` applies that rule, and the preview of a change predicts it.
 """
 

@@ -1,11 +1,10 @@
 """Scheduling for the reconciler: passes, pending decisions, pending hooks and claim updates.
 
-A *pass* is one run of the reconciler over the data points that events have marked. Each class here
-limits or defers one kind of work, so that thousands of data points do not keep the node from
-answering probes.
+`flip.reconciler.reconciler` describes passes. Each class here limits or defers one kind of work, so
+that thousands of data points do not keep the node from answering probes.
 
-A node of a large cluster *backs off* while it coalesces its work: `PassScheduler.pause` is then the
-minimum time between two passes, and is otherwise 0.
+While a node of a large cluster backs off to coalesce its work, `PassScheduler.pause` is the minimum
+time between two passes. Otherwise it is 0.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """What a configuration change means for one data point; `ResourceTable.switch` applies it.
 
 `classify` is pure: it takes the data point's local state and a comparison of its old and new
-settings, and returns one effect. A claim or cleanup is *outdated* if its resource must be released
-with the previous settings.
+settings, and returns one effect. The resource of an outdated holding must be released with the
+previous settings.
 """
 
 from __future__ import annotations

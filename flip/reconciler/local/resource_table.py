@@ -17,11 +17,12 @@ unsure, restored from a record                   unsure      the phase of that r
 none, because a peer has `superseded` the claim  no claim    unsure, until `down` has run
 ===============================================  ==========  ===========================
 
-A *cleanup* is a `down` that runs without a claim, in case the resource is still active. A holding
-is *outdated* if its resource was acquired with settings that have since changed;
-`Holding.outdated` is then the record with those settings. The *provider* is the built-in code that
-manages VIPs; a hook is `provided` if it stands for that instead of a program. `Hook.recorded` is a
-hook's command in the form that the journal stores, and is empty while its program is missing.
+A *leftover* is a resource that may still be active although it should not be, as after a crash. A
+*cleanup* is a `down` that runs without a claim, to remove it. An *outdated holding* is one whose
+resource was acquired with settings that have since changed; `Holding.outdated` is then the record
+with those settings. A hook is `provided` if it stands for the provider of VIPs instead of a
+program. `Hook.recorded` is a hook's command in the form that the journal stores, and is empty while
+its program is missing.
 """
 
 from __future__ import annotations

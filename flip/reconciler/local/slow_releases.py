@@ -1,6 +1,6 @@
 """Remembers the releases that took longer than the lease of their exclusive system allows.
 
-An owner that is cut off starts its release one *margin* before its lease expires. Without a fence,
+An owner that is cut off starts its release a margin before its lease expires. Without a fence,
 units that need longer are killed, and hooks overlap with the next owner. A later, quicker release
 does not show that the slow one cannot recur, so the state database keeps each system's longest
 until an operator runs ``flip retry``. It is an alarm whenever the active margin does not cover it.

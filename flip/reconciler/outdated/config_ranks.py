@@ -1,8 +1,8 @@
 """Which nodes run the prevailing configuration, and which are outdated (R7).
 
-The *rank* of a configuration is its version and then its digest. A node is *outdated* while a
-present peer with a different digest outranks it. Otherwise it is up to date, or *planning*: it may
-act on its own placement. `ClusterView` keeps the `ConfigRanks` current.
+The *rank* of a configuration is its version and then its digest. A node is outdated while a present
+peer with a different digest outranks it. Otherwise it is up to date (`planning`), and may act on
+its own placement. `ClusterView` keeps the `ConfigRanks` current.
 
 `ahead`, `planning` and `outdated_among` consider only different digests, because equal ones give
 the same placement. `is_outdated` and `outranked_by` compare the ranks alone, with this node's.

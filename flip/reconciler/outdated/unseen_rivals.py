@@ -2,13 +2,12 @@
 
 Two kinds of up-to-date peers may need a resource without such a claim:
 
-- One whose claims are *unreadable*: this node has not received them, or cannot decode them. See
-  `superseded` and `displaced`.
-- A *successor*: a server of the system that has the resource in the newest configuration. It waits
+- One whose claims this node has not received, or cannot decode. See `superseded` and `displaced`.
+- The resource's successor: a server of the system that has it in the newest configuration. It waits
   for this node's release, or claims the resource under a different name. See `blocks_successor`.
 
 This node is *separated* if up-to-date peers may hold what it holds, because either side has acted
-while it took the other to be down. It is *broken* if its hooks or health checks fail.
+while it took the other to be down. `flip.reconciler.outdated.precedence` says when it is broken.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ docs/internals/design.md defines the rules and the faults that they prevent.
 
 `flip.reconciler.per_system.situations` builds the `Situation`, and `SystemReconciler` carries out
 the `Step`. A claim has one of four phases: taking, held, releasing, or unsure after a restart or
-stall. An *idle* claim is in the taking phase with nothing started, so it can be withdrawn without
+stall. An *idle claim* is in the taking phase with nothing started, so it can be withdrawn without
 `down`.
 """
 

@@ -2,8 +2,8 @@
 
 `SystemReconciler` decides what to queue, and what a result means. A hook runs in one of two ways:
 
-- Together with others, in one call of the *provider*, the built-in code that manages VIPs. That
-  needs a system which runs no programs, and a data point which is neither outdated nor failing.
+- Together with others, in one call of the provider of VIPs. That needs a system which runs no
+  programs, and a data point which is neither outdated nor failing.
 - On its own, in every other case.
 """
 

@@ -1,8 +1,8 @@
 """The placement of one system's data points, recomputed as nodes come and go.
 
-The placement names the *intended owner* of each data point; `SystemReconciler` updates it once per
+The placement names the intended owner of each data point; `SystemReconciler` updates it once per
 pass, and acquires and releases to match it. While an intended owner is outdated and acquires
-nothing, a *stand-in* serves its data points provisionally (R7).
+nothing, a different node stands in, and serves its data points provisionally (R7).
 """
 
 from __future__ import annotations

@@ -2,9 +2,10 @@
 
 It is planned while this node is healthy, has quorum and its lease, and no peer may have the VIPs.
 
-A peer that is only *taking* a data point usually waits for this node's release, as when it is the
+A peer that is only taking a data point usually waits for this node's release, as when it is the
 first to activate a `flip move`. It can have begun only if it has taken this node for down, so such
-a claim counts only after a *separation*: a time in which this node had no quorum or was voted down.
+a claim counts only after this node was separated from its peers: it had no quorum, or was voted
+down.
 """
 
 from __future__ import annotations

@@ -3,9 +3,9 @@
 `SystemReconciler` creates a `Situations` for each batch of decisions. Data points whose inputs are
 all equal share one decision, which keeps a system with thousands of them cheap.
 
-Steps are cached only in a *uniform* system: one without groups, and that no obstacle concerns. (An
-obstacle is a reason not to acquire a data point even if it is unclaimed.) Each input of a decision
-is then either the same for the whole system, or follows from the key that `step` builds:
+Steps are cached only in a uniform system: one without groups, and without an obstacle that could
+keep an unclaimed data point from being acquired. Each input of a decision is then either the same
+for the whole system, or follows from the key that `step` builds:
 
 =========================  =====================================================================
 input                      part of the key

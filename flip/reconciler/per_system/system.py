@@ -4,11 +4,11 @@ Reconciliation is level-triggered: events only mark data points. `consider` comp
 claims, and takes the next step from `flip.reconciler.per_system.decision`, one hook at a time per
 data point.
 
-To *mark* a data point is to queue it for a decision. In each pass, `Reconciler` calls `update`,
-then `consider`, then publishes the claims, and only then calls `run_hooks`.
+Marking a data point queues it for a decision. In each pass, `Reconciler` calls `update`, then
+`consider`, then publishes the claims, and only then calls `run_hooks`.
 
 A `Holding` is the local state of one data point; no hook starts while its `retry` timer is set. A
-*cleanup* runs `down` without a claim, in case a previous run has left the resource behind (R4).
+cleanup runs `down` without a claim, in case a previous run has left the resource behind (R4).
 
 This class takes the steps, and its parts do the rest. A data point passes through:
 

@@ -1,10 +1,10 @@
 """Keeps a node out of the fenced systems that its watchdog device cannot protect.
 
-In a *fenced* system, the watchdog device resets the host if a release is late. The guard reports
-two kinds of findings per system. A *problem* excludes this node and raises an alarm. A *shortfall*
-means that the reset may come too late for the lease, and only raises an alarm.
+In a fenced system, the watchdog device resets the host if a release is late. The guard reports two
+kinds of findings per system. A problem excludes this node and raises an alarm. A shortfall means
+that the reset may come too late for the lease, and only raises an alarm.
 
-A *leftover* is a data point for which an earlier run has left the device armed. It must be disarmed
+An earlier run may have left the device armed for a data point. Such a leftover must be disarmed
 once this node no longer claims the data point, or the device would reset the host.
 """
 

@@ -1,11 +1,11 @@
 """Starts and stops a node's guard, and yields the guarded systems while it is not running.
 
-The *guard*, or lease watchdog, is the process that runs the hooks of exclusive systems, and
-releases their resources when the daemon cannot.
+The guard, or lease watchdog, is the process that runs the hooks of exclusive systems, and releases
+their resources when the daemon cannot.
 
-An exclusive system is *guarded* if it runs programs or has a fence. One of VIPs alone also runs
-without the guard, which only keeps the kernel from expiring them late. The guard's *trouble* raises
-an alarm, and its *absence* makes this node ineligible for the guarded systems.
+A *guarded system* is an exclusive one that runs programs or has a fence. One of VIPs alone also
+runs without the guard, which only keeps the kernel from expiring them late. A problem with the
+guard raises an alarm, and its absence makes this node ineligible for the guarded systems.
 """
 
 from __future__ import annotations

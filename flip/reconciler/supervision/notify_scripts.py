@@ -4,11 +4,12 @@ Unlike state hooks, these scripts get every transition once, and only an operato
 reconciler never waits for them.
 
 `NotifyScriptRunner` follows the resources that this node holds and its eligibility. A system's
-transitions run in order, in one *lane* of a `ProgramQueue`. A member or service has *departed* from
-a system if a configuration change has removed it or given it to a *successor* system.
+transitions run in order, in one lane of a `ProgramQueue`. Like a member (see
+`flip.process.programs.listing`), a service departs from a system if a configuration change removes
+it, or gives it to a successor.
 
-A *service* is what a system's `MASTER` scripts start. Several systems may share one, so the scripts
-of one system can undo those of another.
+Several systems may share the service that their `MASTER` scripts start, so the scripts of one
+system can undo those of another.
 
 For example, a change renames the system "old" to "new" on its master. "old" is then removed, and
 "new" is its successor. "old" reports FAULT once it has released its members. That transition also

@@ -3,14 +3,14 @@
 A resource has at most one waiting job, which a change replaces, so no history is replayed. The
 reconciler never waits for these programs.
 
-A *release duty* is the stored obligation to run `on_release` for a resource. It records the
-program, so that it outlasts a crash and the removal of the system. A duty is stored before each
+A `ReleaseDuty` is the stored obligation to run `on_release` for a resource. It records the program,
+so that it outlasts a crash and the removal of the system. A duty is stored before each
 `on_acquire`. A new or replaced `on_release` gets one for every configured member, even if this node
 has never held it, so that the program learns the state of all. A successful `on_release` of a
 resource that is not held discharges its duty.
 
-A `Resource` is a system and a *member* of one of its data points, such as one VIP of a group. A
-*setting* is the name of a hook: `ACQUIRE` or `RELEASE`.
+A `Resource` is a system and a member of one of its data points, such as one VIP of a group.
+`setting` is the name of a hook: `ACQUIRE` or `RELEASE`.
 """
 
 from __future__ import annotations

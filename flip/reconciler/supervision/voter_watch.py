@@ -3,9 +3,8 @@
 Lease messages take no detour, but probes do. Such a node is thus not voted down, and keeps an
 assignment that it cannot serve. For each list of voters:
 
-1. A node that has reason to doubt them starts a *roll call*, a poll that lasts until a majority
-   answers.
-2. If that takes long, it gossips that it *lacks* them. Its peers then hand nothing over to it, and
+1. A node that has reason to doubt them starts a roll call (`flip.cluster.leases.voter_poll`).
+2. If that takes long, it gossips that it lacks them. Its peers then hand nothing over to it, and
    start roll calls too.
 3. Once it has lacked them for a whole lease in which a peer has not, it excludes itself from the
    system, until the roll call is answered.

@@ -1,7 +1,6 @@
 """Invariants for acquiring data points, and for the accuracy of claims and journals.
 
-A *claim* is a node's gossiped statement that it has or wants a data point, and the *journal* is its
-state database. A `Point` is a system's name and a data point's ID.
+The claims are those that the nodes gossip. A `Point` is a system's name and a data point's ID.
 """
 
 from __future__ import annotations

@@ -60,9 +60,9 @@ class AssignsRightly(CloudInvariant, CloudWatcher):
     """Promise 4: a node assigns only what it holds, and does not fight.
 
     Its system must be enabled, it must know of no present peer that holds the VIP too, and it must
-    not have been without quorum for longer than it needs to notice (see `Minority`). A *repair* is
-    an assignment after a read has confirmed the holder. It needs a majority for as long, in which
-    nodes that have stopped or were confirmed down count, and no pause. A node begins at most
+    not have been without quorum for longer than it needs to notice (see `Minority`). A repair,
+    which is an assignment after a read has confirmed the holder, needs a majority for as long, in
+    which nodes that have stopped or were confirmed down count, and no pause. A node begins at most
     `MOST_REPAIRS` within an hour; that count restarts with any other fault, any change, and the
     alarm that asks for ``flip retry``.
     """

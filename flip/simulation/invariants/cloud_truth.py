@@ -85,8 +85,8 @@ class _NodeHistory:
 class CloudTruth(WorldObserver, CloudWatcher):
     """Samples the conditions of the nodes every `PACE` seconds, once a system has `cloud`.
 
-    A node is *attentive* while it runs with its present configuration, and keeps up. Its API
-    *works* while it is also attentive, and no fault makes its reads fail or wait.
+    A node is *attentive* while it runs with its present configuration, and keeps up. Its API counts
+    as working while it is attentive, and no fault makes its reads fail or wait.
 
     :ivar after_sample: called with each attentive machine, and each of its `cloud_systems`.
     :ivar coverage: what the invariants have put to the test so far.

@@ -1,7 +1,7 @@
 """Invariants of exclusive systems: at most one machine has a data point, a unit or a VIP.
 
-A `Point` is a system's name and a data point's ID, and a *guard* is the lease watchdog process. The
-scheduled methods return False, which tells the world's agenda that they have changed nothing.
+A `Point` is a system's name and a data point's ID. The scheduled methods return False, which tells
+the world's agenda that they have changed nothing.
 """
 
 from __future__ import annotations

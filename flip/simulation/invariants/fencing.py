@@ -1,8 +1,8 @@
 """Invariants for resets and kills; `flip.simulation.invariants.exclusive.Exclusive` has the rest.
 
-A system is *fenced* if it has a `fence`: while it has an active data point, the host's watchdog
-device is armed, and resets the host unless the lease is renewed. A *guard* is the lease watchdog
-process. Without a fence, it kills the units of an exclusive system instead (E18).
+While a fenced system has an active data point, the host's watchdog device is armed, and resets the
+host unless the lease is renewed. Without a fence, the guard (lease watchdog) kills the units of an
+exclusive system instead (E18).
 """
 
 from __future__ import annotations

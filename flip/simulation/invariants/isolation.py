@@ -27,8 +27,8 @@ class Isolated(Invariant):
        serve nothing of a system that releases on isolation, unless `down` fails there. A `down`
        that a fault has made slow may run until its timeout, even if that fault has ended.
 
-    The *stretch* is the factor by which a node's poor local health lengthens its probes. The bounds
-    use the largest stretch and the slowest rate of the node's clock since the isolation began. They
+    `stretch` is the factor by which a node's poor local health lengthens its probes. The bounds use
+    the largest stretch and the slowest rate of the node's clock since the isolation began. They
     begin only when restarting peers no longer make up its quorum, and the node is not overloaded.
 
     Acks may still arrive because an earlier probe can succeed: packets sent before a partition are

@@ -5,8 +5,8 @@ a term. `_History` follows the true results of the checks, and `FollowsPrimary` 
 by it.
 
 A check's true result may be open, as while it flaps: `role_passes` then returns None. The check
-*could* pass unless the result is False, and *certainly* passes only if it is True. Each rule uses
-the reading that favours the node. The *owner* is the node that began the latest term.
+could pass unless the result is False, and certainly passes only if it is True. Each rule uses the
+reading that favours the node. `owner` is the node that began the latest term.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """The machines of a simulated world that are too slow for the time bounds to hold.
 
-A machine *lags* if it is slow enough to make an ack late, or is *overloaded*: its work has arrived
+A machine lags if it is slow enough to make an ack late, or is overloaded: its work has arrived
 faster than it can do it, so that its queue exceeds `CALLS` without limit. It counts as overloaded
 until it is no longer slow, and has caught up.
 """

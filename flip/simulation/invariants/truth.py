@@ -1,6 +1,6 @@
 """The actual state of a simulated world, regardless of what its nodes believe.
 
-The invariants read it to decide whether a rule applies, and how long a node may take (a *bound*).
+The invariants read it to decide whether a rule applies, and how long a node may take.
 A `Point` is a system's name and a data point's ID. Times are those of `World.now`.
 """
 

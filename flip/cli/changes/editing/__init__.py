@@ -1,7 +1,7 @@
 """``flip edit``: change the committed configuration in the user's editor.
 
-The *copy* is the file that the user edits, and its *base* is that file as flip wrote it. Only their
-difference is proposed, so that changes that others commit in the meantime are kept.
+The user edits a copy, whose base is that file as flip wrote it. Only their difference is proposed,
+so that changes that others commit in the meantime are kept.
 
 - `command`: the options.
 - `dialogue`: the steps from the editor to the commit.

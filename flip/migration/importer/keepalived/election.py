@@ -1,9 +1,9 @@
 """Derives the `order` and `failback` of a system, and reports where flip picks a different owner.
 
-In VRRP, the node with the highest priority is *master*, and the weights of failed trackers change
-that priority. A node *preempts* if it takes the addresses from a working master. flip instead
+In VRRP, the node with the highest priority is master, and the weights of failed trackers change
+that priority. With preemption, a node takes the addresses from a working master. flip instead
 prefers the node with the lowest sum of penalties, and among equals follows `order`. To find where
-the two rules disagree, `Ranking` tries each *case*, a combination of failed checks, on each pair of
+the two rules disagree, `Ranking` tries each combination of failed checks (`case`) on each pair of
 nodes.
 
 In a `SystemPlan`, `instances` has the nodes whose file was imported, and `assumed` those known only

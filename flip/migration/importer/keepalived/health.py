@@ -5,7 +5,7 @@ own file, but all nodes of flip share one list of checks. `conversion` therefore
 `tracked` matches the trackers of the nodes to each other, and `checks` turns each match into the
 JSON settings of one check. Both record in the ledger what became of each line.
 
-A *match* (the type `Tracked`) is the trackers that become one check, at most one for each node.
+A `Tracked` has the matched trackers that become one check, at most one for each node.
 
 What a tracker's failure does in keepalived decides the check's penalty setting:
 

@@ -1,8 +1,8 @@
 """Records what an import makes of every directive, so that none is dropped unnoticed.
 
-The converters write to one `Ledger`, from which the report is printed. It holds an *entry* for each
-directive, *notes* (actions and differences) for the operator, and *obstacles*, any of which refuses
-the import. They read directives through a `Block`, which accounts for those that no converter
+The converters write to one `Ledger`, from which the report is printed. It holds an entry for each
+directive, notes (actions and differences) for the operator, and the reasons for refusing the
+import, if any. They read directives through a `Block`, which accounts for those that no converter
 takes.
 """
 

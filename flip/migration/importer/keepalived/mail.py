@@ -1,8 +1,8 @@
 """Converts keepalived's mail settings to `alert`, if keepalived sends mail about its instances.
 
 The readers have entered all of these directives as not needed, and this module corrects that for
-those that count. It never refuses an import, because the VIPs work without mail. A *switch* is an
-`smtp_alert` or `smtp_alert_vrrp` line.
+those that count. It never refuses an import, because the VIPs work without mail. The lines
+`smtp_alert` and `smtp_alert_vrrp` are the switches that turn mail on or off.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """Matches the instances in the nodes' files to each other, and groups them into systems.
 
-A *router* (virtual router) is the set of instances, one on each node, that elect a master among
+In VRRP, a virtual router is the set of instances, one on each node, that elect a master among
 themselves. `conversion` calls `routers` and then `systems`, and describes each resulting group of
 routers with a `SystemPlan`, from which the other modules build the system.
 """

@@ -1,7 +1,7 @@
 """Reads where an instance sends its advertisements: its interface, source address and peers.
 
-`reading` calls these methods with the `Block` of each `vrrp_instance`. Each one *takes* its
-directives, which removes them from the block, and accounts for them in the ledger.
+`reading` calls these methods with the `Block` of each `vrrp_instance`. Each one takes its
+directives out of the block, and accounts for them in the ledger.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ keepalived starts `terminate_delay` when a process exits, and `fork_delay` only 
 process forks. The first process that matches does so by an exec, and therefore counts at once.
 
 `quorum` is the number of matching processes that must run, and is unrelated to flip's quorum. A
-*forbidden* process is one that must not run. A delay becomes a number of polls::
+tracker either requires a process, or forbids it to run. A delay becomes a number of polls::
 
     delay             process                       setting
     terminate_delay   required                      fall: its exit makes the check fail

@@ -1,9 +1,9 @@
 """Reads one node's configuration into its instances and sync groups, as keepalived runs them.
 
 `read` interprets a parsed file, and accounts for each directive in the ledger. The result has
-keepalived's defaults and corrections applied: what keepalived ignores is reported and left out. To
-*take* a directive is to remove it from its `Block`. An instance is *strict* if it has `strict_mode`
-or `vrrp_strict`, with which keepalived ignores settings that VRRP does not define.
+keepalived's defaults and corrections applied: what keepalived ignores is reported and left out.
+`Block.take` removes a directive from its block. In a strict instance, with `strict_mode` or
+`vrrp_strict`, keepalived ignores settings that VRRP does not define.
 """
 
 from __future__ import annotations

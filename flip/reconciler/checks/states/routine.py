@@ -1,8 +1,8 @@
 """Decides which failures of a check draw a warning.
 
-A failure is *routine* if the check has yet to pass for the first time, or the node is drained or
-shutting down. It has the usual effect, but draws a warning only if it outlasts that explanation or
-`PLANNED_WORK`. In a disabled system, a failure is routine until the system is enabled.
+A failure counts as routine if the check has yet to pass for the first time, or the node is drained
+or shutting down. It has the usual effect, but draws a warning only if it outlasts that explanation
+or `PLANNED_WORK`. In a disabled system, a failure is routine until the system is enabled.
 """
 
 from __future__ import annotations
