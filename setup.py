@@ -23,7 +23,10 @@ find_version = run_path(str(ROOT / "flip" / "base" / "version.py"))["find"]
 with_tables = run_path(str(ROOT / "flip" / "cli" / "manual" / "pages.py"))["with_tables"]
 # The systemd units, examples and manual, for users who install a wheel. Paths must be relative.
 # They keep the layout of the sources, and include every file that the manual links to.
-PATTERNS = ("etc/**/*", "docs/**/*", "*.md", "models/*.md", "LICENSE")
+PATTERNS = (
+    *("etc/**/*", "docs/**/*", "*.md", "LICENSE"),
+    *("flip/README.md", "models/*.md", "packaging/README.md", "tests/**/README.md"),
+)
 FOUND = (file for pattern in PATTERNS for file in ROOT.glob(pattern))
 # Ansible compiles the role's filters in place.
 SHARED = [file.relative_to(ROOT) for file in FOUND if file.is_file() and file.suffix != ".pyc"]

@@ -51,7 +51,7 @@ rm -r '%{buildroot}/etc'
 %dir /usr/share/doc/flip-ha
 %license /usr/share/doc/flip-ha/[Lc]*
 /usr/share/doc/flip-ha/*.md
-/usr/share/doc/flip-ha/[dem]*
+/usr/share/doc/flip-ha/[defmpt]*
 
 # Not "post", during which the files that only the old version has are still there.
 %posttrans

@@ -1,4 +1,4 @@
-"""flip's tests; docs/internals/conventions.md describes the conventions."""
+"""flip's tests; tests/README.md describes their kinds and conventions."""
 
 from hypothesis import HealthCheck, settings
 

@@ -35,7 +35,7 @@ test-cutover: $(STAMP)  ## from real keepalived to flip and back, in more topolo
 test-draining: $(STAMP)  ## either owner dies in each phase of connection draining (about 10 minutes)
 	PYTHONPATH=. $(BIN)/trial tests.real.network.draining_deaths
 
-test-cloud: $(CLOUD)/.installed  ## the drivers, and every fault in each cloud's stand-in (about 35 minutes; see tests/README.md)
+test-cloud: $(CLOUD)/.installed  ## the drivers, and every fault in each cloud's stand-in (about 35 minutes; see tests/real/README.md)
 	PYTHONPATH=. $(CLOUD)/bin/trial --temp-directory=_trial_temp_cloud $(CLOUD_TESTS)
 
 test-arm: $(STAMP) deb  ## both packages on the oldest glibc, and failovers with an emulated arm64 node (Debian)

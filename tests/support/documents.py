@@ -25,7 +25,7 @@ JSON_BLOCK = re.compile(r"^```json\n(.*?)^```$", re.M | re.S)
 def documents() -> Iterator[Path]:
     """Yield every Markdown document."""
     yield from sorted(ROOT.glob("*.md"))
-    for folder in ("docs", "benchmarks", "tests"):
+    for folder in ("docs", "benchmarks", "flip", "packaging", "tests"):
         yield from sorted((ROOT / folder).rglob("*.md"))
 
 

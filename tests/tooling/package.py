@@ -152,7 +152,8 @@ class WheelTests(SynchronousTestCase):
         assert_that(dead_links(manual, manual.rglob("*.md")), empty())
         assert_has_the_built_pages(manual / "docs")
         assert_has_the_built_pages(directory / "flip/docs")
-        assert_that(files_of(directory / "flip"), has_items(*files_of(ROOT / "flip")))
+        sources = files_of(ROOT / "flip") - {"README.md"}  # which is part of the manual
+        assert_that(files_of(directory / "flip"), has_items(*sources))
         shutil.rmtree(manual)
         program = "import flip.cli; print(flip.__file__); flip.cli.main(['explain', 'node-down'])"
         text = run("env", "-C", directory, sys.executable, "-c", program)

@@ -13,9 +13,16 @@ from flip.base.version import version
 ROOT = Path(__file__).resolve().parents[2]
 PACKAGING = ROOT / "packaging"
 CHECKSUMS = "SHA256SUMS"  # written by `make dist`
-# What setup.py needs for a wheel, apart from the Markdown pages beside it.
+# What setup.py needs for a wheel.
 DIRECTORIES = ("docs", "etc", "flip", "models", "twisted")
-FILES = ("LICENSE", "pyproject.toml", "setup.py")
+PATTERNS = (
+    "*.md",
+    "LICENSE",
+    "packaging/README.md",
+    "pyproject.toml",
+    "setup.py",
+    "tests/**/README.md",
+)
 
 
 def package_version(version: str, committed: datetime) -> str:
@@ -46,8 +53,11 @@ def copy_sources(target: Path) -> None:
     ignore = shutil.ignore_patterns("__pycache__", "*.cache", "*.key")
     for name in DIRECTORIES:
         shutil.copytree(ROOT / name, target / name, ignore=ignore)
-    for file in (*(ROOT / name for name in FILES), *ROOT.glob("*.md")):
-        shutil.copy(file, target)
+    for pattern in PATTERNS:
+        for file in ROOT.glob(pattern):
+            copy = target / file.relative_to(ROOT)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy(file, copy)
     record_version(target)
 
 

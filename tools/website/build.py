@@ -21,7 +21,14 @@ from sphinx.cmd.build import build_main
 from flip.cli.manual.pages import with_tables
 
 INDEX = "docs/README.md"
-PAGES = ("*.md", "docs/**/*.md", "models/*.md")
+PAGES = (
+    "*.md",
+    "docs/**/*.md",
+    "flip/README.md",
+    "models/*.md",
+    "packaging/README.md",
+    "tests/**/README.md",
+)
 # Keeps a page out of the navigation and the search.
 UNLISTED = "---\norphan: true\nnosearch: true\n---\n"
 

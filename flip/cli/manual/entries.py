@@ -14,6 +14,7 @@ from functools import cache
 from itertools import dropwhile
 from typing import NamedTuple
 
+from flip.cli.manual.moved import moved_topics
 from flip.cli.manual.pages import Passage, sections, table_rows, topics
 from flip.config.system_settings import POINT
 
@@ -124,6 +125,9 @@ def look_up(name: str) -> list[Passage]:
     if best:
         return [entry.passage for score, entry in scored if score == best]
     wanted = _topic(name)
+    moved = {_folded(topic): passage for topic, passage in moved_topics().items()}
+    if passage := moved.get(wanted) or moved.get(wanted.rpartition("/")[0]):
+        return [passage]
     return [passage for topic, passage in topics().items() if _folded(topic) == wanted]
 
 

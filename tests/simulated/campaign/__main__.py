@@ -1,6 +1,6 @@
 """`python -m tests.simulated.campaign`: a runner for thousands of random fault schedules.
 
-Play random fault schedules, checking the invariants of tests/README.md after every step.
+Play random fault schedules, checking the invariants of tests/simulated/README.md after every step.
 """
 
 from __future__ import annotations

@@ -106,10 +106,12 @@ class RegressionTests(SynchronousTestCase):
 
 @first_tier
 class PageTests(SynchronousTestCase):
-    """The table in tests/README.md that locates the design's schedules."""
+    """The table in tests/simulated/README.md that locates the design's schedules."""
 
     def test_table_names_existing_files_tests_and_rules(self) -> None:
-        page = (ROOT / "tests" / "README.md").read_text().partition("## Where the schedules")[2]
+        page = (
+            (ROOT / "tests/simulated/README.md").read_text().partition("## Where the schedules")[2]
+        )
         rows = re.findall(r"^\| ([EKMS]-?[a-l0-9]) \| (.*) \| (.*) \|$", page, re.MULTILINE)
         assert_that(len(rows), equal_to(12 + 9 + 8 + 3))
         for name, rules, places in rows:

@@ -1,1 +1,1 @@
-"""Property tests of the laws for changes and restarts; see tests/README.md."""
+"""Property tests of the laws for changes and restarts; see tests/simulated/README.md."""

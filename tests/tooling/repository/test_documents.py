@@ -109,7 +109,7 @@ class CodeTests(SynchronousTestCase):
         assert_that(pages, empty())
 
     def test_every_cited_rule_and_scenario_is_documented(self) -> None:
-        pages = (ROOT / "docs" / "internals" / "design.md", ROOT / "tests" / "README.md")
+        pages = (ROOT / "docs" / "internals" / "design.md", ROOT / "tests/simulated/README.md")
         design = "".join(page.read_text() for page in pages)
         named = set(re.findall(r"\b[RDMSK]\d+\b", design))
         used = {

@@ -25,7 +25,7 @@ def released() -> Iterator[Path]:
 
 
 class ManifestTests(SynchronousTestCase):
-    """MANIFEST.in."""
+    """MANIFEST.in, and .dockerignore."""
 
     def test_release_includes_all_tests_documents_and_examples(self) -> None:
         found = set(released())
@@ -33,3 +33,7 @@ class ManifestTests(SynchronousTestCase):
         assert_that(len(files), greater_than(100))
         missing = [path for path in files if path.is_file() and path not in found]
         assert_that([path for path in missing if path.suffix != ".pyc"], empty())
+
+    def test_build_of_the_image_gets_the_pages_about_the_tests(self) -> None:
+        pages = {f"!{page.relative_to(ROOT)}" for page in ROOT.glob("tests/**/README.md")}
+        assert_that(pages - {*(ROOT / ".dockerignore").read_text().splitlines()}, empty())

@@ -15,7 +15,7 @@ BUILD = re.compile(rf"dev\d{{8}}|{COMMIT}")
 
 
 class HistoryTests(SynchronousTestCase):
-    """Commits and dated builds. compatibility.md is exempt, because it lists the formats."""
+    """Commits and dated builds. compatibility.md is exempt, because it lists the releases."""
 
     def test_only_the_list_of_security_fixes_names_a_build(self):
         pages = {*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")}

@@ -16,12 +16,14 @@ from hamcrest import (
 
 from flip.base.alarms import AlarmCode
 from flip.cli.manual import entries, pages
+from flip.cli.manual.moved import ENDED, MOVED
 from flip.cli.manual.tables.settings import SECTIONS
 from flip.cli.manual.terminal import show
 from flip.cli.page import Page
 from flip.config.declarations import structure
 from flip.config.sections.address_settings import CONFIG
 from flip.config.settings import schema
+from tests.support.checkout import ROOT
 from tests.support.lazy_imports import patch_source
 from tests.unit.cli.case import CommandCase
 
@@ -168,6 +170,19 @@ class ExplainTests(CommandCase):
         for anchor in ("alarms", "log-messages"):
             text = self.explain(f"operations/troubleshooting/{anchor}")
             assert_that(text, contains_string(f"flip explain reference/alarms/{anchor}"))
+
+    def test_released_topics_name_the_file_outside_the_manual_that_has_their_text(self):
+        for topic, file in {
+            "internals/releasing": "packaging/README.md",
+            "internals/testing/samples": "tests/README.md",
+            "docs/internals/testing.md#mutation-testing": "tests/simulated/README.md",
+        }.items():
+            assert_that(self.explain(topic), contains_string(f"'{file}'"))
+        assert_that([file for file in MOVED.values() if not (ROOT / file).is_file()], empty())
+
+    def test_released_topics_about_an_unsupported_version_lead_to_its_section(self):
+        (topic,) = re.findall(r"\[1\] flip explain (.*)", self.explain(ENDED[0]))
+        assert_that(self.explain(topic), contains_string("0.5.0"))
 
     def test_missing_manual_is_reported(self):
         self.parse_again()

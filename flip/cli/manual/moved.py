@@ -1,0 +1,43 @@
+"""The topics that a release has offered, and that docs/ no longer has."""
+
+from __future__ import annotations
+
+from flip.cli.manual.pages import Passage
+
+# The present file for each former page, and for the sections that went to a different one.
+MOVED = {
+    "internals/conventions": "flip/README.md",
+    "internals/conventions/tests": "tests/README.md",
+    "internals/extending": "flip/README.md",
+    "internals/releasing": "packaging/README.md",
+    "internals/testing": "tests/README.md",
+    "internals/testing/chaos": "tests/labs/README.md",
+    "internals/testing/containers": "tests/labs/README.md",
+    "internals/testing/emulated-arm64": "tests/labs/README.md",
+    "internals/testing/hosts-with-systemd": "tests/labs/README.md",
+    "internals/testing/invariants": "tests/simulated/README.md",
+    "internals/testing/mutation-testing": "tests/simulated/README.md",
+    "internals/testing/random-fault-schedules": "tests/simulated/README.md",
+    "internals/testing/real-nodes": "tests/real/README.md",
+    "internals/testing/stand-ins-for-other-distributions": "tests/labs/README.md",
+}
+# The sections about a version that is no longer supported.
+ENDED = ("operations/upgrading/upgrade-from-040", "operations/upgrading/downgrade-to-040")
+_UNSUPPORTED = (
+    "A cluster of this version and 0.4.0 is not supported. See"
+    " [Upgrade from an earlier version](operations/upgrading.md#upgrade-from-an-earlier-version)."
+)
+
+
+def moved_topics() -> dict[str, Passage]:
+    """Return a passage for each such topic, which says where to read instead."""
+    texts = {topic: _directions(file) for topic, file in MOVED.items()}
+    texts |= dict.fromkeys(ENDED, _UNSUPPORTED)
+    return {topic: Passage("", f"# {topic}\n{text}") for topic, text in texts.items()}
+
+
+def _directions(file: str) -> str:
+    return (
+        f"This text is now in `{file}`. That file is in flip's sources, in `/usr/share/doc/flip-ha`"
+        " with the package, and in the environment's `share/flip` with pip."
+    )
