@@ -21,7 +21,7 @@ from flip.config.settings import schema
 
 Schema = dict[str, Any]
 
-_LINK = re.compile(r"\[([^\]]+)\]\(([^)#]*)(#[^)]*)?\)")  # its text, page and anchor
+_LINK = re.compile(r"\[([^\]]+)\]\(([^)#]*)(#[^)]*)?\)")  # its text, page and fragment
 _OCTET = "(25[0-5]|2[0-4][0-9]|1[0-9][0-9]|[1-9]?[0-9])"
 # Patterns for flip's own formats. The standard "ipv6" would reject a zone, as in "fe80::1%eth0".
 _FORMATS = {"ip": rf"^({_OCTET}(\.{_OCTET}){{3}}|[0-9A-Fa-f]*:[0-9A-Fa-f:.]+(%[^%]+)?)$"}
@@ -110,9 +110,9 @@ def _paragraphs(setting: Setting, expected: str) -> Iterable[str]:
         yield f"It is {default}."
     elif default != "-":
         yield f"Default: {default}."
-    for _, page, anchor in _LINK.findall(setting.text):
+    for _, page, fragment in _LINK.findall(setting.text):
         path = posixpath.normpath(f"docs/reference/{page or 'configuration.md'}")
-        yield f"See `{path}{anchor}` in the manual."
+        yield f"See `{path}{fragment}` in the manual."
 
 
 def _add_address_settings(file: Schema) -> None:

@@ -166,7 +166,7 @@ class Daemon(MultiService):
             crash_source=partial(host_parts.make_crash_source, reactor, "auto-restart"),
             unit_query=lambda names: query().active(names),
             dead_ports=partial(host_parts.make_dead_ports, reactor, self._in_thread, query),
-            primary_passes=TmpfsRecord(config.state_dir / "primary"),
+            primary_exemptions=TmpfsRecord(config.state_dir / "primary"),
             route_lookup=host_route,
             in_cutover=in_cutover,
             apprise=tried_url_problem,

@@ -46,7 +46,7 @@ class NodeEnvironment:
     :ivar crash_source: makes the listener for units that systemd restarts after a failure.
     :ivar dead_ports: makes the watch for ports whose service has crashed.
     :ivar unit_query: asks systemd which units are active.
-    :ivar primary_passes: tells the next run whether this one has just served as a primary.
+    :ivar primary_exemptions: tells the next run whether this one has just served as a primary.
     :ivar guard: makes the lease watchdog, given the configuration and its longest hook timeout.
     :ivar left_armed: returns whether an earlier run has left the watchdog device armed.
     :ivar history: keeps the committed revisions, if they are kept.
@@ -82,7 +82,7 @@ class NodeEnvironment:
     crash_source: CrashSourceFactory | None = None
     dead_ports: DeadPortSourceFactory | None = None
     unit_query: UnitQuery | None = None
-    primary_passes: BootRecord | None = None
+    primary_exemptions: BootRecord | None = None
     before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None
     write: Callable[..., Deferred[Any]] = maybeDeferred
     route_lookup: RouteLookup | None = None

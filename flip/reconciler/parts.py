@@ -76,7 +76,7 @@ class ReconcilerParts:
         is_local: Callable[[str], bool],
         voter_poll: VoterPoll | None,
         unit_query: UnitQuery | None,
-        primary_passes: BootRecord | None,
+        primary_exemptions: BootRecord | None,
     ) -> None:
         self._config = config
         self._clock = clock
@@ -116,7 +116,7 @@ class ReconcilerParts:
             membership,
             self.claims_in,
             isolated=lambda: self.readiness.isolated,
-            passes=primary_passes or MemoryRecord(),
+            exemptions=primary_exemptions or MemoryRecord(),
         )
         self.conflict_check = ClaimConflictCheck(
             self.cluster_view, clock, _propagation_time(config, listed)

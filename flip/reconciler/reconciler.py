@@ -61,7 +61,8 @@ class Reconciler:
     :param is_local: returns whether this host has an IP address.
     :param voter_poll: without it, an exclusive handover does not wait for the voters.
     :param unit_query: queries systemd for the verification of units.
-    :param primary_passes: without it, a pair's primary waits for a silent peer after every start.
+    :param primary_exemptions: without it, a pair's primary waits for a silent peer after every
+        start.
     """
 
     def __init__(
@@ -77,7 +78,7 @@ class Reconciler:
         is_local: Callable[[str], bool] = lambda ip: False,
         voter_poll: VoterPoll | None = None,
         unit_query: UnitQuery | None = None,
-        primary_passes: BootRecord | None = None,
+        primary_exemptions: BootRecord | None = None,
     ) -> None:
         self.voter_poll = voter_poll
         self._config = config
@@ -109,7 +110,7 @@ class Reconciler:
             is_local=is_local,
             voter_poll=voter_poll,
             unit_query=unit_query,
-            primary_passes=primary_passes,
+            primary_exemptions=primary_exemptions,
         )
         # The parts that the rest of the node uses.
         self.systems = parts.systems

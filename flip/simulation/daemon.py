@@ -99,7 +99,7 @@ class SimulatedNode(Node):
             crash_source=partial(SimulatedCrashSource, machine.services, reactor),
             dead_ports=partial(SimulatedDeadPorts, machine, reactor),
             unit_query=lambda names: succeed(machine.services.active(names)),
-            primary_passes=machine.primary_passes,
+            primary_exemptions=machine.primary_exemptions,
             destinations=lambda config, addresses: [
                 SimulatedDestination(name, world.inbox, reactor, lambda: world.now)
                 for name in destination_names(config)

@@ -112,7 +112,7 @@ class Machine:
         self.shutdown_time: float | None = None
         self.retired = False  # the machine is outside the cluster, so `start` does nothing
         self.ticket: RestartTicket | None = None  # for the next run, after a graceful restart
-        self.primary_passes = MemoryRecord()  # for the next run in the same boot
+        self.primary_exemptions = MemoryRecord()  # for the next run in the same boot
         self._starts = 0  # how often a daemon has started
         self._eligibility: dict[str, EligibilityState] = {}  # by system, as observers were told
 
@@ -354,7 +354,7 @@ class Machine:
         self.guarded_hooks.clear()  # before the guards end, so that their hooks report no result
         self.state_calls = {}  # a new object: state hooks that still run update only the old one
         self.ticket = None
-        self.primary_passes = MemoryRecord()
+        self.primary_exemptions = MemoryRecord()
         for name in list(self.processes):
             self.end(name, silently=True)
         self.watchdog.lose_power()

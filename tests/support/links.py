@@ -10,8 +10,8 @@ LINK = re.compile(r"\[[^\]]+\]\(([^)\s]+)\)")
 FENCE = re.compile(r"^```.*?^```$|^    .*?$", re.M | re.S)
 
 
-def anchors(document: Path) -> set[str]:
-    """Return the anchors that GitHub generates for a document's headings."""
+def fragments(document: Path) -> set[str]:
+    """Return the fragments that GitHub generates for a document's headings."""
     headings = re.findall(r"^#+ (.*)$", document.read_text(), re.M)
     return {re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in headings}
 
@@ -27,9 +27,9 @@ def dead_links(
             if re.match(r"[a-z]+:", link):
                 continue
             count += 1
-            name, _, anchor = link.partition("#")
+            name, _, fragment = link.partition("#")
             target = (document.parent / name).resolve() if name else document
-            if not target.exists() or (anchor and anchor not in anchors(target)):
+            if not target.exists() or (fragment and fragment not in fragments(target)):
                 dead.append(f"{document.relative_to(root)}: {link}")
     assert_that(count, greater_than(30))
     return dead

@@ -22,7 +22,7 @@ REFERENCE = re.compile(r'<(\w+)[^<>]*? (?:href|src)="([^"]*)"')
 
 
 @cache
-def anchors(page):
+def fragments(page):
     return set(re.findall(r' id="([^"]*)"', page.read_text()))
 
 
@@ -40,7 +40,7 @@ class SiteTests(SynchronousTestCase):
                 if url.scheme or url.netloc:
                     works = tag == "a"
                 elif target.is_file():
-                    works = not url.fragment or url.fragment in anchors(target)
+                    works = not url.fragment or url.fragment in fragments(target)
                 else:
                     works = False
                 if not works:
@@ -58,8 +58,8 @@ class SiteTests(SynchronousTestCase):
             ("ping_timeout", "docs/reference/configuration"),
         ):
             entries = index["indexentries"][name]
-            rows = {index["docnames"][number]: anchor for number, anchor, _ in entries}
-            assert_that(anchors(SITE / f"{page}.html"), has_item(rows[page]))
+            rows = {index["docnames"][number]: fragment for number, fragment, _ in entries}
+            assert_that(fragments(SITE / f"{page}.html"), has_item(rows[page]))
 
 
 class MistakeTests(SynchronousTestCase):

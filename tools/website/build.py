@@ -2,7 +2,7 @@
 
 Sphinx reads a copy of the Markdown, to which this module adds the generated tables, the navigation
 from docs/README.md, and a page for each linked file or directory. Sphinx reports dead links, dead
-anchors and pages that the navigation lacks.
+fragments and pages that the navigation lacks.
 """
 
 from __future__ import annotations

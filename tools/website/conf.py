@@ -11,7 +11,7 @@ project = "flip"
 release = flip_version()
 root_doc = "README"
 extensions = ["myst_parser"]
-myst_heading_anchors = 6  # resolves the anchors that GitHub gives to headings
+myst_heading_anchors = 6  # resolves the fragments that GitHub gives to headings
 smartquotes = False  # would turn the two hyphens of a flag into a dash
 highlight_language = "none"
 suppress_warnings = ["misc.highlighting_failure"]  # many samples are fragments
@@ -36,12 +36,12 @@ def index_rows(app: Sphinx, document: nodes.document) -> None:
         names = [literal.astext() for literal in cell.findall(nodes.literal)]
         if not names or not cell.astext().startswith(names[0]):
             continue
-        anchor = nodes.make_id(f"row-{names[0]}")
-        while anchor in document.ids:
-            anchor += "-"
-        document.ids[anchor] = row
-        row["ids"].append(anchor)
-        entries = [("single", name, anchor, "main", None) for name in names]
+        fragment = nodes.make_id(f"row-{names[0]}")
+        while fragment in document.ids:
+            fragment += "-"
+        document.ids[fragment] = row
+        row["ids"].append(fragment)
+        entries = [("single", name, fragment, "main", None) for name in names]
         cell.append(addnodes.index(entries=entries))
 
 

@@ -59,14 +59,14 @@ def read_page(page: str) -> str:
 
 
 def sections(page: str) -> dict[str, str]:
-    """Return each section of a page by its anchor, with its heading and subsections."""
+    """Return each section of a page by its fragment, with its heading and subsections."""
     text = read_page(page)
     headings = [match for match in _FENCE_OR_HEADING.finditer(text) if match[1]]
     found: dict[str, str] = {}
     for number, heading in enumerate(headings, 1):
         ends = (later.start() for later in headings[number:] if len(later[1]) <= len(heading[1]))
-        anchor = re.sub(r"[^\w\- ]", "", heading[2].lower()).replace(" ", "-")
-        found.setdefault(anchor, text[heading.start() : next(ends, len(text))])
+        fragment = re.sub(r"[^\w\- ]", "", heading[2].lower()).replace(" ", "-")
+        found.setdefault(fragment, text[heading.start() : next(ends, len(text))])
     return found
 
 
@@ -75,20 +75,20 @@ def topics() -> dict[str, Passage]:
     found = {}
     for page in page_names():
         found[page] = Passage(page, read_page(page))
-        for anchor, text in sections(page).items():
-            found[f"{page}/{anchor}"] = Passage(page, text)
+        for fragment, text in sections(page).items():
+            found[f"{page}/{fragment}"] = Passage(page, text)
     return found
 
 
 def linked_topic(page: str, link: str) -> str | None:
     """Return the topic to which a link on `page` leads; None if it leads out of the manual."""
-    file, _, anchor = link.partition("#")
+    file, _, fragment = link.partition("#")
     if file:
         target = posixpath.normpath(posixpath.join(posixpath.dirname(page), file))
         if ":" in file or target.startswith("../") or not target.endswith(".md"):
             return None
         page = target.removesuffix(".md")
-    return f"{page}/{anchor}" if anchor else page
+    return f"{page}/{fragment}" if fragment else page
 
 
 def table_rows(text: str) -> list[list[str]]:

@@ -62,34 +62,38 @@ class ClaimEncoder:
 
     def encode(self, claims: Claims) -> bytes:
         """Return the body for `claims`, and give the roster the lists that it refers to."""
-        leftovers = unlisted(claims, self._data)
-        body = self._encode_by_name(claims, leftovers)
+        unlisted_claims = unlisted(claims, self._data)
+        body = self._encode_by_name(claims, unlisted_claims)
         if body is not None:
             return body
-        former = {system: self._covering(system, points) for system, points in leftovers.items()}
+        former = {
+            system: self._covering(system, points) for system, points in unlisted_claims.items()
+        }
         self._roster.lists.update((listed.digest, listed.points) for listed in former.values())
         return encode_claims(claims, self._data, former)
 
-    def _encode_by_name(self, claims: Claims, leftovers: Claims) -> bytes | None:
+    def _encode_by_name(self, claims: Claims, unlisted_claims: Claims) -> bytes | None:
         """Return a body that has any unlisted claims by name, or None if they are too many."""
-        if not leftovers:
+        if not unlisted_claims:
             return encode_claims(claims, self._data)
-        renamed = all(self._is_renamed(system, points) for system, points in leftovers.items())
+        renamed = all(
+            self._is_renamed(system, points) for system, points in unlisted_claims.items()
+        )
         most_by_name = MOST_RENAMED if renamed else MOST_NAMES
-        if sum(map(len, leftovers.values())) > most_by_name:
+        if sum(map(len, unlisted_claims.values())) > most_by_name:
             return None
         body = encode_claims(claims, self._data)
         return body if self._fits(body) else None
 
-    def _is_renamed(self, system: str, leftovers: Mapping[str, Phase]) -> bool:
+    def _is_renamed(self, system: str, points: Mapping[str, Phase]) -> bool:
         """Return whether a system's former list is still configured, and has all `points`."""
-        return system in self._still_configured and self._former[system].covers(leftovers)
+        return system in self._still_configured and self._former[system].covers(points)
 
-    def _covering(self, system: str, leftovers: Mapping[str, Phase]) -> DataList:
+    def _covering(self, system: str, points: Mapping[str, Phase]) -> DataList:
         """Return a list with all `points`, if possible the one that the peers have."""
         former = self._former.get(system)
-        if former is None or not former.covers(leftovers):
-            former = DataList.of(tuple(sorted(leftovers)))
+        if former is None or not former.covers(points):
+            former = DataList.of(tuple(sorted(points)))
             self._former[system] = former
             self._still_configured.discard(system)
         return former

@@ -197,12 +197,12 @@ def claims_hash(body: bytes) -> bytes:
 
 def unlisted(claims: Claims, data: Mapping[str, Sequence[str]]) -> Claims:
     """Return the claims on data points that `data` does not list, by system."""
-    leftovers = {}
+    unlisted_claims = {}
     for system, phases in claims.items():
         _digest, _bits, named = _split(phases, data.get(system, ()))
         if named:
-            leftovers[system] = named
-    return leftovers
+            unlisted_claims[system] = named
+    return unlisted_claims
 
 
 def encode_claims(
@@ -287,8 +287,8 @@ def _decode_system(
         # All claims are unlisted, as in an emptied system. Treat the former list as the system's
         # own: turning its bitmaps into names would prevent the reuse of `before`.
         return _build_phases(system, entry.former_bitmaps, entry.names, former, before)
-    leftovers = _leftovers(system, entry, former)
-    return _build_phases(system, entry.bitmaps, leftovers, lists.get(entry.digest, ()), before)
+    names = _decode_unlisted(system, entry, former)
+    return _build_phases(system, entry.bitmaps, names, lists.get(entry.digest, ()), before)
 
 
 def _needed_digests(body: _Body) -> frozenset[bytes]:
@@ -297,7 +297,7 @@ def _needed_digests(body: _Body) -> frozenset[bytes]:
     return frozenset(configured | former)
 
 
-def _leftovers(system: str, entry: _Entry, former: Sequence[str]) -> dict[Phase, list[str]]:
+def _decode_unlisted(system: str, entry: _Entry, former: Sequence[str]) -> dict[Phase, list[str]]:
     """Return the data points of an entry that are not in its configured list, by phase."""
     names = dict(entry.names)
     for phase, bitmap in entry.former_bitmaps.items():

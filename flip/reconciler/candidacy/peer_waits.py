@@ -42,7 +42,7 @@ class PeerWaits:
         self._record = record
         self._stored = _load(record)
         ready_by = now + 2 * config.ping_timeout + STARTUP
-        self._passes = {name: ready_by for name, end in self._stored.items() if now < end}
+        self._exemptions = {name: ready_by for name, end in self._stored.items() if now < end}
         self._trusted: set[str] = set()  # the systems in which this node has no need to wait
 
     def follow(self, config: Config, name: str, state: RoleState, view: RoleView) -> None:
@@ -54,10 +54,10 @@ class PeerWaits:
         rival_may_run = any(view.peers[id].present for id in rivals)
         unheard = self._unheard_quorum(config)
         silent = tuple(id for id in rivals if id in unheard)
-        has_pass = view.now < self._passes.get(name, -math.inf)
+        is_exempt = view.now < self._exemptions.get(name, -math.inf)
         # The promotion of a standby is a decision, but a former owner may be promoted unasked.
         is_standby = view.passes is False and view.conclusive and not state.served
-        is_informed = view.ready and (view.holds or has_pass or not silent)
+        is_informed = view.ready and (view.holds or is_exempt or not silent)
         if is_standby or is_informed:
             self._trusted.add(name)
         elif not view.ready and rival_may_run and state.served:
@@ -86,7 +86,7 @@ class PeerWaits:
     def _renew(self, name: str, now: float, seconds: float) -> None:
         """Extend an exemption, and store it unless the stored one ends at about the same time."""
         end = now + seconds
-        self._passes[name] = end
+        self._exemptions[name] = end
         if abs(end - self._stored.get(name, -math.inf)) >= RENEWAL / 2:
             self._stored[name] = end
             self._record.save(msgspec.json.encode(self._stored))

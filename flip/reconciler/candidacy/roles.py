@@ -71,7 +71,7 @@ class Roles:
         membership: ClusterMembership,
         claims: Callable[[str], Mapping[str, Phase]],
         isolated: Callable[[], bool],
-        passes: BootRecord,
+        exemptions: BootRecord,
     ) -> None:
         self._config = config
         self._eligibility = eligibility
@@ -81,7 +81,7 @@ class Roles:
         self._claims = claims
         self._isolated = isolated
         self._timers = Timers(eligibility.clock)
-        self.waits = PeerWaits(config, eligibility.clock.seconds(), membership, passes)
+        self.waits = PeerWaits(config, eligibility.clock.seconds(), membership, exemptions)
         self._results: dict[str, bool | None] = {}  # by system, the last argument of `checked`
         self.states: dict[str, RoleState] = {}
         self._resources: dict[str, tuple[str, ...]] = {}

@@ -152,7 +152,7 @@ class NoWaitTests(PairCase):
         self.begin()
         self.do("reboot n1", seconds=LATER)
         began = self.world.now
-        self.world["n0"].primary_passes.load = bytes
+        self.world["n0"].primary_exemptions.load = bytes
         self.do("upgrade n0", seconds=LATER)
         self.expect_owners("n0")
         assert_that([hook for _, hook, _ in self.hooks_since(began)], not_(has_item("down")))

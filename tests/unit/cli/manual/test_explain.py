@@ -167,9 +167,9 @@ class ExplainTests(CommandCase):
         assert_that(text, is_not(contains_string("address-conflict")))
 
     def test_released_topics_lead_to_the_sections_that_have_moved(self):
-        for anchor in ("alarms", "log-messages"):
-            text = self.explain(f"operations/troubleshooting/{anchor}")
-            assert_that(text, contains_string(f"flip explain reference/alarms/{anchor}"))
+        for fragment in ("alarms", "log-messages"):
+            text = self.explain(f"operations/troubleshooting/{fragment}")
+            assert_that(text, contains_string(f"flip explain reference/alarms/{fragment}"))
 
     def test_released_topics_name_the_file_outside_the_manual_that_has_their_text(self):
         for topic, file in {
