@@ -1,8 +1,8 @@
 """Reports stray units, and has the reconciler stop them.
 
-A *stray* runs on this host although no node on this host claims its data point. It is stopped by a
-cleanup, like the leftovers of a previous run (R4); `Situations.may_stop_stray` says when. Each stop
-follows a survey that has raised the alarm, so a unit that keeps coming back keeps raising it.
+A stray unit runs on this host although no node on this host claims its data point. It is stopped by
+a cleanup, like the leftovers of a previous run (R4); `Situations.may_stop_stray` says when. Each
+stop follows a survey that has raised the alarm, so a unit that keeps coming back keeps raising it.
 """
 
 from __future__ import annotations

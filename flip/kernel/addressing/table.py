@@ -35,11 +35,11 @@ UNTIED: Anchors = (None,)
 class AnchorIndex:
     """The anchors of each address, keyed by interface index and IP address.
 
-    An anchor is an address in 127.0.0.0/8. Linux treats an IPv4 address whose peer is another
-    address on the same interface as a secondary of that address, and deletes it together with the
-    primary, so renewing an anchor renews all addresses that are tied to it. The same IP with a
-    different peer, or with none, is a separate address to the kernel. Both exist briefly while flip
-    replaces one with the other, so an address has a tuple of anchors:
+    Anchors are in 127.0.0.0/8. Linux treats an IPv4 address whose peer is another address on the
+    same interface as a secondary of that address, and deletes it together with the primary, so
+    renewing an anchor renews all addresses that are tied to it. The same IP with a different peer,
+    or with none, is a separate address to the kernel. Both exist briefly while flip replaces one
+    with the other, so an address has a tuple of anchors:
 
     | anchors | the kernel has |
     |---|---|

@@ -1,12 +1,12 @@
 """Failure detector invariants, which compare the nodes' views with the ground truth.
 
-A *rotation* is the longest time that a node needs to probe every peer. The *stretch* is the factor
-by which a node lengthens its probes when it suspects that it is slow itself.
+`rotation` is the longest time that a node needs to probe every peer. `stretch` is the factor by
+which a node lengthens its probes when it suspects that it is slow itself.
 
-A *change* is one of a fault, a process, a partition or a configuration. In `GroundTruth`, `epoch`
-counts the changes, `changed` is the time of the last one, and `calm` the seconds since then. By the
-time `arrived`, all packets from before the last start or end of a fault have arrived. `restarts`
-has the grace periods in which a node need not probe a peer that has announced a restart.
+Faults, processes, partitions and configurations can change. In `GroundTruth`, `epoch` counts the
+changes, `changed` is the time of the last one, and `calm` the seconds since then. By the time
+`arrived`, all packets from before the last start or end of a fault have arrived. `restarts` has the
+grace periods in which a node need not probe a peer that has announced a restart.
 """
 
 from __future__ import annotations

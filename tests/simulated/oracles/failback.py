@@ -1,7 +1,7 @@
 """The invariant of `failback`: a returned node waits as long as its configuration says.
 
-The event handlers only record history. `hook_started` judges each release by it: the *owner* is the
-node that releases, and the *peer* is the next owner. Times are those of `World.now`.
+The event handlers only record history. `hook_started` judges each release by it: `owner` is the
+node that releases, and `peer` is the next owner. Times are those of `World.now`.
 """
 
 from __future__ import annotations
@@ -252,9 +252,9 @@ class FailbackRespected(Invariant):
     def _due(self, peer: Machine, name: str, returned: float) -> float:
         """Return the first time at which the setting in force allows a failback to a peer.
 
-        A *period* is the time in which the peer ran one configuration. The wait ends in the first
-        period whose `failback` elapses before that period is over. For example, if a change 20 s
-        after the return lowers `failback` from 60 s to 10 s, the wait ends with that change.
+        The peer runs each configuration for a period. The wait ends in the first period whose
+        `failback` elapses before that period is over. For example, if a change 20 s after the
+        return lowers `failback` from 60 s to 10 s, the wait ends with that change.
         """
         history = self.truth.configs.periods(peer)
         periods = [period for period in history if period.until >= returned - SLACK]

@@ -1,6 +1,6 @@
 """The availability invariant: every data point that can be served has an eligible owner.
 
-Every `PACE` seconds, `Served` lists the *problems* of the *side*, which is the connected quorum. A
+Every `PACE` seconds, `Served` lists the problems of the *side*, which is the connected quorum. A
 problem is a data point and a text, such as `UNSERVED` or "on both a and b". One that lasts longer
 than its bound without an excuse is a violation. A `Point` is a system's name and a data point's ID.
 

@@ -1,8 +1,8 @@
 """Invariants for services, judged by the state of each unit on each host.
 
 A service is a stack of systemd units, with the data point's VIPs on top. In `unit_changed`, `call`
-is the hook that has caused the change; it is None for a fault or an operator. A *guard* is the
-lease watchdog process. A `Point` is a system's name and a data point's ID.
+is the hook that has caused the change; it is None for a fault or an operator. A `Point` is a
+system's name and a data point's ID.
 
 The `_verify` methods run from the world's agenda. They raise a violation, or return False to tell
 the agenda that they have changed nothing.

@@ -1,7 +1,7 @@
 """Measures whether a run reaches the *stop window*, from the state of its machines.
 
 The window is open while a machine still serves a data point that it acquired with a fence, although
-its configuration has ended that claim (E13). A run *reaches* the window if something else happens
+its configuration has ended that claim (E13). A run reaches the window if something else happens
 meanwhile. A fault that comes too early or too late does not count, whatever the schedule intended.
 """
 
