@@ -31,7 +31,7 @@ from flip.simulation.services import SimulatedUnit
 from flip.simulation.world import World
 
 
-class Availability(WorldObserver, CloudWatcher):
+class AvailabilityRecorder(WorldObserver, CloudWatcher):
     """An observer that records these series; times are on the world's clock.
 
     :param restarts: the time and machine of each exit that is part of a graceful restart.
