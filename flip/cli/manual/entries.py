@@ -97,9 +97,9 @@ def _events() -> Iterator[ManualEntry]:
 
 def _settings() -> Iterator[ManualEntry]:
     tables = sections(SETTINGS_PAGE)
-    for anchor, places in PLACES.items():
+    for fragment, places in PLACES.items():
         group = f"Settings in {places[0].rstrip('.')}" if places[0] else "Top-level settings"
-        for cell, default, value, description in table_rows(tables[anchor])[1:]:
+        for cell, default, value, description in table_rows(tables[fragment])[1:]:
             name = cell.strip("`")
             keys = [name, *(f"{name}.{key}" for key in INNER_KEYS.get(places[0] + name, ()))]
             paths = [place + key for place in places for key in keys]
