@@ -111,7 +111,7 @@ def running() -> World:
     world.agree(description())
     for id, share in plan(world.base)["ip"].items():
         machine = world[id]
-        machine.hook_time = Uniform(0.02, 0.02)
+        machine.hooks.duration = Uniform(0.02, 0.02)
         journal = Journal(machine.disk.mount(), now=machine.wall)
         journal.open()
         with journal.batch():

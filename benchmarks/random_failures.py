@@ -83,7 +83,7 @@ def measure(seed: int) -> Outcome:
         working = {id for id in NODES if next(services[id])}
         running = {id for id in NODES if next(daemons[id])}
         for id, machine in world.machines.items():
-            machine.check_faults.fails = set() if id in working else {"ip"}
+            machine.faults.checks.fails = set() if id in working else {"ip"}
             if id in running and not machine.running:
                 machine.thaw()
             elif id not in running and machine.running:

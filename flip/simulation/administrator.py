@@ -364,7 +364,11 @@ class Administrator:
                 if alarm is AlarmCode.NODE_REMOVED:
                     machine.retired = True
                     self._stop(machine, restart=False)
-                elif node is None and not machine.served and not self._may_be_listed(machine.id):
+                elif (
+                    node is None
+                    and not machine.resources.served
+                    and not self._may_be_listed(machine.id)
+                ):
                     machine.retired = True
             elif alarm is AlarmCode.KEY_REVOKED and node and not node.committed:
                 self._stop(machine, restart=True)

@@ -122,7 +122,7 @@ class SimulatedNode(Node):
     def startService(self) -> None:
         """Start the node, and report its address changes to observers as hook calls."""
         super().startService()
-        if self._machine.forces_start and self.parts.admission.refused_setups:
+        if self._machine.commands.forces_start and self.parts.admission.refused_setups:
             self.parts.admission.force_start()
         if self.parts.addresses is not None:
             _report_as_hooks(self._machine, self.parts.addresses.provider)
@@ -154,8 +154,8 @@ class SimulatedNode(Node):
 
 @contextmanager
 def _switching(machine: Machine, loaded: ActiveConfig) -> Iterator[None]:
-    """Fail the activation of a configuration while `Machine.cannot_switch` is set."""
-    if machine.cannot_switch:
+    """Fail the activation of a configuration while `Machine.faults.cannot_switch` is set."""
+    if machine.faults.cannot_switch:
         raise ConfigError(PATH, (Problem("", "this host cannot activate it"),))
     yield
 

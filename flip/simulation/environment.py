@@ -6,11 +6,13 @@ import random
 from collections import deque
 from collections.abc import Callable
 from functools import cache
+from typing import Protocol
 
 from flip.base.points import Point
 from flip.cluster.membership.member import Change, State
 from flip.cluster.wire.eligibility import EligibilityState
 from flip.cluster.wire.seal import Cipher
+from flip.config import Config
 from flip.node.node import Node
 from flip.process.programs.call import HookCall
 from flip.simulation.clock import Agenda
@@ -21,6 +23,16 @@ from flip.simulation.network import Network
 from flip.simulation.primaries import Primaries
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.services import SimulatedUnit
+
+
+class ConfiguredMachine(Protocol):
+    """What the parts of a `flip.simulation.machine.Machine` read of it.
+
+    Apart from that, they only pass their machine to the observers.
+    """
+
+    id: str
+    config: Config
 
 
 class Observers[M]:

@@ -23,7 +23,8 @@ from flip.guard.running import SLACK, grace
 from flip.guard.takeover import LockWaiter, OrphanedHook
 from flip.process.programs.call import HookCall
 from flip.simulation.hooks import NARROWLY, SimulatedHooks, begin, finish, is_affected, run_units
-from flip.simulation.machine import DAEMON, Machine
+from flip.simulation.machine import Machine
+from flip.simulation.processes import DAEMON
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.watchdog import DEVICE, WatchdogHandle
 
@@ -64,10 +65,10 @@ class GuardProcess:
         received: Callable[[Report], None],
         lost: Callable[[], None],
     ) -> None:
-        self.pid = next(machine.pids)
+        self.pid = next(machine.processes.pids)
         self.name = f"flip-guard {self.pid}"
-        self.reactor = machine.spawn(self.name)
-        if machine.guards_starve:
+        self.reactor = machine.processes.spawn(self.name)
+        if machine.processes.guards_starve:
             self.reactor.freeze()
         self._machine = machine
         self._daemon = daemon
@@ -103,7 +104,7 @@ class GuardProcess:
     def kill(self) -> None:
         """Kill the guard immediately, as SIGKILL does."""
         if not self.reactor.dead:
-            self._machine.end(self.name)
+            self._machine.processes.end(self.name)
 
     def kill_session(self, pid: int) -> None:
         """Do nothing, because an `alive` hook has already died with its guard."""
@@ -143,7 +144,7 @@ class GuardProcess:
             return
         self._core.act()
         if self._core.finished:
-            self._machine.end(self.name)
+            self._machine.processes.end(self.name)
             return
         due = self._core.due()
         self._timers.start(
@@ -161,36 +162,36 @@ class SimulatedGuardLock:
     def take(self) -> Mapping[Point, OrphanedHook] | None:
         """Take the lock and return the hooks that its last holder left; None if it is held."""
         machine = self._machine
-        if machine.guard_lock_holder not in (None, self._process):
+        if machine.processes.guard_lock_holder not in (None, self._process):
             return None
-        machine.guard_lock_holder = self._process
-        orphans = machine.left_running
-        machine.left_running = {}
+        machine.processes.guard_lock_holder = self._process
+        orphans = machine.processes.left_running
+        machine.processes.left_running = {}
         return orphans
 
     def give_up(self) -> None:
         """Release the lock."""
-        self._machine.guard_lock_holder = None
+        self._machine.processes.guard_lock_holder = None
 
     def extend(self, point: Point, until: float, pid: int | None = None) -> None:
         """Record until when a data point's hook may run; an `until` of 0 removes the record."""
         if until:
-            self._machine.left_running[point] = OrphanedHook(until, pid)
+            self._machine.processes.left_running[point] = OrphanedHook(until, pid)
         else:
-            self._machine.left_running.pop(point, None)
+            self._machine.processes.left_running.pop(point, None)
 
     def remains(self, pid: int) -> bool:
         """Return whether the hook with this process ID is still running."""
-        return pid in self._machine.guarded_hooks
+        return pid in self._machine.hooks.guarded
 
     def kill(self, pid: int, until: float) -> None:
         """Do nothing: a simulated hook has no children, and its own timer has ended it."""
 
     def evict(self) -> None:
         """Kill the guard that holds the lock, if any."""
-        holder = self._machine.guard_lock_holder
-        if holder in self._machine.guards:
-            self._machine.end(holder)
+        holder = self._machine.processes.guard_lock_holder
+        if holder in self._machine.processes.guards:
+            self._machine.processes.end(holder)
 
 
 class GuardedHooks:
@@ -209,21 +210,21 @@ class GuardedHooks:
     def start(self, number: int, call: HookCall, limit: float) -> int:
         """Start a hook and return its process ID; its alarm follows `call.timeout`, not `limit`."""
         machine = self._machine
-        pid = next(machine.pids)
-        machine.guarded_hooks.add(pid)
+        pid = next(machine.processes.pids)
+        machine.hooks.guarded.add(pid)
         begin(machine, call)
 
         def end(good: bool, failure: str | None) -> None:
-            if pid not in machine.guarded_hooks:
+            if pid not in machine.hooks.guarded:
                 return  # it has already ended, or the machine has lost power
-            machine.guarded_hooks.remove(pid)
+            machine.hooks.guarded.remove(pid)
             del self._running[number]
             finish(machine, call, good)
             self._guard.ended(number, failure)
 
         self._running[number] = call, end
         if call.hook.units:
-            run_units(machine, call, lambda: pid in machine.guarded_hooks, end)
+            run_units(machine, call, lambda: pid in machine.hooks.guarded, end)
         else:
             self._plan(call, end)
         return pid
@@ -233,7 +234,7 @@ class GuardedHooks:
         run = self._running.get(number)
         if run is not None:
             call, end = run
-            hangs = not call.hook.units and is_affected(call, self._machine.hanging)
+            hangs = not call.hook.units and is_affected(call, self._machine.faults.hanging_hooks)
             if number_of_signal == signal.SIGKILL or not hangs:
                 end(False, f"killed by {number_of_signal.name}")
 
@@ -247,14 +248,14 @@ class GuardedHooks:
         """Schedule the end of a hook, as the machine's faults determine."""
         # Use the machine's clock, because timeouts are measured with it.
         machine = self._machine
-        duration = machine.hook_time.draw(machine.rng)
-        if is_affected(call, machine.slow):
+        duration = machine.hooks.duration.draw(machine.rng)
+        if is_affected(call, machine.faults.slow_hooks):
             before_term = call.timeout - grace(call.timeout)  # when the guard sends SIGTERM
             duration = max(duration, NARROWLY * before_term)
         alarm = call.timeout + SLACK  # the hook's own limit, in case its guard does not kill it
-        if is_affected(call, machine.hanging) or duration >= alarm:
+        if is_affected(call, machine.faults.hanging_hooks) or duration >= alarm:
             machine.clock.after(alarm, lambda: end(False, "killed by SIGALRM"))
             return
-        good = not is_affected(call, machine.failing)
+        good = not is_affected(call, machine.faults.failing_hooks)
         failure = None if good else "exit status 1"
         machine.clock.after(duration, lambda: end(good, failure))

@@ -55,7 +55,7 @@ def has_fault(machine: Machine, faulty: Collection[str], system: str, check: Che
 
 
 def is_silent(machine: Machine, system: str, check: Check) -> bool:
-    return check.awaits_reaction and has_fault(machine, machine.check_faults.silent, system, check)
+    return check.awaits_reaction and has_fault(machine, machine.faults.checks.silent, system, check)
 
 
 def always_fails(machine: Machine, system: str, check: Check) -> bool:
@@ -66,7 +66,7 @@ def always_fails(machine: Machine, system: str, check: Check) -> bool:
     if check.role and not is_primary(machine, system):
         return True
     return has_fault(
-        machine, machine.check_faults.fails | machine.check_faults.hangs, system, check
+        machine, machine.faults.checks.fails | machine.faults.checks.hangs, system, check
     )
 
 
@@ -74,7 +74,7 @@ def service_fails(machine: Machine, point: Point) -> bool:
     """Return whether clients get no service from a data point although it is active on a machine.
 
     This is the truth, so it does not matter whether flip has noticed the failure, or is paused.
-    It concerns the health checks; `Machine.whole` covers units that have crashed or hang.
+    It concerns the health checks; `Machine.resources.whole` covers units that have crashed or hang.
     """
     name, _ = point
     system = machine.config.systems.get(name)
@@ -87,7 +87,7 @@ def _proves_outage(machine: Machine, system: str, check: Check) -> bool:
     """Return whether a check fails every time, in a way that does more than add a penalty."""
     if check.penalty:
         return False
-    faults = machine.check_faults
+    faults = machine.faults.checks
     if check.timeout_penalty is not None and has_fault(machine, faults.hangs, system, check):
         return has_fault(machine, faults.fails, system, check)
     return always_fails(machine, system, check)
@@ -103,13 +103,13 @@ def role_passes(machine: Machine, system: str) -> bool | None:
     check = machine.config.systems[system].role_check
     if check is None or always_fails(machine, system, check):
         return False
-    return None if has_fault(machine, machine.check_faults.flaps, system, check) else True
+    return None if has_fault(machine, machine.faults.checks.flaps, system, check) else True
 
 
 def role_may_deny(machine: Machine, system: str) -> bool:
     """Return whether a machine's role check can give a result that counts as a standby."""
     check = machine.config.systems[system].role_check
-    faults = machine.check_faults
+    faults = machine.faults.checks
     if check is None or has_fault(machine, faults.hangs, system, check):
         return False
     if check.standby is None:  # then every failure counts as a standby's answer
@@ -146,7 +146,7 @@ class SimulatedDeadPorts:
 
 
 class SimulatedProber:
-    """The health checks of one process, which pass, fail or hang as `Machine.check_faults` says.
+    """The health checks of one process, which pass, fail or hang as `Machine.faults.checks` says.
 
     :param config: the configuration that defines the checks; defaults to the machine's.
     """
@@ -186,7 +186,7 @@ class SimulatedProber:
     def _outcome(self, system: str, check: Check) -> tuple[float, type[CheckFailed] | None]:
         """Return the seconds that a check takes, and the class of its error; None if it passes."""
         machine = self._machine
-        faults = machine.check_faults
+        faults = machine.faults.checks
         flaps = has_fault(machine, faults.flaps, system, check)
         fails = has_fault(machine, faults.fails, system, check) or (
             flaps and machine.rng.random() < FLAPS
@@ -203,5 +203,5 @@ class SimulatedProber:
         if not fails and is_silent(machine, system, check):
             return check.timeout, NoReaction
         if check.name == VERIFY_NAME:  # its result depends only on the services
-            fails = not all(map(machine.service_works, _held(machine, system)))
+            fails = not all(map(machine.resources.service_works, _held(machine, system)))
         return duration, error if fails else None

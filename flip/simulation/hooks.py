@@ -4,7 +4,7 @@ No program runs. A hook is a timer on the machine's clock: `begin` applies its e
 machine serves when it starts, and `finish` when it ends. A hook acts on a plain resource, on
 systemd units, or on a service that the simulation models as one unit with the data point's name.
 
-Each running hook has a function `end`, which is also its key in `Machine.running_hooks`. Its timer,
+Each running hook has a function `end`, which is also its key in `Machine.hooks.running`. Its timer,
 its timeout and a kill all call that function, and only the first call finds the key and has effect.
 """
 
@@ -62,7 +62,7 @@ class SimulatedHooks:
         if not call.hook.argv:
             return fail(HookFailed(no_executable(call), clean=True))
         machine = self._machine
-        if call.hook.argv[0] in machine.lacks:
+        if call.hook.argv[0] in machine.faults.lacks:
             return fail(HookFailed(not_started(call, OSError(errno.ENOENT, "")), clean=True))
         begin(machine, call)
         if call.hook.units:
@@ -82,7 +82,7 @@ class SimulatedHooks:
             exit_status = status
 
         def end(good: bool, failure: str | None = "killed") -> None:
-            if machine.running_hooks.pop(end, None) is not None:
+            if machine.hooks.running.pop(end, None) is not None:
                 finish(machine, call, good)
                 self._reactor.deliver(lambda: report(failure))
 
@@ -96,8 +96,8 @@ class SimulatedHooks:
                 error = HookFailed(f"units: {failure}", killed=killed, exit_status=exit_status)
                 done.errback(error)
 
-        machine.running_hooks[end] = self._reactor
-        run_units(machine, call, lambda: end in machine.running_hooks, end, exited)
+        machine.hooks.running[end] = self._reactor
+        run_units(machine, call, lambda: end in machine.hooks.running, end, exited)
         if call.event != "check" and call.timeout < UNLIMITED:
             machine.clock.after(call.timeout, lambda: end(False))
         return done
@@ -113,15 +113,15 @@ class SimulatedHooks:
         given = json.loads(call.given)
         resources = [(given["system"], member) for member in given["members"]]
         # Until the hook succeeds, the last call for each resource counts as incomplete.
-        calls = machine.state_calls  # a reboot replaces this dictionary
+        calls = machine.hooks.state_calls  # a reboot replaces this dictionary
         calls |= dict.fromkeys(resources, f"an incomplete {call.event}")
         duration, succeeds = self._state_hook_outcome(call.event, given["members"])
 
         def finished(good: bool) -> None:
             world.note(f"{machine.id}: {call.event} {few(given['members'])}: success {good}")
-            if good and calls is machine.state_calls:
+            if good and calls is machine.hooks.state_calls:
                 calls.update(dict.fromkeys(resources, call.event))
-                machine.state_hook_time += duration
+                machine.hooks.state_hook_time += duration
                 if call.event == "acquire":
                     world.last_acquirer |= dict.fromkeys(resources, machine.id)
 
@@ -130,19 +130,23 @@ class SimulatedHooks:
     def _state_hook_outcome(self, event: str, members: list[str]) -> tuple[float, bool]:
         """Return a state hook's duration in seconds, and whether it succeeds."""
         machine = self._machine
-        duration = machine.hook_time.draw(self._rng)  # always drawn: seeded runs depend on it
+        duration = machine.hooks.duration.draw(self._rng)  # always drawn: seeded runs depend on it
         if machine.world.now < machine.world.state_hooks_flaky_until:
             flaky_duration = self._rng.expovariate(1 / FLAKY_TIME)
             return flaky_duration, self._rng.random() > FLAKY
-        return duration, not any((event, member) in machine.failing for member in members)
+        return duration, not any(
+            (event, member) in machine.faults.failing_hooks for member in members
+        )
 
     def _run_script(self, call: EventCall) -> Deferred[HookResult]:
         """Run a notify script, which is only recorded."""
         machine = self._machine
         machine.world.note(f"{machine.id}: script {public_program(call.hook.name)}")
-        machine.script_calls.append(" ".join((call.hook.name, *call.words)))
-        good = (call.event, call.hook.name) not in machine.failing
-        return self._spawn(machine.hook_time.draw(self._rng), good, lambda _: None, killable=True)
+        machine.hooks.script_calls.append(" ".join((call.hook.name, *call.words)))
+        good = (call.event, call.hook.name) not in machine.faults.failing_hooks
+        return self._spawn(
+            machine.hooks.duration.draw(self._rng), good, lambda _: None, killable=True
+        )
 
     def _spawn(
         self,
@@ -160,7 +164,7 @@ class SimulatedHooks:
         machine = self._machine
 
         def end(good: bool = succeeds) -> None:
-            if machine.running_hooks.pop(end, None) is None:
+            if machine.hooks.running.pop(end, None) is None:
                 return
             finished(good)
             self._reactor.deliver(lambda: report(good))
@@ -175,20 +179,20 @@ class SimulatedHooks:
 
         canceller = (lambda _: end(False)) if killable else None
         done: Deferred[HookResult] = Deferred(canceller)
-        machine.running_hooks[end] = self._reactor
+        machine.hooks.running[end] = self._reactor
         machine.clock.after(duration, end)
         return done
 
     def end_former(self) -> None:
         """Kill hooks left by earlier processes; they fail without changing what is served."""
-        for end, reactor in list(self._machine.running_hooks.items()):
+        for end, reactor in list(self._machine.hooks.running.items()):
             if reactor is not self._reactor:
                 end(False)
 
     def end_all(self) -> Deferred[None]:
         """Kill this process's hooks, without production's grace period between TERM and KILL."""
         self._ended = True
-        for end, reactor in list(self._machine.running_hooks.items()):
+        for end, reactor in list(self._machine.hooks.running.items()):
             if reactor is self._reactor:
                 end(False)
         return succeed(None)
@@ -197,17 +201,17 @@ class SimulatedHooks:
         """Return a hook's duration in seconds on the machine's clock, and whether it succeeds."""
         machine = self._machine
         limit = call.timeout
-        duration = machine.hook_time.draw(machine.rng)
-        if is_affected(call, machine.slow):
+        duration = machine.hooks.duration.draw(machine.rng)
+        if is_affected(call, machine.faults.slow_hooks):
             duration = max(duration, NARROWLY * limit)
-        if is_affected(call, machine.hanging) or duration > limit:
+        if is_affected(call, machine.faults.hanging_hooks) or duration > limit:
             return limit, False
         # "check" is the event of the `verify` hook, which reports the true state.
-        if call.event == "check" and machine.is_service(call):
-            return duration, machine.service_works((call.system, call.datum))
+        if call.event == "check" and machine.resources.is_service(call):
+            return duration, machine.resources.service_works((call.system, call.datum))
         if call.event == "check":
-            return duration, machine.has((call.system, call.datum), *call.members)
-        return duration, not is_affected(call, machine.failing)
+            return duration, machine.resources.has((call.system, call.datum), *call.members)
+        return duration, not is_affected(call, machine.faults.failing_hooks)
 
 
 def run_units(
@@ -241,7 +245,7 @@ def run_units(
         else:
             machine.services.systemctl(command, proceed, call, stack)
 
-    startup_time = machine.hook_time.draw(machine.rng) / 2  # the jobs add their own time
+    startup_time = machine.hooks.duration.draw(machine.rng) / 2  # the jobs add their own time
     machine.clock.after(startup_time, proceed)
 
 
@@ -256,10 +260,10 @@ def begin(machine: Machine, call: HookCall) -> None:
     if call.event == "check" and call.hook.units:
         return  # too frequent for the history
     machine.hook_started(call)
-    if machine.is_service(call):
+    if machine.resources.is_service(call):
         _begin_service(machine.services, call)
     elif call.event == "alive":
-        machine.serve((call.system, call.datum), *call.members)
+        machine.resources.serve((call.system, call.datum), *call.members)
 
 
 def _begin_service(services: Services, call: HookCall) -> None:
@@ -285,8 +289,8 @@ def finish(machine: Machine, call: HookCall, good: bool) -> None:
     if unit is not None and unit.state is _STATE_DURING_HOOK.get(call.event):
         state = UnitState.ACTIVE if call.event == "alive" else UnitState.INACTIVE
         machine.services.set(unit, state if good else UnitState.FAILED, leftover=not good)
-    elif call.event == "down" and good and not machine.is_service(call):
-        machine.cease((call.system, call.datum), *call.members)
+    elif call.event == "down" and good and not machine.resources.is_service(call):
+        machine.resources.cease((call.system, call.datum), *call.members)
     machine.hook_ended(call, good)
 
 

@@ -76,7 +76,7 @@ class SimulatedHost:
         for name, system_hooks in hooks.items():
             for event, hook in system_hooks.items():
                 lacking = hook.program.name
-                if lacking in self._machine.lacks:
+                if lacking in self._machine.faults.lacks:
                     absent = missing_hook(lacking)
                     # Beside a provider, only the service's program is missing.
                     system_hooks[event] = hook._replace(service=absent) if hook.service else absent
@@ -85,7 +85,7 @@ class SimulatedHost:
         return Programs(hooks, {}), missing
 
     def secret(self, file: SecretFile) -> str | None:
-        if file.path.name in self._machine.lacks:
+        if file.path.name in self._machine.faults.lacks:
             raise DeliveryFailed(f"no {file.path.name}")
         return None
 
@@ -111,7 +111,7 @@ class SimulatedHost:
             name: None if link.up else "is down" for name, link in machine.stack.links.items()
         }
         # `Machine.adopt` creates these when it switches to the configuration that names them.
-        planned = dict.fromkeys(self._named - machine.interfaces - machine.lacks)
+        planned = dict.fromkeys(self._named - machine.interfaces - machine.faults.lacks)
         return planned | present
 
     def subnets(self, vips: Container[str], routed: Iterable[str] = ()) -> Subnets | None:
@@ -143,7 +143,7 @@ class SimulatedHost:
     def units(self, systems: Sequence[System], permissions: bool) -> Survey:
         machine = self._machine
         listed = (unit for system in systems for unit in system.units)
-        lacking = (unit for unit in listed if unit in machine.lacks)
+        lacking = (unit for unit in listed if unit in machine.faults.lacks)
         return Survey(
             {
                 unit: UnitFault(f"{unit} is not installed", "Install it", absent=True)
@@ -161,13 +161,13 @@ class SimulatedHost:
         return []
 
     def unsafe_keys(self, config: Config) -> list[UnsafeSetup]:
-        if not self._machine.guards_key:
+        if not self._machine.faults.guards_key:
             return []
-        chmod = f"chmod o-r {PATH}" if self._machine.has_readable_key else None
+        chmod = f"chmod o-r {PATH}" if self._machine.faults.has_readable_key else None
         return [*unsafe_keys(config, chmod)]
 
     def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
-        kinds = self._machine.unsafe_units
+        kinds = self._machine.faults.unsafe_units
         return [
             UnsafeSetup(kinds[unit], ("cluster", "system", system.name, "units"), unit, unit)
             for system in systems

@@ -278,7 +278,7 @@ class SimulatedKernel(StackClient):
     """The `Kernel` of a process on a simulated machine, whose neighbours are the other machines.
 
     Notifications queue up while the process is frozen and are dropped once it is dead. After a
-    socket overrun (`Machine.overruns`), the full state is read again.
+    socket overrun (`Machine.faults.overruns`), the full state is read again.
     """
 
     def __init__(self, machine: Machine, reactor: VirtualReactor) -> None:
@@ -298,7 +298,7 @@ class SimulatedKernel(StackClient):
         for address in addresses:
             link = self._stack.links.get(address.interface)
             if link is not None and link.up and link.announces:
-                self._machine.announce(address)
+                self._machine.resources.announce(address)
         return succeed(None)
 
     def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
@@ -312,7 +312,7 @@ class SimulatedKernel(StackClient):
         if link is None or not link.up or not link.announces:
             return succeed(None)
         if claim:  # the frame also announces the address
-            self._machine.announce(address)
+            self._machine.resources.announce(address)
         world = self._machine.world
         for machine in world.machines.values():
             if machine is not self._machine:
@@ -344,7 +344,7 @@ class SimulatedKernel(StackClient):
         self._reactor.deliver(callback)
 
     def _notify(self, callback: Callable[[], None]) -> None:
-        overruns = self._machine.overruns
+        overruns = self._machine.faults.overruns
         lost = overruns > 0 and self._machine.rng.random() < overruns
         self._enqueue(self._resync if lost else callback)
 

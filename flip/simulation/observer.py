@@ -27,10 +27,10 @@ class WorldObserver:
         """Handle a machine starting or ceasing to serve a data point."""
 
     def addressed_changed(self, machine: Machine, point: Point, has: bool) -> None:
-        """Handle a change in `Machine.addressed`."""
+        """Handle a change in `Machine.resources.addressed`."""
 
     def lingered(self, machine: Machine, point: Point) -> None:
-        """Handle the end of a data point's time in `Machine.lingering`."""
+        """Handle the end of a data point's time in `Machine.resources.lingering`."""
 
     def unit_changed(
         self, machine: Machine, unit: SimulatedUnit, point: Point | None, call: HookCall | None

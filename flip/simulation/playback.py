@@ -88,7 +88,7 @@ def record_run(
     watch(world)
     try:
         for machine in world.machines.values():
-            machine.hook_time = hook_time or machine.hook_time
+            machine.hooks.duration = hook_time or machine.hooks.duration
             machine.uplink = counterpart(world.base, machine.id, uplink)
         with interruptible(world), collecting_failures(failures):
             _start(world, schedule.parsed)

@@ -152,7 +152,7 @@ class World(Environment[Machine]):
         """Add a machine with the same hook time and uplink as the others, without starting it."""
         model = next(iter(self.machines.values()))
         machine = self.machines[id] = self._machine(self.configuration_of(id, base))
-        machine.hook_time = model.hook_time
+        machine.hooks.duration = model.hooks.duration
         machine.uplink = model.uplink
         machine.retired = True  # until the rollout or the administrator starts it
         for reconfigured in self.observers.reconfigured:
@@ -355,7 +355,9 @@ class World(Environment[Machine]):
             lines += ["schedule:", *(f"    {fault}" for fault in self.script)]
         lines += ["recent events:", *self.history]
         for machine in list(self.machines.values())[:DESCRIBED]:
-            lines.append(f"{machine.id} serves {sorted(machine.served)}; {describe(machine)}")
+            lines.append(
+                f"{machine.id} serves {sorted(machine.resources.served)}; {describe(machine)}"
+            )
         return Violation(invariant, self.now, "\n".join(lines))
 
 

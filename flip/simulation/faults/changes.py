@@ -241,10 +241,10 @@ class Unusable(NodeFault):
     offered: ClassVar[bool] = False
 
     def inject(self, machine: Machine) -> None:
-        machine.cannot_switch = True
+        machine.faults.cannot_switch = True
 
     def clear(self, machine: Machine) -> None:
-        machine.cannot_switch = False
+        machine.faults.cannot_switch = False
 
 
 def need_consensus(faults: Iterable[Fault]) -> bool:

@@ -46,10 +46,10 @@ class Slow(Delay):
     )
 
     def inject(self, machine: Machine) -> None:
-        machine.slowness = self.milliseconds / 1000
+        machine.processes.slowness = self.milliseconds / 1000
 
     def clear(self, machine: Machine) -> None:
-        machine.slowness = WORK
+        machine.processes.slowness = WORK
 
 
 @dataclass(frozen=True)
@@ -143,7 +143,7 @@ class ClockStep(NodeFault):
         return f"{','.join(self.nodes)}:{signed(self.seconds)}s@{self.span}"
 
     def inject(self, machine: Machine) -> None:
-        machine.wall_offset = self.seconds
+        machine.faults.wall_offset = self.seconds
 
     def clear(self, machine: Machine) -> None:
-        machine.wall_offset = 0.0
+        machine.faults.wall_offset = 0.0

@@ -35,11 +35,11 @@ class BlindDetector(NodeFault):
 
     def inject(self, machine: Machine) -> None:
         # Deferred: parsing must not load Twisted.
-        machine.blind = True
+        machine.faults.blind = True
         self._install_view(machine, BlindView)
 
     def clear(self, machine: Machine) -> None:
-        machine.blind = False
+        machine.faults.blind = False
         self._install_view(machine, ClusterView)
 
     def _install_view(self, machine: Machine, view: type[ClusterView]) -> None:

@@ -116,7 +116,7 @@ class FailHook(_HookFault):
     of_kernel: ClassVar[bool] = True
 
     def affected(self, machine: Machine) -> set[tuple[str, str]]:
-        return machine.failing
+        return machine.faults.failing_hooks
 
 
 @dataclass(frozen=True)
@@ -128,7 +128,7 @@ class HangHook(_HookFault):
     meaning: ClassVar[str] = "the hook hangs until it is killed at its timeout."
 
     def affected(self, machine: Machine) -> set[tuple[str, str]]:
-        return machine.hanging
+        return machine.faults.hanging_hooks
 
 
 @dataclass(frozen=True)
@@ -140,7 +140,7 @@ class SlowHook(_HookFault):
     meaning: ClassVar[str] = "the hook succeeds, but only just before its timeout."
 
     def affected(self, machine: Machine) -> set[tuple[str, str]]:
-        return machine.slow
+        return machine.faults.slow_hooks
 
 
 @dataclass(frozen=True)
@@ -179,7 +179,7 @@ class FailCheck(_CheckFault):
     meaning: ClassVar[str] = "the system's health check fails immediately."
 
     def affected(self, machine: Machine) -> set[str]:
-        return machine.check_faults.fails
+        return machine.faults.checks.fails
 
 
 @dataclass(frozen=True)
@@ -191,7 +191,7 @@ class HangCheck(_CheckFault):
     meaning: ClassVar[str] = "the system's health check hangs until it times out."
 
     def affected(self, machine: Machine) -> set[str]:
-        return machine.check_faults.hangs
+        return machine.faults.checks.hangs
 
 
 @dataclass(frozen=True)
@@ -203,4 +203,4 @@ class FlapCheck(_CheckFault):
     meaning: ClassVar[str] = "the system's health check fails at random, half of the time."
 
     def affected(self, machine: Machine) -> set[str]:
-        return machine.check_faults.flaps
+        return machine.faults.checks.flaps

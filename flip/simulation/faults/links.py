@@ -90,9 +90,9 @@ class Vanish(SingleEvent, Scoped):
         ]
 
     def inject(self, machine: Machine, name: str) -> None:
-        for system, datum in sorted(machine.served):
+        for system, datum in sorted(machine.resources.served):
             if datum == name:
-                machine.take_away((system, datum))
+                machine.resources.take_away((system, datum))
 
 
 @dataclass(frozen=True)
@@ -111,10 +111,10 @@ class Overrun(NodeFault):
                 yield f"{shown(node)} {_OfInterface.lacking}"
 
     def inject(self, machine: Machine) -> None:
-        machine.overruns = _LOST_NOTIFICATIONS
+        machine.faults.overruns = _LOST_NOTIFICATIONS
 
     def clear(self, machine: Machine) -> None:
-        machine.overruns = 0.0
+        machine.faults.overruns = 0.0
 
 
 @dataclass(frozen=True)

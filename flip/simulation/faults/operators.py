@@ -51,58 +51,60 @@ class Drain(Scoped):
     def inject(self, machine: Machine, name: str) -> None:
         """Drain one system; a fault that names none calls this for each system of the node."""
         drains_whole_node = self.name is None  # the system that the fault names
-        if drains_whole_node and not machine.drained_node:
-            machine.drained_node = True
+        if drains_whole_node and not machine.commands.drained_node:
+            machine.commands.drained_node = True
             # Forget any earlier drain of this system, or `_want` would send no new command.
-            machine.drained.pop(name, None)
-            machine.drain_acknowledged.pop(name, None)
+            machine.commands.drained.pop(name, None)
+            machine.commands.drain_acknowledged.pop(name, None)
         self._want(machine, name, drained=True)
 
     def clear(self, machine: Machine, name: str) -> None:
-        machine.drained_node = False
+        machine.commands.drained_node = False
         self._want(machine, name, drained=False)
 
     def _want(self, machine: Machine, name: str, *, drained: bool) -> None:
         """Record the wanted state; if it is new, begin to send the command."""
-        before = machine.drained.get(name)
-        machine.drained[name] = drained
+        before = machine.commands.drained.get(name)
+        machine.commands.drained[name] = drained
         if before is not drained:
             _drain(machine, name, drained)
 
 
 def _drain(machine: Machine, name: str, drained: bool) -> None:
     """Retry a drain or undrain command until it is durable or superseded."""
-    is_superseded = machine.drained[name] is not drained
-    is_durable = machine.drain_acknowledged.get(name) is drained
+    is_superseded = machine.commands.drained[name] is not drained
+    is_durable = machine.commands.drain_acknowledged.get(name) is drained
     if is_superseded or is_durable:
         return
     if machine.node is not None and machine.reactor is not None and not machine.reactor.frozen:
         _send_drain(machine, name, drained)
-    if machine.drain_acknowledged.get(name) is not drained:  # the node may have replied at once
+    if (
+        machine.commands.drain_acknowledged.get(name) is not drained
+    ):  # the node may have replied at once
         machine.world.schedule(RETRY_INTERVAL, lambda: _drain(machine, name, drained))
 
 
 def _send_drain(machine: Machine, name: str, drained: bool) -> None:
     """Give a running node one drain or undrain command, for a system or for the whole node."""
     # Until the reply, the state after a restart is unknown.
-    machine.drain_acknowledged.pop(name, None)
-    machine.drain_commanded_at[name] = machine.world.now
+    machine.commands.drain_acknowledged.pop(name, None)
+    machine.commands.drain_commanded_at[name] = machine.world.now
     failback = machine.running_node.parts.reconciler.failback
     if drained:
         # The drain may spread to systems that the node does not have at present.
-        for absent_system in machine.drain_acknowledged.keys() - machine.config.me.systems:
-            del machine.drain_acknowledged[absent_system]
-        answer = failback.drain(_WHOLE_NODE if machine.drained_node else (name,))
+        for absent_system in machine.commands.drain_acknowledged.keys() - machine.config.me.systems:
+            del machine.commands.drain_acknowledged[absent_system]
+        answer = failback.drain(_WHOLE_NODE if machine.commands.drained_node else (name,))
     else:
         # The last undrain is for the whole node, so it also ends drains that have spread.
-        others_stay_drained = any(machine.drained.values())
+        others_stay_drained = any(machine.commands.drained.values())
         answer = failback.undrain((name,) if others_stay_drained else _WHOLE_NODE)
     answer.addCallback(lambda durable: _acknowledge(machine, name, drained, durable))
 
 
 def _acknowledge(machine: Machine, name: str, drained: bool, durable: bool) -> None:
-    if durable and machine.drained[name] is drained:
-        machine.drain_acknowledged[name] = drained
+    if durable and machine.commands.drained[name] is drained:
+        machine.commands.drain_acknowledged[name] = drained
 
 
 @dataclass(frozen=True)
@@ -123,23 +125,23 @@ class Pause(Scoped):
         return config.servers[node].systems
 
     def inject(self, machine: Machine, name: str) -> None:
-        machine.pausing.add(name)
+        machine.commands.pausing.add(name)
         machine.world.schedule(0.0, lambda: _pause(machine, name))
 
     def clear(self, machine: Machine, name: str) -> None:
-        machine.pausing.discard(name)
+        machine.commands.pausing.discard(name)
         # Later, so that a pause that overlaps this one is not interrupted.
         machine.world.schedule(0.0, lambda: _pause(machine, name))
 
 
 def _pause(machine: Machine, name: str) -> None:
     """Retry a pause or resume command until a running node has accepted the wanted one."""
-    paused = machine.check_faults.paused
+    paused = machine.faults.checks.paused
     # `paused` maps each paused system's current name to its name when the pause began, because a
     # change may rename it. `machine.pausing` has the names that the operator wants to be paused.
     current_names = [current for current, original in paused.items() if original == name]
     is_paused = bool(current_names)
-    wants_pause = name in machine.pausing
+    wants_pause = name in machine.commands.pausing
     if wants_pause == is_paused:
         return
     if wants_pause and name not in machine.config.me.systems:
@@ -149,7 +151,7 @@ def _pause(machine: Machine, name: str) -> None:
         return
     pauses = machine.running_node.parts.reconciler.pauses
     if is_paused:
-        machine.check_faults.paused = {
+        machine.faults.checks.paused = {
             current: original for current, original in paused.items() if original != name
         }
         pauses.end(current_names)

@@ -164,9 +164,9 @@ class RestartEmpty(Restart):
         machine.start()
         # The node cannot know of unconfigured resources now, so the operator releases them.
         systems = machine.config.systems
-        for system, datum in sorted(machine.served):
+        for system, datum in sorted(machine.resources.served):
             if system not in systems or datum not in systems[system].data:
-                machine.cease((system, datum))
+                machine.resources.cease((system, datum))
 
 
 @dataclass(frozen=True)
@@ -249,7 +249,7 @@ class KillGuard(SingleEvent, NodeFault):
         return _unguarded(self, config)
 
     def inject(self, machine: Machine) -> None:
-        machine.kill_guard()
+        machine.processes.kill_guard()
 
 
 @dataclass(frozen=True)
@@ -264,10 +264,10 @@ class FreezeGuard(NodeFault):
         return _unguarded(self, config)
 
     def inject(self, machine: Machine) -> None:
-        machine.freeze_guard()
+        machine.processes.freeze_guard()
 
     def clear(self, machine: Machine) -> None:
-        machine.thaw_guard()
+        machine.processes.thaw_guard()
 
 
 @dataclass(frozen=True)
@@ -279,10 +279,10 @@ class SlowGuard(FreezeGuard):
     meaning: ClassVar[str] = "the lease watchdog, and any replacement for it, gets no CPU time."
 
     def inject(self, machine: Machine) -> None:
-        machine.starve_guards()
+        machine.processes.starve_guards()
 
     def clear(self, machine: Machine) -> None:
-        machine.feed_guards()
+        machine.processes.feed_guards()
 
 
 def _unguarded(fault: NodeFault, config: Config) -> Iterator[str]:

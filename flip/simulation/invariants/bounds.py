@@ -43,5 +43,5 @@ def queueing(system: System, machines: Iterable[Machine]) -> float:
 def _longest(machine: Machine, system: System) -> float:
     """Return the maximum seconds that one hook takes on a machine."""
     if system.units:  # `alive` may stop each unit before it starts it
-        return machine.hook_time.longest + 2 * len(system.units) * JOB_TIME.longest
-    return system.hook_timeout if machine.slow else machine.hook_time.longest
+        return machine.hooks.duration.longest + 2 * len(system.units) * JOB_TIME.longest
+    return system.hook_timeout if machine.faults.slow_hooks else machine.hooks.duration.longest

@@ -66,7 +66,7 @@ class Minority(Invariant):
         self._served[machine.id, point] = machine.node  # an earlier run may have left it active
         if beliefs.is_retry(point) or held:
             return
-        if self.world.now - machine.guards_thawed < LATE:
+        if self.world.now - machine.processes.guards_thawed < LATE:
             return  # the hook was requested before the stall, and its grants are still valid
         if not beliefs.ready:
             raise self.violated(f"{machine.id} acquires {call.datum} although it is not ready")
@@ -83,7 +83,7 @@ class Minority(Invariant):
         served_in_this_run = self._served.get((machine.id, point)) is machine.node
         if not served_in_this_run and not machine.beliefs.is_adopted(point):
             return False
-        return point in machine.served or machine.beliefs.is_held(point)
+        return point in machine.resources.served or machine.beliefs.is_held(point)
 
 
 class BreakBeforeMake(Invariant):
@@ -115,9 +115,13 @@ class BreakBeforeMake(Invariant):
         ran_alive_before = self._last_alive_by.get((machine.id, point)) is machine.node
         self._last_alive_by[machine.id, point] = machine.node
         adopted = machine.beliefs.is_adopted(point)
-        restarts_service = machine.is_service(call) and machine.beliefs.claim(point) is Phase.HELD
+        restarts_service = (
+            machine.resources.is_service(call) and machine.beliefs.claim(point) is Phase.HELD
+        )
         # The hook only repeats or repairs what this process, or the run that it adopted, holds.
-        kept = (ran_alive_before or adopted) and (point in machine.served or restarts_service)
+        kept = (ran_alive_before or adopted) and (
+            point in machine.resources.served or restarts_service
+        )
         if kept or not self.truth.single(point, machine):
             return
         if not machine.exclusive(call.system):
@@ -129,7 +133,7 @@ class BreakBeforeMake(Invariant):
         if taker.beliefs.is_retry(point):
             return  # a retry: the acquisition started earlier
         restores = adopting and not any(
-            point in host.served for host in self.world.machines.values()
+            point in host.resources.served for host in self.world.machines.values()
         )
         for id, phase in taker.beliefs.rival_claims(point).items():
             if phase is Phase.TAKING:
@@ -143,10 +147,10 @@ class BreakBeforeMake(Invariant):
         """Check that no long-connected machine serves the data point, under any name."""
         former_names = self.truth.configs.former_names(taker, point)
         for machine in self.truth.running():
-            serves_same = point in machine.served and self.truth.single(point, machine)
+            serves_same = point in machine.resources.served and self.truth.single(point, machine)
             if (
                 machine is not taker
-                and (serves_same or not former_names.isdisjoint(machine.served))
+                and (serves_same or not former_names.isdisjoint(machine.resources.served))
                 and self.truth.together(taker.id, machine.id) > CALM
             ):
                 raise self.violated(f"{taker.id} acquires {point[1]} while {machine.id} serves it")
@@ -179,8 +183,14 @@ class ClaimsPersisted(Invariant):
             return
         self._dirty[machine.id] = machine
         # This check cannot wait for the end of the step, because the process has exited by then.
-        if change.record is not None and change.record.status == Status.LEFT and machine.served:
-            raise self.violated(f"{machine.id} has left but still serves {sorted(machine.served)}")
+        if (
+            change.record is not None
+            and change.record.status == Status.LEFT
+            and machine.resources.served
+        ):
+            raise self.violated(
+                f"{machine.id} has left but still serves {sorted(machine.resources.served)}"
+            )
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that the data point is journaled, in case the node is killed at this moment."""
@@ -199,7 +209,9 @@ class ClaimsPersisted(Invariant):
             for machine in machines.values():
                 if machine.node is not None:
                     points = [
-                        point for point in sorted(machine.served) if not _forgotten(machine, point)
+                        point
+                        for point in sorted(machine.resources.served)
+                        if not _forgotten(machine, point)
                     ]
                     self._check_claims(machine, points)
                     self._check_journal(machine, points)

@@ -91,7 +91,7 @@ class AssignsRightly(CloudInvariant, CloudWatcher):
         for point, address in addresses(machine, system):
             is_wrong = self.cloud.must_know_elsewhere(machine, system, address)
             if is_wrong and self.cloud.is_confirmed(machine, point, address):
-                if system.name in machine.check_faults.paused:
+                if system.name in machine.faults.checks.paused:
                     self.coverage.add(CloudCoverage.PAUSED)
                 elif machine.id in self._minority_since:
                     self.coverage.add(CloudCoverage.MINORITY)
@@ -130,7 +130,7 @@ class AssignsRightly(CloudInvariant, CloudWatcher):
             return "knows of a second holder"
         if not self.cloud.is_confirmed(machine, point, address):
             return None
-        if point[0] in machine.check_faults.paused:
+        if point[0] in machine.faults.checks.paused:
             return "is paused"
         in_minority = now - self._minority_since.get(machine.id, now)
         elsewhere = self.cloud.elsewhere_for(machine, address)
@@ -147,8 +147,8 @@ class AssignsRightly(CloudInvariant, CloudWatcher):
 class LingersBriefly(CloudInvariant):
     """Promise 5: only an ordinary VIP stays after its release, and for at most `LINGER` seconds.
 
-    `Machine.lingering` has such addresses, which the other invariants do not count as served. The
-    kernel's delay is added, and the machine's own clock counts.
+    `Machine.resources.lingering` has such addresses, which the other invariants do not count as
+    served. The kernel's delay is added, and the machine's own clock counts.
     """
 
     def hook_ended(self, machine: Machine, call: HookCall, good: bool) -> None:
@@ -159,14 +159,14 @@ class LingersBriefly(CloudInvariant):
             return
         if system.exclusive or system.runs_programs or system.role_check:
             self.coverage.add(CloudCoverage.RELEASED_FIRST)
-            if point in machine.lingering:
+            if point in machine.resources.lingering:
                 raise self.violated(f"{machine.id} has released {call.datum}, but still has it")
-        elif point in machine.lingering:
+        elif point in machine.resources.lingering:
             self.coverage.add(CloudCoverage.LINGERED)
-            self._verify(machine, point, machine.lingering[point])
+            self._verify(machine, point, machine.resources.lingering[point])
 
     def _verify(self, machine: Machine, point: Point, since: float) -> bool:
-        if machine.lingering.get(point) == since:
+        if machine.resources.lingering.get(point) == since:
             left = since + LINGER + longest_delay(LINGER) - machine.clock.seconds()
             if left < 0:
                 raise self.violated(f"{machine.id} still has {point[1]}, which it has released")

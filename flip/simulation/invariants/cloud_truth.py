@@ -297,12 +297,12 @@ def cloud_systems(machine: Machine) -> Iterator[System]:
 def addresses(machine: Machine, system: System) -> list[tuple[Point, str]]:
     """Return each address of a system, with its data point."""
     points = ((system.name, datum) for datum in system.data)
-    return [(point, ip) for point in points for ip in machine.ips_of(point)]
+    return [(point, ip) for point in points for ip in machine.resources.ips_of(point)]
 
 
 def allowance(machine: Machine, seconds: float) -> float:
     """Return the time within which a node acts on a timer of this length."""
-    return seconds / (1 - DRIFT) + SLACK + CALLS * machine.slowness
+    return seconds / (1 - DRIFT) + SLACK + CALLS * machine.processes.slowness
 
 
 def notice_bound(machine: Machine, system: System) -> float:

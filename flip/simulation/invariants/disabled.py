@@ -54,7 +54,7 @@ class DisableHonoured(Invariant):
 
     def process_changed(self, machine: Machine) -> None:
         """Restart the machine's time."""
-        for point in machine.served:
+        for point in machine.resources.served:
             self._idle_since.pop((machine, point), None)
 
     def stepped(self, now: float) -> None:
@@ -74,7 +74,7 @@ class DisableHonoured(Invariant):
             for datum in machine.held(name)
         }
         for (machine, (name, datum)), since in self._idle_since.items():
-            if now - since > NOTICE + CALLS * machine.slowness:
+            if now - since > NOTICE + CALLS * machine.processes.slowness:
                 raise self.violated(f"{machine.id} still serves {datum} of disabled {name}")
 
 
@@ -98,5 +98,5 @@ def _is_occupied(machine: Machine, name: str) -> bool:
     return (
         (beliefs.manages(name) and beliefs.is_busy(name))
         or beliefs.releases_former(name)
-        or any(guard.frozen for guard in machine.guards.values())
+        or any(guard.frozen for guard in machine.processes.guards.values())
     )

@@ -77,7 +77,7 @@ class Exclusive(Invariant):
 
     def reconfigured(self, machine: Machine) -> None:
         """Follow the machine's data points into and out of exclusive systems."""
-        for point in sorted(machine.served):
+        for point in sorted(machine.resources.served):
             system = self.truth.configs.system(machine, point[0])
             if system is None or not system.exclusive:
                 self._drop(machine, point)
@@ -95,7 +95,7 @@ class Exclusive(Invariant):
     def _require_grant(self, machine: Machine, point: Point, since: float) -> bool:
         """End the exemption that `_await_grant` began at `since`, unless it has begun again."""
         if self._ungranted_since.get((machine.id, point)) == since and machine.running:
-            if machine.hindered or machine.guards_starve:
+            if machine.hindered or machine.processes.guards_starve:
                 self._await_grant(machine, point)
             else:
                 del self._ungranted_since[machine.id, point]
@@ -191,7 +191,7 @@ class Exclusive(Invariant):
     def _exempt_unenforced(self, machine: Machine) -> None:
         """Exempt the holdings that nothing ends, on a machine with neither flip nor a guard."""
         self._guarded_since.pop(machine.id, None)
-        for point in sorted(machine.served):
+        for point in sorted(machine.resources.served):
             if (machine.id, point) in self._resources and not self._is_enforced(machine, point):
                 self._exempt.add((machine.id, point))
                 self._check(point)
@@ -203,7 +203,7 @@ class Exclusive(Invariant):
         hooks = 2 * rounds * system.hook_timeout  # a hook of an earlier run may still be running
         # That run's guard must first be evicted if it is starved of CPU.
         eviction = system.hook_timeout + EVICTION
-        return (eviction + hooks + SLACK) / (1 - DRIFT) + CALLS * machine.slowness
+        return (eviction + hooks + SLACK) / (1 - DRIFT) + CALLS * machine.processes.slowness
 
     def _end_exemption(self, machine: Machine, name: str, since: float) -> bool:
         """End a system's exemption on a machine that has been guarded from `since` until now.
@@ -211,7 +211,7 @@ class Exclusive(Invariant):
         If a fault hinders its hooks at this moment, the exemption stays.
         """
         if self._guarded_since.get(machine.id) == since and not machine.hindered:
-            for point in sorted(machine.served):
+            for point in sorted(machine.resources.served):
                 if point[0] == name:
                     self._exempt.discard((machine.id, point))
                     self._check(point)
@@ -285,7 +285,7 @@ class ExclusiveParts(Invariant):
             hosts = [
                 host.id
                 for host in self.world.machines.values()
-                if point in host.addressed
+                if point in host.resources.addressed
                 and not host.placement.gone(point)
                 and self._exclusive.leases(host.id, point)
             ]

@@ -151,13 +151,20 @@ class Fenced(Invariant):
 
     def _could_disarm(self, machine: Machine) -> bool:
         """Return whether a machine has had the time and the means to disarm its device."""
-        if not machine.running or machine.guards_starve or machine.failing or machine.hanging:
+        if (
+            not machine.running
+            or machine.processes.guards_starve
+            or machine.faults.failing_hooks
+            or machine.faults.hanging_hooks
+        ):
             return False
-        if machine.guarded_hooks or machine.running_hooks or machine.watchdog.arming is None:
+        if machine.hooks.guarded or machine.hooks.running or machine.watchdog.arming is None:
             return False  # a `down` is still running, or the record was lost with the disk
-        waited = self.world.now - max(self._changed.get(machine, 0.0), machine.guards_thawed)
-        frozen = any(guard.frozen for guard in machine.guards.values())
-        return waited > NOTICE + CALLS * machine.slowness and not frozen
+        waited = self.world.now - max(
+            self._changed.get(machine, 0.0), machine.processes.guards_thawed
+        )
+        frozen = any(guard.frozen for guard in machine.processes.guards.values())
+        return waited > NOTICE + CALLS * machine.processes.slowness and not frozen
 
     def _could_renew(self, machine: Machine, lease: float, voters: tuple[str, ...]) -> bool:
         """Return whether nothing has kept a machine from renewing a lease with these voters."""
@@ -166,12 +173,12 @@ class Fenced(Invariant):
         is_unreliable = truth.is_unreliable(machine.id, *voters)
         if self._unplanned or is_unreliable or world.now - self._disturbed <= 2 * lease:
             return False
-        if not machine.running or any(guard.frozen for guard in machine.guards.values()):
+        if not machine.running or any(guard.frozen for guard in machine.processes.guards.values()):
             return False
         reached = [world[id] for id in truth.ids(truth.neighbours(machine.id)) if id in voters]
         gone = (host for host in self._shut_down if host.id in voters)
         reached += (host for host in gone if truth.mutual(machine.id, host.id))
-        quick = all(host.slowness <= WORK for host in (machine, *reached))
+        quick = all(host.processes.slowness <= WORK for host in (machine, *reached))
         return quick and 2 * len(reached) > len(voters)
 
 

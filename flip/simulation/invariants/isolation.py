@@ -49,7 +49,9 @@ class Isolated(Invariant):
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Record the timeout of a `down` that a fault makes slow."""
-        is_slow = any(("down", name) in machine.slow for name in (call.datum, *call.members))
+        is_slow = any(
+            ("down", name) in machine.faults.slow_hooks for name in (call.datum, *call.members)
+        )
         if call.event == "down" and is_slow:
             timeout = call.timeout / (1 + machine.drift)
             self._slow_downs[machine.id, (call.system, call.datum)] = self.world.now + timeout
@@ -134,7 +136,9 @@ class Isolated(Invariant):
         return self.world.now < self._slow_downs.get((machine.id, point), -math.inf)
 
     def _check_released(self, machine: Machine, system: str, alone: float) -> None:
-        overdue = (point for point in machine.served if not self._stops_slowly(machine, point))
+        overdue = (
+            point for point in machine.resources.served if not self._stops_slowly(machine, point)
+        )
         held = [datum for name, datum in overdue if name == system]
         if held:
             raise self.violated(

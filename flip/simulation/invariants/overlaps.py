@@ -96,7 +96,9 @@ class Overlaps(Invariant):
         self._aware = {
             pair: awareness for pair, awareness in self._aware.items() if machine.id not in pair
         }
-        self._shared |= {point for point in machine.served if len(self._rivals(point)) > 1}
+        self._shared |= {
+            point for point in machine.resources.served if len(self._rivals(point)) > 1
+        }
         self._changed = True
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
@@ -139,7 +141,7 @@ class Overlaps(Invariant):
 
     def _both_run(self, first: str, second: str) -> bool:
         both = self.world.machines[first], self.world.machines[second]
-        return all(machine.running and not machine.guards_starve for machine in both)
+        return all(machine.running and not machine.processes.guards_starve for machine in both)
 
     def _measure(self) -> None:
         now = self.world.now
@@ -186,12 +188,16 @@ class Overlaps(Invariant):
     def _cannot_release(self, machine: Machine, datum: str) -> bool:
         """Return whether a fault or an overrunning hook may hold up a data point's `down`."""
         key = "down", datum
-        if key in machine.failing or key in machine.hanging or machine.beliefs.awaits_retry(datum):
+        if (
+            key in machine.faults.failing_hooks
+            or key in machine.faults.hanging_hooks
+            or machine.beliefs.awaits_retry(datum)
+        ):
             return True
         if machine.services.hindered:
             return True
-        overrun_if_before = self.world.now - machine.hook_time.longest
-        if not machine.running_hooks:
+        overrun_if_before = self.world.now - machine.hooks.duration.longest
+        if not machine.hooks.running:
             return False
         return any(began < overrun_if_before for began in self._hooks[machine.id].values())
 
@@ -199,7 +205,7 @@ class Overlaps(Invariant):
         """Return the seconds that a slow machine needs for its queued calls and a few more."""
         machine = self.world.machines[id]
         waiting = machine.reactor.waiting if machine.reactor is not None else 0
-        return machine.slowness * (waiting + CALLS)
+        return machine.processes.slowness * (waiting + CALLS)
 
     def _bound(self, pair: _Pair) -> float:
         """Return the seconds that two nodes have to end an overlap, without `_backlog`."""
@@ -208,6 +214,6 @@ class Overlaps(Invariant):
         found = (self.truth.configs.system(machine, name) for machine in both)
         systems = [system for system in found if system is not None]  # it may have been renamed
         rounds = max(1 + len(system.data) // system.hook_concurrency for system in systems)
-        longest = max(machine.hook_time.longest for machine in both)
+        longest = max(machine.hooks.duration.longest for machine in both)
         delay = max(system.delay for system in systems)
         return self.truth.round_trip + 2 * rounds * longest + delay + SCHEDULING

@@ -13,7 +13,7 @@ def holds(machine: Machine, point: Point) -> bool:
     """Return whether a running node claims to hold a data point, and runs no hook for it."""
     if not machine.running:
         return False
-    return machine.beliefs.claim(point) is Phase.HELD and point not in machine.current_hooks
+    return machine.beliefs.claim(point) is Phase.HELD and point not in machine.hooks.current
 
 
 def begins(machine: Machine, call: HookCall) -> bool:

@@ -41,7 +41,7 @@ class PromisedLeases(WorldObserver):
     def reconfigured(self, machine: Machine) -> None:
         """Record the addresses whose lease has become shorter."""
         before = self._configs.previous(machine).systems
-        for point in sorted(machine.addressed):
+        for point in sorted(machine.resources.addressed):
             former = lease_of(before[point[0]], point[1]) if point[0] in before else 0.0
             if former > self._configured(machine, point):
                 self._former[machine, point] = max(former, self.lease(machine, point))
@@ -62,7 +62,9 @@ class PromisedLeases(WorldObserver):
 
     def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Record the kernels that have rejected renewals up to now."""
-        refusing = (machine for machine in self._world.machines.values() if machine.failing)
+        refusing = (
+            machine for machine in self._world.machines.values() if machine.faults.failing_hooks
+        )
         self._disturbed |= dict.fromkeys(refusing, self._world.now)
 
     def _schedule_end(self, machine: Machine, point: Point) -> None:
@@ -77,7 +79,11 @@ class PromisedLeases(WorldObserver):
 
         :returns: False, which tells the agenda that the world has not changed.
         """
-        if self._disturbed[machine] <= since and holds(machine, point) and not machine.failing:
+        if (
+            self._disturbed[machine] <= since
+            and holds(machine, point)
+            and not machine.faults.failing_hooks
+        ):
             self._former.pop((machine, point), None)
         elif (machine, point) in self._former:
             self._schedule_end(machine, point)

@@ -240,7 +240,7 @@ class FollowsPrimary(Invariant):
             and 2 * votes[id] > len(self.world.machines)
             and self.world[id].held(name)
         }
-        slowness = max(machine.slowness for machine in self.world.machines.values())
+        slowness = max(machine.processes.slowness for machine in self.world.machines.values())
         for id, since in history.known_since.items():
             if now - since > STORED + CALLS * slowness:
                 history.replaced = history.established - {id}
@@ -327,7 +327,9 @@ class FollowsPrimary(Invariant):
             or not (peer.running and holder.running)
         ):
             return False
-        able = (host.disk.working and not (host.leaving or host.blind) for host in (peer, holder))
+        able = (
+            host.disk.working and not (host.leaving or host.faults.blind) for host in (peer, holder)
+        )
         return all(able) and peer.beliefs.ready and self.truth.mutual(id, owner)
 
     def _notice_time(self, history: _History, machine: Machine) -> float:
@@ -335,7 +337,7 @@ class FollowsPrimary(Invariant):
         assert history.settings.role_check is not None
         bound = 2 * diagnosis_bound(history.settings.role_check)
         clock_rate = 1 + min(machine.drift, 0.0)  # a fast clock does not shorten the bound
-        return bound / clock_rate + CALLS * machine.slowness
+        return bound / clock_rate + CALLS * machine.processes.slowness
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check an acquisition, or the release by an owner that still passes."""
@@ -361,7 +363,7 @@ class FollowsPrimary(Invariant):
     def _record_acquisition(self, history: _History, machine: Machine) -> None:
         """Begin a new owner's term, unless an operator's choice is pending or it sees no peers."""
         history.appointed.discard(machine.id)
-        if machine.id != history.owner and not history.appointed and not machine.blind:
+        if machine.id != history.owner and not history.appointed and not machine.faults.blind:
             history.replace_owner(machine.id, self.world.now)
 
     def _check_acquisition(self, history: _History, machine: Machine, datum: str) -> None:
@@ -385,7 +387,7 @@ class FollowsPrimary(Invariant):
 def _is_acquisition(machine: Machine, call: HookCall) -> bool:
     """Return whether a hook begins to activate a claimed data point that is not served yet."""
     point = call.system, call.datum
-    if call.event != "alive" or point in machine.served:
+    if call.event != "alive" or point in machine.resources.served:
         return False
     return begins(machine, call) and machine.beliefs.claim(point) is not None
 

@@ -41,13 +41,15 @@ class SlowMachines:
         machines = self._world.machines
         if self._epoch != epoch:
             self._epoch = epoch
-            self._slow |= {id for id, machine in machines.items() if machine.slowness > WORK}
+            self._slow |= {
+                id for id, machine in machines.items() if machine.processes.slowness > WORK
+            }
         if not self._slow:
             return False
         for id in list(self._slow):
             self._follow_backlog(id)
         before = self.lagging
-        late = {id for id in self._slow if self.is_late(machines[id].slowness)}
+        late = {id for id in self._slow if self.is_late(machines[id].processes.slowness)}
         self.lagging = late | self._overloaded
         return self.lagging != before
 
@@ -57,7 +59,7 @@ class SlowMachines:
         backlog = 0.0 if machine.reactor is None else machine.reactor.backlog
         if backlog > OVERLOAD * self._configs.shortest_timeout:
             self._overloaded.add(id)
-        elif not backlog and machine.slowness <= WORK:
+        elif not backlog and machine.processes.slowness <= WORK:
             self._slow.remove(id)
             if id in self._overloaded:
                 self._overloaded.remove(id)

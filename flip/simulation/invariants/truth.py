@@ -178,7 +178,7 @@ class GroundTruth(WorldObserver):
     @property
     def answer_time(self) -> float:
         """The maximum seconds until a ping is acknowledged, including delays on slow machines."""
-        slowest = max(machine.slowness for machine in self.world.machines.values())
+        slowest = max(machine.processes.slowness for machine in self.world.machines.values())
         return self.round_trip + CALLS * slowest
 
     @property
@@ -253,7 +253,7 @@ class GroundTruth(WorldObserver):
         """Return whether a system is unreliable, configurations differ, or a node is impaired."""
         machines = list(self.running())
         differ = len({machine.config.digest for machine in machines}) > 1
-        is_impaired = any(machine.slow or machine.blind for machine in machines)
+        is_impaired = any(machine.faults.slow_hooks or machine.faults.blind for machine in machines)
         return self.is_system_unreliable(system) or differ or is_impaired
 
     def neighbours(self, id: str) -> int:

@@ -80,8 +80,10 @@ class AvailabilityRecorder(WorldObserver, CloudWatcher):
     def reconfigured(self, machine: Machine) -> None:
         self._follow_providers()
         self._services_stale = True
-        for point in sorted(machine.served):
-            if machine.is_in_cloud(point) or self._world.cloud.routes:  # it may be new, or gone
+        for point in sorted(machine.resources.served):
+            if (
+                machine.resources.is_in_cloud(point) or self._world.cloud.routes
+            ):  # it may be new, or gone
                 self._update_live(machine, point)
 
     def fault(self, text: str, began: bool) -> None:
@@ -116,13 +118,13 @@ class AvailabilityRecorder(WorldObserver, CloudWatcher):
 
     def announced(self, machine: Machine, point: Point) -> None:
         """Direct the data point's traffic to this machine; the latest announcement wins."""
-        if machine.is_routed(point):
+        if machine.resources.is_routed(point):
             self.asked.setdefault(point, Series(None)).set(self._world.now, machine.id)
 
     def rerouted(self, address: str, before: str | None) -> None:
         for machine in self._world.machines.values():
-            for point in sorted(machine.served.union(machine.lingering)):
-                if address in machine.ips_of(point):
+            for point in sorted(machine.resources.served.union(machine.resources.lingering)):
+                if address in machine.resources.ips_of(point):
                     self._update_live(machine, point)
 
     def lingered(self, machine: Machine, point: Point) -> None:
@@ -145,7 +147,7 @@ class AvailabilityRecorder(WorldObserver, CloudWatcher):
             self._update_live(machine, point)
 
     def link_changed(self, machine: Machine, interface: str, up: bool) -> None:
-        for point in sorted(machine.served):
+        for point in sorted(machine.resources.served):
             self._update_live(machine, point)
 
     def stepped(self, now: float) -> None:
@@ -162,9 +164,11 @@ class AvailabilityRecorder(WorldObserver, CloudWatcher):
         """Record whether a data point is now `live` and `answering` on a machine."""
         key = (machine.id, point)
         system, _ = point
-        is_present = point in machine.served or point in machine.lingering
-        is_whole = is_present and machine.whole(point) and machine.is_routed(point)
-        if is_whole and machine.is_in_cloud(point):
+        is_present = point in machine.resources.served or point in machine.resources.lingering
+        is_whole = (
+            is_present and machine.resources.whole(point) and machine.resources.is_routed(point)
+        )
+        if is_whole and machine.resources.is_in_cloud(point):
             self.announced(machine, point)
         self._record_flag(self.live, machine, point, is_whole and key in self._confirmed_live)
         # The kernel responds on an address as soon as it is added.

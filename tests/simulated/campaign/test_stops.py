@@ -39,10 +39,10 @@ class StopLimitTests(ClusterTestCase):
     def test_hook_of_the_previous_run_is_not_waited_for(self):
         """The next run kills the hook early in its startup, and is not itself stopping."""
         machine = self.world["flip1"]
-        machine.slow.add(("down", TWO))
+        machine.faults.slow_hooks.add(("down", TWO))
         machine.leave()
         self.world.run(1)
-        machine.spawn("watchdog")  # otherwise the kill would look like a power failure
+        machine.processes.spawn("watchdog")  # otherwise the kill would look like a power failure
         machine.kill()
         machine.start()
         began = self.world.now
@@ -50,7 +50,7 @@ class StopLimitTests(ClusterTestCase):
         assert_that(self.world.now, equal_to(began))
 
     def test_slow_hook_extends_the_limit(self):
-        self.world["flip1"].slow.add(("down", TWO))
+        self.world["flip1"].faults.slow_hooks.add(("down", TWO))
         self.world["flip1"].leave()
         self.expect_long_stop()
 
@@ -62,37 +62,39 @@ class StopLimitTests(ClusterTestCase):
             self.world.start()
             self.world.run(30)
             # Calls that have failed are repeated singly.
-            self.world["n0"].failing.update(("release", one) for one in self.world["n0"].held())
+            self.world["n0"].faults.failing_hooks.update(
+                ("release", one) for one in self.world["n0"].held()
+            )
             self.world["n0"].running_node.parts.reconciler.failback.drain(["ip"])
             self.world.run(3)
-            self.world["n0"].failing.clear()
+            self.world["n0"].faults.failing_hooks.clear()
             self.limit = StopLimit(self.world)
-            self.world["n0"].hook_time = Uniform(0.4, 0.4)
+            self.world["n0"].hooks.duration = Uniform(0.4, 0.4)
             self.world["n0"].leave()
             if late:
-                self.world["n1"].hook_time = Uniform(0.001, 0.001)
+                self.world["n1"].hooks.duration = Uniform(0.001, 0.001)
                 self.delay_stop("n1")
                 self.assertRaises(Violation, self.limit.wait)
             else:
                 self.expect_long_stop()
 
     def test_failed_hook_extends_the_limit(self):
-        self.world["flip1"].failing.add(("down", TWO))
+        self.world["flip1"].faults.failing_hooks.add(("down", TWO))
         self.delay_stop("flip1")
         self.world.run(0.2)
-        self.world["flip1"].failing.clear()
+        self.world["flip1"].faults.failing_hooks.clear()
         self.expect_long_stop()
 
     def test_slow_hook_of_a_different_node_does_not_extend_the_limit(self):
-        self.world["flip"].slow.add(("down", ONE))
+        self.world["flip"].faults.slow_hooks.add(("down", ONE))
         self.world["flip"].leave()
         self.delay_stop("flip1")
         self.assertRaises(Violation, self.limit.wait)
 
     def test_hook_that_failed_before_the_stop_does_not_extend_the_limit(self):
-        self.world["flip1"].failing.add(("down", TWO))
+        self.world["flip1"].faults.failing_hooks.add(("down", TWO))
         self.world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         self.world.run(0.3)
-        self.world["flip1"].failing.clear()
+        self.world["flip1"].faults.failing_hooks.clear()
         self.delay_stop("flip1")
         self.assertRaises(Violation, self.limit.wait)

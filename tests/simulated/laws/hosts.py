@@ -50,7 +50,7 @@ def _members(machine, call):
     """Return the resources of a call; a service beside VIPs is one of its own."""
     if call.hook.units:
         return [instance(unit, call.datum) for unit in call.hook.units if unit != RESTART]
-    return [f"service of {call.datum}"] if machine.is_service(call) else call.members
+    return [f"service of {call.datum}"] if machine.resources.is_service(call) else call.members
 
 
 def running(world):

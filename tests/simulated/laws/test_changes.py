@@ -197,7 +197,9 @@ def behaviour(world):
         found |= {(one.id, name): one.eligibility_state(name).name for one in servers}
         able = any(one.eligibility_state(name) < EligibilityState.FAILING for one in servers)
         for datum in system.data:
-            owners = sorted(id for id, one in nodes.items() if (name, datum) in one.served)
+            owners = sorted(
+                id for id, one in nodes.items() if (name, datum) in one.resources.served
+            )
             found[name, datum] = owners if able or system.all_unfit != "stay" else bool(owners)
     for id, machine in nodes.items():
         troubles = status(machine.node.parts)["troubles"]
@@ -256,7 +258,9 @@ def forgotten(world, excluded, before, after):
         replicated = new.get(name, {}).get("type") == "replicate"  # there is no quarantine then
         if cause is QUARANTINED and name in new and shared[0] == shared[1] and not replicated:
             settings = [(old[name].get(one), new[name].get(one)) for one in ATTEMPT]
-            recovered = any(point[0] == name for point in world[id].served) and not spare(id, name)
+            recovered = any(point[0] == name for point in world[id].resources.served) and not spare(
+                id, name
+            )
             if all(was == now for was, now in settings) and not recovered:
                 yield f"the quarantine of {name} on {id} has ended"
 
@@ -275,11 +279,11 @@ def play(seed):
         resources.forget()
         renamed = names(state.file, change.file)
         for machine in world.machines.values():
-            machine.failing.clear()
-            machine.check_faults.fails |= {
-                renamed[one[0]] + one[1:] for one in machine.check_faults.fails
+            machine.faults.failing_hooks.clear()
+            machine.faults.checks.fails |= {
+                renamed[one[0]] + one[1:] for one in machine.faults.checks.fails
             }
-            machine.hook_time = Uniform(0.01, rng.choice([0.02, 0.2]))
+            machine.hooks.duration = Uniform(0.01, rng.choice([0.02, 0.2]))
         if not make(world, rng, change):
             return []
         faults = [*disturbances(world, resources, old_terms)]

@@ -56,7 +56,11 @@ class Truth(WorldObserver):
             self._acquired.add(key)
         elif call.event == "alive":
             self.failing.add((machine.id, call.system))
-        if not good and call.event != "check" and (call.event, call.datum) not in machine.failing:
+        if (
+            not good
+            and call.event != "check"
+            and (call.event, call.datum) not in machine.faults.failing_hooks
+        ):
             self.killed.add(key[:2])
 
     def served_changed(self, machine, point, served):
@@ -76,9 +80,9 @@ class Truth(WorldObserver):
         return {
             (*point, one.id)
             for one in machines
-            for point in one.served
+            for point in one.resources.served
             if (
-                point in one.addressed
+                point in one.resources.addressed
                 if one.placement.addresses_of(point)
                 else (*point, one.id) in self._acquired
             )
@@ -86,7 +90,7 @@ class Truth(WorldObserver):
 
     def reachable(self, config):
         """Return the resources that a client can use."""
-        points = {one[:2] for one in self.held() if self.world[one[2]].whole(one[:2])}
+        points = {one[:2] for one in self.held() if self.world[one[2]].resources.whole(one[:2])}
         found = (one for system in config.systems.values() for one in slots(system))
         return {one.resource for one in found if one[1:] in points}
 
@@ -144,9 +148,9 @@ def prepare_hosts(rng, world, before, after):
     if all(one.provider is not None or "eth" not in repr(one) for one in systems):
         for machine in rng.choice([[], machines, rng.sample(machines, 1)]):
             if "eth1" not in machine.interfaces:
-                machine.lacks.add("eth1")
+                machine.faults.lacks.add("eth1")
     for machine in machines:
-        for name in {"eth0", "eth1"} - machine.lacks - machine.interfaces:
+        for name in {"eth0", "eth1"} - machine.faults.lacks - machine.interfaces:
             machine.interfaces.add(name)
             machine.stack.plug_in(name)
     for name, system in after.systems.items():
@@ -154,7 +158,7 @@ def prepare_hosts(rng, world, before, after):
         for check in system.checks:
             if check.name not in {one.name for one in former}:
                 for machine in rng.choice([[], machines, rng.sample(machines, 1)]):
-                    machine.check_faults.fails.add(f"{name}/{check.name}")
+                    machine.faults.checks.fails.add(f"{name}/{check.name}")
 
 
 def may_be_slow(before, after):
@@ -177,7 +181,9 @@ def replace_programs(world, before, after):
         for config in (before, after)
     )
     for machine in world.machines.values():
-        machine.failing -= {("alive", datum) for datum in new if new[datum] != old.get(datum)}
+        machine.faults.failing_hooks -= {
+            ("alive", datum) for datum in new if new[datum] != old.get(datum)
+        }
 
 
 def play(seed):
@@ -195,7 +201,7 @@ def disturb(rng, world, before, after):
     """Let the cluster become stable, sometimes with slow hooks or failed links."""
     is_slow = rng.random() < 0.3 and may_be_slow(before, after)
     for machine in world.machines.values() if is_slow else ():
-        machine.hook_time = Uniform(SLOW, SLOW)
+        machine.hooks.duration = Uniform(SLOW, SLOW)
     world.run(states.STABLE - 3)
     if rng.random() < 0.15 and all(one.provider for one in before.systems.values()):
         for machine in rng.sample([*world.machines.values()], rng.choice([1, len(before.servers)])):
@@ -214,7 +220,7 @@ def compare(rng, world, before, file):
     for machine in world.machines.values():  # no preview knows of a failure before an attempt
         for name, system in before.systems.items():
             if (machine.id, name) not in truth.failing:
-                machine.failing -= {("alive", datum) for datum in system.data}
+                machine.faults.failing_hooks -= {("alive", datum) for datum in system.data}
 
     preview = changes.apply(world, id, file, dry=True)
     if isinstance(preview, FlipError) or preview["outcome"] != "not asked":

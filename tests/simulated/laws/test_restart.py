@@ -126,7 +126,7 @@ class History(WorldObserver):
             self.unserved[point] = math.inf  # an unhealthy host serves nothing
         if serves and point in self._since:
             self._interrupted(point, self._since.pop(point))
-        elif not any(point in one.served for one in self._world.machines.values()):
+        elif not any(point in one.resources.served for one in self._world.machines.values()):
             self._since[point] = self._world.now
 
     def eligibility_changed(self, machine, system, standing):

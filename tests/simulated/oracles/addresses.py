@@ -39,7 +39,7 @@ class AddressRestored(Invariant):
     def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Record which kernels have rejected requests up to this fault's start or end."""
         for id, machine in self.world.machines.items():
-            if machine.failing:
+            if machine.faults.failing_hooks:
                 self._refused[id] = self.world.now
 
     def process_changed(self, machine: Machine) -> None:
@@ -76,7 +76,7 @@ class AddressRestored(Invariant):
         hindered_until = max(
             self._refused.get(machine.id, 0.0), self._disturbed.get(machine.id, 0.0)
         )
-        is_hindered = machine.failing or not machine.placement.connected(name)
+        is_hindered = machine.faults.failing_hooks or not machine.placement.connected(name)
         if is_hindered or was_busy(machine, RESTORE_TIME):
             hindered_until = self.world.now
         if hindered_until > since:

@@ -68,7 +68,7 @@ class RoutingInvariant(CloudInvariant):
                     self.check(machine, system)
             return False
 
-        if machine.is_in_cloud((name, "")):
+        if machine.resources.is_in_cloud((name, "")):
             self.world.schedule(LATENCY / 2, check)
 
     def companions(self, machine: Machine) -> list[Machine]:
@@ -78,7 +78,7 @@ class RoutingInvariant(CloudInvariant):
             for peer in self.truth.running()
             if peer is not machine
             and peer.config.digest == machine.config.digest
-            and not (peer.blind or machine.blind)
+            and not (peer.faults.blind or machine.faults.blind)
             and min(self.truth.together(machine.id, peer.id), self.cloud.attentive_for(peer)) > CALM
         ]
 
@@ -284,7 +284,7 @@ class RouteRestored(RoutingInvariant):
         if self.cloud.is_capped(machine, name, address):
             return False
         has_majority = 2 * len(side) > len(machine.config.servers)
-        may_repair = has_majority and name not in machine.check_faults.paused
+        may_repair = has_majority and name not in machine.faults.checks.paused
         return may_repair or not self.cloud.is_confirmed(machine, point, address)
 
     def _waits_for_effect(self, machine: Machine, address: str, bound: float) -> bool:

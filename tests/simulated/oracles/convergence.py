@@ -78,7 +78,7 @@ class Convergence:
                 if served != set(assigned):
                     yield f"{id} serves {sorted(served)} of {system} instead of {sorted(assigned)}"
                 for datum in served:
-                    if not machines[id].whole((system, datum)):
+                    if not machines[id].resources.whole((system, datum)):
                         yield f"{id} serves only part of {datum} of {system}"
         yield from self._misdirected(placement)
         yield from self._unfinished_work()
@@ -171,7 +171,7 @@ class ConvergenceLimit:
 def _false_claims(machine: Machine) -> Iterator[str]:
     for system, claims in machine.beliefs.claims.items():
         for datum, phase in claims.items():
-            if phase is not Phase.HELD or (system, datum) not in machine.served:
+            if phase is not Phase.HELD or (system, datum) not in machine.resources.served:
                 yield f"{machine.id} claims {datum} of {system} ({phase.name})"
 
 
@@ -191,7 +191,7 @@ def _pending(machine: Machine) -> Iterator[str]:
     if machine.services.units:
         for name, claims in machine.beliefs.claims.items():
             for datum, phase in claims.items():
-                if phase is Phase.HELD and not machine.service_is_whole((name, datum)):
+                if phase is Phase.HELD and not machine.resources.service_is_whole((name, datum)):
                     yield f"{machine.id} has yet to restart {datum}"  # see `ServiceRestarted`
     for system in machine.config.me.systems:
         if lacks_device(machine, system) and machine.watchdog.defect is None:
@@ -202,8 +202,8 @@ def _pending(machine: Machine) -> Iterator[str]:
 
 def _pending_routes(machine: Machine) -> Iterator[str]:
     """Describe what a cloud has yet to do; `RouteRestored` and `LingersBriefly` limit the time."""
-    if machine.lingering:
-        yield f"{machine.id} still has {sorted(machine.lingering)}"
+    if machine.resources.lingering:
+        yield f"{machine.id} still has {sorted(machine.resources.lingering)}"
     for system in cloud_systems(machine):
         if machine.world.now <= machine.world.cloud.quiet_at:
             yield "the cloud has yet to carry out an assignment"
@@ -214,7 +214,10 @@ def _pending_routes(machine: Machine) -> Iterator[str]:
         if not machine.beliefs.has_alarm(AlarmCode.CLOUD_REPAIR_WITHHELD, system.name):
             doubted = machine.beliefs.points_without_route()
             for datum in sorted(machine.held(system.name)):
-                if not machine.is_routed((system.name, datum)) or (system.name, datum) in doubted:
+                if (
+                    not machine.resources.is_routed((system.name, datum))
+                    or (system.name, datum) in doubted
+                ):
                     yield f"{machine.id} has yet to have {datum} routed"
 
 
@@ -231,9 +234,9 @@ class UnpairedCalls(WorldObserver):
         """Forget the calls for released resources of systems that lacked a state hook until now."""
         systems = self._truth.configs.previous(machine).systems
         unpaired = {name for name, system in systems.items() if not _is_paired(system)}
-        for resource in machine.state_calls.keys() - set(_served(machine)):
+        for resource in machine.hooks.state_calls.keys() - set(_served(machine)):
             if resource[0] in unpaired:
-                del machine.state_calls[resource]
+                del machine.hooks.state_calls[resource]
 
 
 def state_hook_mismatches(world: World) -> Iterator[str]:
@@ -249,7 +252,7 @@ def state_hook_mismatches(world: World) -> Iterator[str]:
         served = set(_served(machine))
         called = _called_resources(machine)
         for resource in sorted(served.union(called)):
-            last = machine.state_calls.get(resource)
+            last = machine.hooks.state_calls.get(resource)
             if last != ("acquire" if resource in served else "release"):
                 verb = "serves" if resource in served else "does not serve"
                 yield f"{machine.id} {verb} {resource}, but its last state hook call is {last}"
@@ -264,7 +267,7 @@ def _called_resources(machine: Machine) -> Iterator[tuple[str, str]]:
     """Return the (system, member) pairs whose last state hook call is subject to the rule."""
     systems = machine.config.systems
     unpaired = {name for name, system in systems.items() if not _is_paired(system)}
-    called = ((name, member) for name, member in machine.state_calls if name not in unpaired)
+    called = ((name, member) for name, member in machine.hooks.state_calls if name not in unpaired)
     if machine.disks_lost:  # without its journal, a node knows only what is still configured
         return (resource for resource in called if _is_configured(machine, *resource))
     return called
@@ -282,7 +285,7 @@ def _is_configured(machine: Machine, name: str, member: str) -> bool:
 
 def _served(machine: Machine) -> Iterator[tuple[str, str]]:
     """Yield the (system, member) pairs that a machine serves in systems with both state hooks."""
-    for name, datum in machine.served:
+    for name, datum in machine.resources.served:
         system = machine.config.systems.get(name)
         if system is not None and _is_paired(system) and datum in system.points:
             yield from ((name, member) for member in system.points[datum].members)

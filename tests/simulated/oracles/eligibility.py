@@ -100,7 +100,12 @@ class FailureDetected(Invariant):
     def _compare(self) -> bool:
         """Restart the timers of the machines whose `_conditions` have changed."""
         for machine in self.world.machines.values():
-            current = repr(machine.check_faults), machine.drift, machine.slowness, _roles(machine)
+            current = (
+                repr(machine.faults.checks),
+                machine.drift,
+                machine.processes.slowness,
+                _roles(machine),
+            )
             if self._conditions.get(machine.id) != current:
                 self._conditions[machine.id] = current
                 self._changed(machine)
@@ -112,7 +117,9 @@ class FailureDetected(Invariant):
         for name, bound in self._bounds[machine.id].items():
             if name in machine.config.me.systems:
                 clock_rate = 1 + min(machine.drift, 0.0)  # a fast clock shortens no bound
-                queueing = CALLS * machine.slowness  # a slow machine runs other calls first
+                queueing = (
+                    CALLS * machine.processes.slowness
+                )  # a slow machine runs other calls first
                 after = bound / clock_rate + queueing
                 self.world.schedule(after, partial(self._verify, machine, name, change))
 
@@ -169,7 +176,9 @@ class PauseHonoured(Invariant):
         if now >= self._next:
             self._next = now + DRAIN_INTERVAL
             for machine in self.world.machines.values():
-                if machine.running and (machine.check_faults.paused or machine.id in self._results):
+                if machine.running and (
+                    machine.faults.checks.paused or machine.id in self._results
+                ):
                     self._compare(machine)
 
     def _compare(self, machine: Machine) -> None:
@@ -178,7 +187,7 @@ class PauseHonoured(Invariant):
         before = self._results.get(machine.id, {})
         results = self._results[machine.id] = {}
         for name in machine.config.me.systems:
-            paused = name in machine.check_faults.paused
+            paused = name in machine.faults.checks.paused
             if paused != (name in parts.reconciler.pauses):
                 raise self.violated(f"{machine.id} is wrong about the pause of {name}")
             if not paused:
@@ -200,7 +209,7 @@ class DrainHonoured(Invariant):
     a drain of one system covers a new one that takes over any of its resources. Nothing is required
     of a node that has lost its disk.
 
-    The operator's commands are recorded on the `Machine`, by system: `drained` is the wanted state,
+    The operator's commands are in `Machine.commands`, by system: `drained` is the wanted state,
     `drain_acknowledged` the one that the node has made durable, and `drain_commanded_at` the time
     of the last command. `drained_node` is true while the operator drains the whole node.
     """
@@ -215,7 +224,7 @@ class DrainHonoured(Invariant):
             return
         self._next = now + DRAIN_INTERVAL
         for machine in self.world.machines.values():
-            if machine.drain_acknowledged and machine.running:
+            if machine.commands.drain_acknowledged and machine.running:
                 for name in machine.config.me.systems:
                     self._check(machine, name)
 
@@ -231,12 +240,14 @@ class DrainHonoured(Invariant):
 
     def _expected(self, machine: Machine, name: str) -> bool | None:
         """Return whether acknowledged commands have drained a system; None if that is open."""
-        if name in machine.drain_acknowledged:
-            return machine.drain_acknowledged[name]
-        wanted = (system for system, drained in machine.drained.items() if drained)
-        if machine.drained_node and all(map(machine.drain_acknowledged.get, wanted)):
+        if name in machine.commands.drain_acknowledged:
+            return machine.commands.drain_acknowledged[name]
+        wanted = (system for system, drained in machine.commands.drained.items() if drained)
+        if machine.commands.drained_node and all(
+            map(machine.commands.drain_acknowledged.get, wanted)
+        ):
             return True  # the drain of the whole node is durable, and covers a later system
-        if name not in machine.drained and self._inherits(machine, name):
+        if name not in machine.commands.drained and self._inherits(machine, name):
             return True
         return None
 
@@ -247,8 +258,8 @@ class DrainHonoured(Invariant):
             if name not in before.config.me.systems:
                 taken = {slot.resource for slot in slots(after.config.systems[name])}
                 return any(
-                    machine.drain_acknowledged.get(old)
-                    and machine.drain_commanded_at[old] < after.since
+                    machine.commands.drain_acknowledged.get(old)
+                    and machine.commands.drain_commanded_at[old] < after.since
                     and any(slot.resource in taken for slot in slots(before.config.systems[old]))
                     for old in before.config.me.systems
                     if old not in after.config.me.systems
@@ -305,7 +316,11 @@ class NoNeedlessMove(Invariant):
             states |= self._decided.get(machine.id, {}).get(point, set())
             if states == {EligibilityState.UNFIT} and releases_alone(machine, point):
                 raise self.violated(f"{machine.id} releases {call.datum} while no node is healthy")
-        elif call.event == "alive" and point not in machine.served and not settings.exclusive:
+        elif (
+            call.event == "alive"
+            and point not in machine.resources.served
+            and not settings.exclusive
+        ):
             self._check_acquisition(machine, call)
 
     def _check_acquisition(self, machine: Machine, call: HookCall) -> None:
@@ -385,7 +400,9 @@ class HealthyOwnerKept(Invariant):
         alive_hooks = {("alive", member) for member in (call.datum, *call.members)}
         peer = self.world.machines[next_owner]
         failures = self._failures_after_handover.get((next_owner, point), 0)
-        if failures >= CHANCES and alive_hooks & (peer.failing | peer.hanging):  # would fail again
+        if failures >= CHANCES and alive_hooks & (
+            peer.faults.failing_hooks | peer.faults.hanging_hooks
+        ):  # would fail again
             raise self.violated(
                 f"{machine.id} releases {call.datum} to {next_owner}, whose alive keeps failing"
             )
@@ -409,7 +426,7 @@ def releases_alone(machine: Machine, point: Point) -> bool:
     or removed the data point.
     """
     return (
-        point in machine.served
+        point in machine.resources.served
         and not machine.leaving
         and machine.beliefs.is_voluntary_handover(point)
         and not machine.beliefs.rival_claims(point)

@@ -68,7 +68,7 @@ class PromptExit(Invariant):
         claims = machine.beliefs.claims
         systems = (
             self.truth.configs.system(machine, call.system)
-            for call in machine.current_hooks.values()
+            for call in machine.hooks.current.values()
             if call.event == "down" and call.datum in claims.get(call.system, {})
         )
         return any(system.stop_needs_lease and system.vip_first for system in systems if system)
@@ -85,7 +85,7 @@ def awaits_peer(world: World, voter: Machine) -> bool:
     return voter.beliefs.stays_as_voter and any(
         peer.beliefs.claim(point) is not Phase.HELD or peer.beliefs.is_running_hook(point, "alive")
         for peer in peers
-        for point in peer.served
+        for point in peer.resources.served
         if peer.watchdog.armed or _has_exclusive_units(peer, point[0])
     )
 

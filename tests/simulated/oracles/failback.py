@@ -300,7 +300,7 @@ def _precedes(earlier: float, later: float) -> bool:
 
 def _was_commanded(machines: tuple[Machine, ...], system: str, *, since: float) -> bool:
     """Return whether any of these nodes may have handled a drain or undrain since a time."""
-    commanded = max(machine.drain_commanded_at.get(system, _NEVER) for machine in machines)
+    commanded = max(machine.commands.drain_commanded_at.get(system, _NEVER) for machine in machines)
     return not _precedes(commanded, since)
 
 

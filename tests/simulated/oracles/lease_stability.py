@@ -52,7 +52,9 @@ class LeaseStability(Invariant):
         system = machine.config.systems[call.system]
         machines = self.world.machines.values()
         involved = (host for host in machines if host is machine or host.id in system.voters)
-        quick = all(host.slowness <= WORK for host in involved)  # `WORK` is the normal speed
+        quick = all(
+            host.processes.slowness <= WORK for host in involved
+        )  # `WORK` is the normal speed
         is_reliable = not self.truth.is_unreliable(machine.id, *system.voters)
         if calm > self._former_leases.lease(system) and is_reliable and quick:
             raise self.violated(

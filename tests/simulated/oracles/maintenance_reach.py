@@ -87,7 +87,7 @@ class MaintenanceReach(WorldObserver):
         """Record the circumstances in which a service starts or stops."""
         if point is None or (system := machine.config.systems.get(point[0])) is None:
             return
-        under_vip = system.vip_first and point in machine.addressed
+        under_vip = system.vip_first and point in machine.resources.addressed
         if unit.state is UnitState.ACTIVATING:
             # A repair runs under the VIP in either order.
             acquires = machine.node is not None and machine.beliefs.claim(point) is Phase.TAKING
@@ -108,7 +108,7 @@ class MaintenanceReach(WorldObserver):
         point = call.system, call.datum
         system = machine.config.systems.get(call.system)
         if system is not None and system.vip_first and call.event == "down" and call.hook.provided:
-            is_early = point in machine.addressed and bool(machine.services.of(point))
+            is_early = point in machine.resources.addressed and bool(machine.services.of(point))
             self._note(Reached.VIP_WENT_EARLY, is_early)
 
     def process_changed(self, machine: Machine) -> None:

@@ -35,4 +35,4 @@ class Neighbours(WorldObserver):
 
 def _announces(machine: Machine, call: HookCall) -> bool:
     """Return whether a hook announces: a service has no address, and flip announces its VIPs."""
-    return not (call.hook.provided or machine.is_service(call))
+    return not (call.hook.provided or machine.resources.is_service(call))

@@ -36,7 +36,7 @@ class LiveNextOwner(Invariant):
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Check that the next owner of a released data point is alive."""
         point = call.system, call.datum
-        if call.event != "down" or point not in machine.served:
+        if call.event != "down" or point not in machine.resources.served:
             return
         if not self.truth.single(point, machine) or machine.node is None or machine.leaving:
             return

@@ -193,7 +193,9 @@ class Served(Invariant):
     def _problems(self, side: QuorumSide, name: str) -> Iterator[tuple[Point, str]]:
         """Yield each unserved, doubly served or misplaced data point, with a description."""
         machines = side.machines
-        for point in self._points[name].difference(*(machine.served for machine in machines)):
+        for point in self._points[name].difference(
+            *(machine.resources.served for machine in machines)
+        ):
             if not self._may_be_unserved(side, point):
                 yield point, UNSERVED
         if self.truth.single((name, ""), *machines):  # only the system's name matters
@@ -213,7 +215,7 @@ class Served(Invariant):
 
     def _stops_former_name(self, machine: Machine, point: Point) -> bool:
         """Return whether a node runs `down` for part of a data point in a different system."""
-        calls = machine.current_hooks.values()
+        calls = machine.hooks.current.values()
         stopping = {call.system for call in calls if call.event == "down"} - {point[0]}
         return bool(stopping and stopping & self._systems_with_resource(machine, point))
 
@@ -276,7 +278,7 @@ class Served(Invariant):
         wanted = resources(self._prevailing.systems[point[0]], point[1])
         return {
             name
-            for name, datum in machine.served
+            for name, datum in machine.resources.served
             if not wanted.isdisjoint(resources(self.truth.configs.system(machine, name), datum))
         }
 
@@ -350,14 +352,14 @@ class Served(Invariant):
 
     def _impaired(self, machine: Machine, system: System) -> bool:
         """Return whether a machine's hooks, guard or failure detector are impaired."""
-        if machine.hindered or machine.slow or machine.blind:
+        if machine.hindered or machine.faults.slow_hooks or machine.faults.blind:
             return True
         beliefs = machine.beliefs
         if beliefs.has_failures(system.name) or any(
-            guard.frozen for guard in machine.guards.values()
+            guard.frozen for guard in machine.processes.guards.values()
         ):
             return True
-        hung_if_before = self.world.now - machine.hook_time.longest
+        hung_if_before = self.world.now - machine.hooks.duration.longest
         return any(
             id == machine.id and point[0] == system.name and beliefs.is_running_hook(point)
             for (id, point), began in self._hooks.items()
@@ -404,7 +406,7 @@ def _doubly_served(machines: Collection[Machine], name: str) -> Iterator[tuple[P
 def _is_left_alone(machine: Machine, point: Point) -> bool:
     """Return whether a paused node holds a data point without a VIP, which it need not restore."""
     name, datum = point
-    if name not in machine.check_faults.paused or machine.config.systems[name].provider:
+    if name not in machine.faults.checks.paused or machine.config.systems[name].provider:
         return False
     return machine.running_node.parts.reconciler.claims().get(name, {}).get(datum) is Phase.HELD
 

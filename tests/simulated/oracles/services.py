@@ -80,7 +80,7 @@ class ServiceOrder(Invariant):
     def process_changed(self, machine: Machine) -> None:
         """Record the guards that outlive their daemon."""
         if machine.node is None:
-            self._orphans.update((machine.id, name) for name in machine.guards)
+            self._orphans.update((machine.id, name) for name in machine.processes.guards)
 
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Record whether the guard begins a release on its own."""
@@ -89,7 +89,7 @@ class ServiceOrder(Invariant):
             system = self.truth.configs.system(machine, call.system)
             guarded = system is not None and system.exclusive
             daemon_cannot_renew = not machine.running or machine.beliefs.lease_expired(point)
-            is_orphan = (machine.id, machine.guard_lock_holder) in self._orphans
+            is_orphan = (machine.id, machine.processes.guard_lock_holder) in self._orphans
             if guarded and (daemon_cannot_renew or is_orphan):
                 self._abandoned.add((machine.id, point))
             else:
@@ -126,7 +126,7 @@ class ServiceOrder(Invariant):
         missing = [name for name in earlier if not machine.services[name].works]
         if missing and (machine.id, point) not in self._damaged:
             raise self.violated(f"{machine.id} starts {unit.name} without {missing[0]}")
-        if point not in machine.addressed:
+        if point not in machine.resources.addressed:
             self._note_unbound(machine, unit, point)
 
     def _note_unbound(self, machine: Machine, unit: SimulatedUnit, point: Point) -> None:
@@ -148,7 +148,11 @@ class ServiceOrder(Invariant):
 
     def _verify_removal(self, machine: Machine, point: Point, since: float) -> bool:
         """Watch the VIPs of a stopping service; `since` is when they last had a reason to stay."""
-        if point not in machine.addressed or not machine.running or machine.failing:
+        if (
+            point not in machine.resources.addressed
+            or not machine.running
+            or machine.faults.failing_hooks
+        ):
             return False
         beliefs = machine.beliefs
         if not beliefs.manages(point[0]) or beliefs.claim(point) not in (None, Phase.RELEASING):
@@ -159,7 +163,10 @@ class ServiceOrder(Invariant):
         may_stay = beliefs.has_quorum and beliefs.claim(point) is not None and not has_rival
         if is_stopping and may_stay:
             since = self.world.now
-        if min(self.world.now - since, self.truth.calm) > SLACK + CALLS * machine.slowness:
+        if (
+            min(self.world.now - since, self.truth.calm)
+            > SLACK + CALLS * machine.processes.slowness
+        ):
             raise self.violated(f"{machine.id} keeps the VIP of {point[1]} in an unplanned stop")
         self.world.schedule(PACE, partial(self._verify_removal, machine, point, since))
         return False
@@ -177,7 +184,7 @@ class ServiceOrder(Invariant):
             damaged = (machine.id, point) in self._damaged | self._predating
             if not damaged and all(services[name].works for name in unit.stack[:position]):
                 raise self.violated(f"{machine.id} restarts {unit.name} without a reason")
-        elif point in machine.addressed and (machine.id, point) not in self._abandoned:
+        elif point in machine.resources.addressed and (machine.id, point) not in self._abandoned:
             if True not in self._orders(machine, point):
                 raise self.violated(f"{machine.id} stops {unit.name} under the VIP of {point[1]}")
             self.world.schedule(PACE, partial(self._verify_removal, machine, point, self.world.now))
@@ -189,7 +196,7 @@ class ServiceOrder(Invariant):
             return
         if call.hook.provided or call.event == "check":
             return  # neither the VIPs' hook nor a verification changes a unit
-        if call.event == "down" or machine.service_works(point):
+        if call.event == "down" or machine.resources.service_works(point):
             self._damaged.discard((machine.id, point))
             self._predating.discard((machine.id, point))
 
@@ -279,7 +286,7 @@ class PatientStart(Invariant):
             or beliefs.next_owner(point) != machine.id
             or self._is_taken_under_newer_revision(machine, point)
             # `WORK` is the time that a call takes on a machine that is not slow.
-            or any(host.slowness > WORK for host in self.world.machines.values())
+            or any(host.processes.slowness > WORK for host in self.world.machines.values())
         )
 
     def _is_taken_under_newer_revision(self, machine: Machine, point: Point) -> bool:
@@ -321,7 +328,7 @@ class ServiceRestarted(Invariant):
         name, datum = point
         system = machine.config.systems.get(name)
         now = self.world.now
-        if system is None or machine.node is None or machine.service_is_whole(point):
+        if system is None or machine.node is None or machine.resources.service_is_whole(point):
             del self._since[machine, point]
             return False
         beliefs = machine.beliefs
@@ -331,12 +338,12 @@ class ServiceRestarted(Invariant):
         busy = beliefs.is_running_hook(point, "alive") or beliefs.awaits_retry(datum)
         if busy or not machine.running or not beliefs.may_act or machine.leaving:
             self._since[machine, point] = now
-        if name in machine.check_faults.paused:
+        if name in machine.faults.checks.paused:
             self._since[machine, point] = now
         check = system.verify_check
         failures_needed = 1 if check is None else check.fall
         rounds = failures_needed + 1
-        slow_calls = CALLS * machine.slowness
+        slow_calls = CALLS * machine.processes.slowness
         bound = rounds * system.check_interval * _INTERVAL_MARGIN + SLACK + slow_calls
         waited = min(now - self._since[machine, point], self.truth.calm)
         if waited > bound and not machine.services.hindered:

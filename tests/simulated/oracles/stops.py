@@ -45,7 +45,7 @@ class StopLimit(WorldObserver):
 
     def process_changed(self, machine: Machine) -> None:
         """Forget the hooks that a power failure has ended."""
-        if machine.node is None and not machine.processes:
+        if machine.node is None and not machine.processes.reactors:
             self._started.pop(machine.id, None)
 
     def wait(self) -> None:
@@ -68,7 +68,7 @@ class StopLimit(WorldObserver):
     def _wait(self, concerned: Callable[[Machine], bool], end: float) -> None:
         """Run until these machines have stopped, or until `end` if hooks hold them up."""
         world = self._world
-        hook_times = {id: machine.state_hook_time for id, machine in world.machines.items()}
+        hook_times = {id: machine.hooks.state_hook_time for id, machine in world.machines.items()}
         next_deadline = partial(self._next_deadline, concerned, end, hook_times)
         # The deadline moves as machines stop or run state hooks. `run_until` raises the violation
         # if it is reached instead.
@@ -87,7 +87,7 @@ class StopLimit(WorldObserver):
         earliest = math.inf
         for machine in filter(concerned, self._stopping()):
             if self._world.now < end or not self._excused(machine):
-                in_state_hooks = machine.state_hook_time - hook_times.get(machine.id, 0.0)
+                in_state_hooks = machine.hooks.state_hook_time - hook_times.get(machine.id, 0.0)
                 earliest = min(earliest, end + min(in_state_hooks, STATE_HOOKS))
         return earliest
 

@@ -58,7 +58,7 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
 def _failing_and_uncertain(machine: Machine, system: str) -> tuple[set[Check], set[Check]]:
     """Return the checks that a node must count as failed, and those that it may."""
     checks = machine.config.systems[system].checks
-    faults = machine.check_faults
+    faults = machine.faults.checks
     failing = [check for check in checks if always_fails(machine, system, check)]
     uncertain = [check for check in checks if has_fault(machine, faults.flaps, system, check)]
     if system in faults.paused:  # the node keeps whichever results it had before
@@ -82,7 +82,7 @@ def is_pausable(check: Check) -> bool:
 
 def _role_may_be_silent(machine: Machine, system: str, check: Check) -> bool:
     """Return whether a role check can end with neither "primary" nor "standby"."""
-    faults = machine.check_faults
+    faults = machine.faults.checks
     if has_fault(machine, faults.hangs, system, check):
         return True
     return check.standby is not None and has_fault(

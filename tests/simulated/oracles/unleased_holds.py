@@ -32,7 +32,7 @@ class UnleasedHolds(WorldObserver):
     def hook_started(self, machine: Machine, call: HookCall) -> None:
         """Record an attempt to acquire or release."""
         point = call.system, call.datum
-        if not machine.exclusive(call.system) and point not in machine.served:
+        if not machine.exclusive(call.system) and point not in machine.resources.served:
             self._until[machine.id][point] = self._world.now
 
     def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 
 from flip.errors import FlipError
 from flip.simulation.distributions import Uniform
-from flip.simulation.machine import HOOK_TIME
+from flip.simulation.hook_runs import HOOK_TIME
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import World
 from tests.simulated.campaign.fenced_changes import (
@@ -53,8 +53,8 @@ class Result(WorldObserver):
 
     def served_changed(self, machine, point, serves):
         if not serves:
-            machine.hook_time = HOOK_TIME  # only the first stop is slow
-        if sum(bool(host.served) for host in self._machines) > 1:
+            machine.hooks.duration = HOOK_TIME  # only the first stop is slow
+        if sum(bool(host.resources.served) for host in self._machines) > 1:
             self.two_owners = True
 
     def reset(self, machine):
@@ -84,8 +84,8 @@ def play(case, watch=lambda world: None):
         world.store_first_revision({})
         world.start()
         world.run(SETTLED)
-        assert world[OWNER].served
-        world[OWNER].hook_time = Uniform(STOP, STOP)
+        assert world[OWNER].resources.served
+        world[OWNER].hooks.duration = Uniform(STOP, STOP)
         for pause, change in zip((0, LONG), case.changes, strict=False):
             world.run(pause)
             changed = edited(file, change.split("+"))
@@ -103,7 +103,7 @@ def play(case, watch=lambda world: None):
         result.owner_killed = True
         if world[OWNER].node is not None:
             world[OWNER].kill()
-        world.run_until(lambda: not world[OWNER].served, STOP)
+        world.run_until(lambda: not world[OWNER].resources.served, STOP)
         return result
     finally:
         world.close()

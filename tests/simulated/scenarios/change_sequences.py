@@ -80,7 +80,7 @@ def play(seed):
         world.start()
         world.run_until(hosts.complete, 60)
         for machine in world.machines.values():
-            machine.hook_time = Uniform(0.01, rng.choice([0.02, 2.0, 4.0]))
+            machine.hooks.duration = Uniform(0.01, rng.choice([0.02, 2.0, 4.0]))
         for file in files:
             world.change(Method.APPLY, file)
             world.run(rng.choice([0.5, 1, 3]))
@@ -102,7 +102,7 @@ def is_calm(world):
     """Return whether every change is complete, no hook runs, and every node reports OK."""
     machines = world.machines.values()
     if world.changing or any(
-        one.running_hooks or one.guarded_hooks or one.leaving or not one.running for one in machines
+        one.hooks.running or one.hooks.guarded or one.leaving or not one.running for one in machines
     ):
         return False
     answers = (status(one.running_node.parts) for one in machines)

@@ -78,4 +78,4 @@ class CommandLineCase(ConsensusCase, CommandCase):
 
     def hooks_since(self, began):
         machines = self.world.machines.values()
-        return {(one.id, *run[1:]) for one in machines for run in one.runs if run[0] >= began}
+        return {(one.id, *run[1:]) for one in machines for run in one.hooks.runs if run[0] >= began}

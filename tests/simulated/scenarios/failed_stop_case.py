@@ -33,7 +33,7 @@ class FailedStopCase(CommandLineCase):
             for id, machine in self.world.machines.items()
             if machine.running
             and machine.beliefs.claim(POINT) is Phase.HELD
-            and machine.service_works(POINT)
+            and machine.resources.service_works(POINT)
         ]
 
     def printed(self):

@@ -52,7 +52,7 @@ class FenceTestCase(ClusterTestCase):
             world.run(2)
 
     def slow(self, seconds=STOP):
-        self.owner.hook_time = Uniform(seconds, seconds)
+        self.owner.hooks.duration = Uniform(seconds, seconds)
 
     def inject(self, *faults):
         """Inject faults, in which T stands for the present."""
@@ -61,10 +61,10 @@ class FenceTestCase(ClusterTestCase):
 
     def kill_both(self):
         self.owner.kill()
-        self.owner.kill_guard()
+        self.owner.processes.kill_guard()
 
     def expect_failover(self, *, reset, limit=FAILOVER):
-        self.world.run_until(lambda: self.heir.served, limit)
+        self.world.run_until(lambda: self.heir.resources.served, limit)
         assert_that(self.resets.machines, equal_to([OWNER] if reset else []))
         assert_that((self.owner.watchdog.armed, self.heir.watchdog.armed), equal_to((False, True)))
 

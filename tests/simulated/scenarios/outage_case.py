@@ -43,4 +43,4 @@ class OutageCase(VerdictCase):
         return [move.unserved for move in moves if move.reason != "reannounced"]
 
     def slow_hooks(self, id, seconds):
-        self.world[id].hook_time = Uniform(seconds, seconds)
+        self.world[id].hooks.duration = Uniform(seconds, seconds)

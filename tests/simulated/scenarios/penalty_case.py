@@ -39,7 +39,7 @@ class PenaltyCase(ReloadTestCase):
     def break_checks(self, **checks):
         """Make exactly these checks fail on the named nodes, and wait for the consequences."""
         for id, names in checks.items():
-            self.world[id].check_faults.fails = {f"ip/{name}" for name in names.split()}
+            self.world[id].faults.checks.fails = {f"ip/{name}" for name in names.split()}
         self.world.fault(f"failing checks: {checks}")
         self.world.run(QUIET)
 
@@ -59,7 +59,7 @@ class PenaltyCase(ReloadTestCase):
 
     def forget_hooks(self):
         for machine in self.world.machines.values():
-            machine.runs.clear()
+            machine.hooks.runs.clear()
 
 
 class DelayCase(PenaltyCase):

@@ -36,6 +36,8 @@ class ReloadTestCase(ClusterTestCase):
     def hooks(self, world: World) -> list[tuple[str, str, str]]:
         """Return the node, event and data point of each hook run, in order."""
         runs = [
-            (at, id, event, datum) for id in world.machines for at, event, datum in world[id].runs
+            (at, id, event, datum)
+            for id in world.machines
+            for at, event, datum in world[id].hooks.runs
         ]
         return [(id, event, datum) for _, id, event, datum in sorted(runs)]

@@ -145,7 +145,7 @@ def misplaced(world, results, file, *, lost=None):
         if lost and sum(name in one["systems"] for one in file["servers"].values()) < 2:
             continue  # the configuration gives it no standby
         for point in ((name, id_of(written)) for written in settings["data"]):
-            owners = [one.id for one in world.machines.values() if point in one.served]
+            owners = [one.id for one in world.machines.values() if point in one.resources.served]
             working = [id for id in owners if results.works(world[id], point)]
             if not working or (len(owners) > 1 and settings["type"] != "replicate"):
                 found.append(f"{point} is on {owners}, and works on {working}")
@@ -164,13 +164,13 @@ class AliveResults(WorldObserver):
             change((machine.id, call.system, call.datum))
 
     def works(self, machine, point):
-        started = machine.whole(point) and (machine.id, *point) not in self.failed
+        started = machine.resources.whole(point) and (machine.id, *point) not in self.failed
         return started and not service_fails(machine, point[0])
 
 
 def service_fails(machine, name):
     system = machine.config.systems.get(name)
-    return bool(system and system.checks) and name in machine.check_faults.fails
+    return bool(system and system.checks) and name in machine.faults.checks.fails
 
 
 def misjudged_services(world, troubles):
@@ -181,14 +181,14 @@ def misjudged_services(world, troubles):
         dead = set()
         suspect = set()
         for point in points:
-            owners = [one for one in world.machines.values() if point in one.served]
+            owners = [one for one in world.machines.values() if point in one.resources.served]
             failing = [service_fails(one, point[0]) for one in owners]
             if owners and all(failing):
                 dead.add(point[0])
             if (
                 not owners
                 or any(failing)
-                or not all(one.running and one.whole(point) for one in owners)
+                or not all(one.running and one.resources.whole(point) for one in owners)
             ):
                 suspect.add(point[0])
         if dead and not (found and found[0]["severity"] == "critical"):
@@ -240,7 +240,8 @@ def consequences(world, results, file):
     known = {id for id, _, _ in results.failed}
     for machine in world.machines.values():
         if machine.id not in known:
-            machine.failing.clear()  # no node can know that a hook would fail before it has run
+            # No node can know that a hook would fail before it has run.
+            machine.faults.failing_hooks.clear()
     found = misplaced(world, results, file)
     for id in list(world.machines):
         found += forked(after_power_off, world, results, file, id)

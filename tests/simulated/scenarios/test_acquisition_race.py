@@ -49,7 +49,7 @@ class AcquisitionRaceTests(ClusterTestCase):
             self.invariants = Invariants(world)
         self.addCleanup(world.close)
         for machine in world.machines.values():
-            machine.hook_time = HOOKS
+            machine.hooks.duration = HOOKS
         schedule_faults(
             world, [read(f"latency {latency * 0.8:g}-{latency}ms@0.001"), *map(read, faults)]
         )
@@ -60,7 +60,7 @@ class AcquisitionRaceTests(ClusterTestCase):
         return world
 
     def owners(self, world: World) -> list[str]:
-        return [machine.id for machine in world.machines.values() if machine.served]
+        return [machine.id for machine in world.machines.values() if machine.resources.served]
 
     def test_undrain_at_the_end_of_a_release_causes_no_overlap(self) -> None:
         for latency in LATENCIES:
@@ -78,12 +78,12 @@ class AcquisitionRaceTests(ClusterTestCase):
                 end = WARM_UP + 1 + 0.25 + latency / 1000
                 world = self.warmed_up(latency, f"drain a@{WARM_UP + 1}-{end:.4f}", older=older)
                 for machine in world.machines.values():
-                    machine.runs.clear()
+                    machine.hooks.runs.clear()
                 both = 0.0
                 for _ in range(200):
                     world.run(0.02)
                     both += 0.02 * (len(self.owners(world)) > 1)
                 assert_that(self.owners(world), equal_to(["a"]), f"{older}, {latency} ms")
                 assert_that(both, less_than(0.7), f"{older}, {latency} ms")
-                hooks = [event for one in world.machines.values() for _, event, _ in one.runs]
+                hooks = [event for one in world.machines.values() for _, event, _ in one.hooks.runs]
                 assert_that(len(hooks), less_than_or_equal_to(6), f"{older}, {latency} ms")

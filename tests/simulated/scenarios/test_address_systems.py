@@ -45,7 +45,7 @@ class SecondSystemTests(SynchronousTestCase):
         for id in servers:
             world.offer(id, base)
         world.run(8)
-        served = sorted(point for id in servers for point in world[id].served)
+        served = sorted(point for id in servers for point in world[id].resources.served)
         assert_that(served, equal_to([("one", "192.0.2.1"), ("two", "192.0.2.2")]))
 
 
@@ -88,11 +88,11 @@ class InterfaceTests(SynchronousTestCase):
         self.addCleanup(world.close)
         world.run(3)
         owner = world["flip1"]
-        owner.runs.clear()
+        owner.hooks.runs.clear()
         changes.apply(world, "flip", files[1])
         world.run(3)
         interfaces = [one.interface for one in owner.stack.dump() if one.ip == "192.0.2.1"]
-        return interfaces, [run for run in owner.runs if run[1] == "down"]
+        return interfaces, [run for run in owner.hooks.runs if run[1] == "down"]
 
     def test_naming_or_detecting_the_same_interface_releases_nothing(self):
         for before, after in permutations([{"interface": "eth0"}, {}]):

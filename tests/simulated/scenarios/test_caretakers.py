@@ -126,7 +126,7 @@ class SuccessorTests(FilesCase):
         file = self.run_older()
         self.world["n1"].kill()
         self.restart("n0", self.regrouped(file))
-        self.world["n0"].check_faults.fails.add("ip")
+        self.world["n0"].faults.checks.fails.add("ip")
         self.world["n2"].kill()
         self.world.run(SETTLING)
         self.start_nodes("n1")
@@ -186,7 +186,7 @@ class NewerArbiterTests(FilesCase):
 
     def test_drain_hands_over_to_a_partner(self):
         self.beside_arbiter()
-        self.world["n0"].hook_time = Uniform(2, 2)
+        self.world["n0"].hooks.duration = Uniform(2, 2)
         self.world["n0"].node.parts.reconciler.failback.drain()
         self.world.run(1)
         progress = self.request("n0", "drain-progress", waited=1)
@@ -541,7 +541,7 @@ class LaggingRevisionTests(LaggingCase):
         file = two_servers(exclusive=True, lease=6000)
         self.launch(file)
         self.commit(file | {"ping_timeout": 1600}, 5)
-        self.world["n0"].hook_time = Uniform(0.5, 0.5)
+        self.world["n0"].hooks.duration = Uniform(0.5, 0.5)
         self.commit(renamed(file), 0)
         self.world.run_until(lambda: "web" in self.world["n1"].config.systems, SETTLING)
         self.outdate("n1")
@@ -553,7 +553,7 @@ class LaggingRevisionTests(LaggingCase):
         file = two_servers(exclusive=True, lease=6000)
         self.launch(file)
         self.commit(file | {"ping_timeout": 1600}, 5)
-        self.world["n0"].hook_time = Uniform(0.5, 0.5)
+        self.world["n0"].hooks.duration = Uniform(0.5, 0.5)
         self.patch(handovers, "allowance", lambda system: handovers.UNIT_JOB)
         self.commit(renamed(file), 0)
         for id in SHARES:

@@ -220,7 +220,9 @@ class AddingTests(ClusterTestCase):
         world = self.cluster(larger(count + 1, len(data), config_version=1))
         former = world.configure(larger(count, len(data)))
         for machine in world.machines.values():
-            machine.hook_time = Uniform(0.025, 0.025)  # so that only a wait can exceed the bound
+            machine.hooks.duration = Uniform(
+                0.025, 0.025
+            )  # so that only a wait can exceed the bound
         *others, new = world.machines
         for id in others:
             world[id].start(world.configuration_of(id, former))

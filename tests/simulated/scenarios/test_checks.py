@@ -55,18 +55,18 @@ class ChecksCase(ClusterTestCase):
     def fail_checks(self, world: World, *ids: str) -> None:
         """Make the health checks fail on these nodes."""
         for id in ids:
-            world[id].check_faults.fails.add("ip")
+            world[id].faults.checks.fails.add("ip")
         world.fault(f"checks fail on {', '.join(ids)}")
 
     def heal(self, world: World, *ids: str) -> None:
         """Make the health checks pass again on these nodes."""
         for id in ids:
-            world[id].check_faults.fails.clear()
+            world[id].faults.checks.fails.clear()
         world.fault(f"checks fail on {', '.join(ids)}", began=False)
 
     def hook_count(self, world: World, id: str) -> int:
         """Return the number of hooks that have run on a machine."""
-        return len(world[id].runs)
+        return len(world[id].hooks.runs)
 
     def eligibility_state(self, world: World, id: str) -> str:
         return world[id].running_node.parts.reconciler.eligibility.state("ip").name
@@ -87,7 +87,7 @@ class UnhealthyNodeTests(ChecksCase):
 
     def test_hanging_check_fails_at_its_timeout(self) -> None:
         world = self.checked()
-        world["flip1"].check_faults.hangs.add("ip")
+        world["flip1"].faults.checks.hangs.add("ip")
         world.fault("checks hang on flip1")
         self.await_holdings(world, FLIP1_DOWN, FALL_TIME + HANDOVER)
 
@@ -109,7 +109,7 @@ class UnhealthyNodeTests(ChecksCase):
         world.start()
         self.await_holdings(world, FLIP1_DOWN)
         world.run(10)
-        taken = [event for _, event, _ in world["flip1"].runs if event == "alive"]
+        taken = [event for _, event, _ in world["flip1"].hooks.runs if event == "alive"]
         assert_that(taken, empty())
 
     def description(self, **settings: Any) -> dict[str, Any]:

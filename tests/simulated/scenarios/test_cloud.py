@@ -818,14 +818,14 @@ class StateHookTests(CloudCase):
 
     def drain_to_failing_hook(self):
         self.start(described(**PROVIDER, on_acquire="assign"))
-        self.world["n1"].failing.add(("acquire", VIP))
+        self.world["n1"].faults.failing_hooks.add(("acquire", VIP))
         self.inject("drain n0", then=60)
 
     def test_drain_waits_for_on_acquire(self):
         self.drain_to_failing_hook()
         waiting = contains_string(f"on_acquire to succeed for {VIP} on n1")
         assert_that(self.drain_progress(), has_entries(state="moving", text=waiting))
-        self.world["n1"].failing.clear()
+        self.world["n1"].faults.failing_hooks.clear()
         self.world.run_until(lambda: self.drain_progress()["state"] == "served", 70)
 
     def test_report_doubts_the_service(self):

@@ -26,7 +26,7 @@ class CohostTests(ClusterTestCase):
         return world
 
     def downs(self, world, id):
-        return [datum for _, event, datum in world[id].runs if event == "down"]
+        return [datum for _, event, datum in world[id].hooks.runs if event == "down"]
 
     def test_first_start_runs_no_cleanup(self):
         """A cleanup would race with the owner's `alive`."""
@@ -39,11 +39,13 @@ class CohostTests(ClusterTestCase):
             world = self.started(system(exclusive=exclusive, failback="manual"))
             world.run(1)
             world["flip1"].kill()
-            world["flip1"].cease(("ip", TWO))  # on one host, it becomes the peer's address
+            world["flip1"].resources.cease(
+                ("ip", TWO)
+            )  # on one host, it becomes the peer's address
             self.await_holdings(world, FLIP1_DOWN, 60)
             if not disk:
                 world["flip1"].lose_disk()
-            world["flip1"].runs.clear()
+            world["flip1"].hooks.runs.clear()
             world["flip1"].start()
             world.run(3)
             assert_that(self.downs(world, "flip1"), empty())

@@ -110,7 +110,7 @@ class PlannedMoveTests(Case):
         self.inject("fail-hook n1,n2/alive")
         self.inject("drain n0", then=2)
         for machine in self.world.machines.values():
-            machine.failing.clear()
+            machine.faults.failing_hooks.clear()
         self.world.run_until(self.owners, 10)
         self.world.run(SETTLING - 0.6)
         assert_that(self.copies(), equal_to(["n0"]))

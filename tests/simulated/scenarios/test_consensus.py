@@ -246,7 +246,7 @@ class MemberTests(ConsensusCase):
         world, _ = self.growing()
         self.expect_committed_everywhere(world, self.apply(world, "n0", fenced(3, 2)))
         world.run(20)
-        world["n0"].hook_time = Uniform(30, 30)
+        world["n0"].hooks.duration = Uniform(30, 30)
         self.expect_committed(world, self.apply(world, "n0", fenced(4, 1)))
         world["n3"].file = fenced(4, 1)
         world["n3"].start()

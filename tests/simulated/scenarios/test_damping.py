@@ -40,7 +40,7 @@ class DampingCase(DelayCase):
         self.forget_hooks()
 
     def releases(self):
-        return sum("down" in run for run in self.world["n0"].runs)
+        return sum("down" in run for run in self.world["n0"].hooks.runs)
 
     def flap(self, times, ids=("n0",), check="web"):
         """Let a check fail and recover; the last recovery is about 1.5 s ago."""
@@ -275,7 +275,7 @@ class FailoverTests(DampingCase):
 
     def test_damped_node_takes_over_from_a_broken_owner_at_once(self):
         self.damp()
-        self.world["n1"].check_faults.fails = {"ip/web"}
+        self.world["n1"].faults.checks.fails = {"ip/web"}
         self.world.fault("n1 fails")
         assert_that(self.time_until_owner("n0"), less_than(DETECTION))
 
@@ -283,7 +283,7 @@ class FailoverTests(DampingCase):
         self.begin()
         self.break_checks(n2="web")
         self.vote_down(8)
-        self.world["n1"].check_faults.fails = {"ip/web"}
+        self.world["n1"].faults.checks.fails = {"ip/web"}
         self.world.fault("n1 fails")
         assert_that(self.time_until_owner("n0"), less_than(DETECTION))
 
@@ -464,7 +464,7 @@ class CrashTests(DampingCase):
         self.break_checks(n2="web")
         self.crash(7)
         self.expect_owners("n1")
-        self.world["n1"].check_faults.fails = {"ip/web"}
+        self.world["n1"].faults.checks.fails = {"ip/web"}
         self.world.fault("n1 fails")
         assert_that(self.time_until_owner("n0"), less_than(DETECTION))
 
@@ -564,7 +564,7 @@ class UnstableCheckTests(DampingCase):
 
     def fail_every(self, nth, probes):
         """Let one in `nth` of the next probes fail, starting between two of them."""
-        faults = self.world["n0"].check_faults
+        faults = self.world["n0"].faults.checks
         self.world.run(0.1)
         for probe in range(probes):
             faults.fails = set() if probe % nth else {"ip/web"}

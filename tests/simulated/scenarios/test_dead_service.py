@@ -23,7 +23,7 @@ class DeadServiceTests(DelayCase):
     def crash(self, port=80):
         """Let the service of n0 die."""
         machine = self.world["n0"]
-        machine.check_faults.fails = {"ip"}
+        machine.faults.checks.fails = {"ip"}
         self.world.fault("the service of n0 crashes")
         machine.services.dead_port_observer(Port("127.0.0.1", port), REASON)
 
@@ -34,7 +34,7 @@ class DeadServiceTests(DelayCase):
         (event,) = self.events("n0", "unfit")
         assert_that(event.text, contains_string(REASON))
         self.expect_nothing_for(2 * FULL_WAIT)
-        self.world["n0"].check_faults.fails = set()
+        self.world["n0"].faults.checks.fails = set()
         self.world.fault("the service of n0 is started")
         self.time_until_owner("n0")
 

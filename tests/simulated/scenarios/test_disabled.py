@@ -61,7 +61,7 @@ class NodeTests(DisableCase):
     def test_cleanup_without_a_claim_is_awaited(self):
         self.running()
         self.disable()
-        self.world["n2"].hook_time = Uniform(8, 8)
+        self.world["n2"].hooks.duration = Uniform(8, 8)
         self.restart("n2")
         assert_that(self.node("n2").parts.reconciler.claims(), empty())
         request = self.commit(True)
@@ -70,15 +70,15 @@ class NodeTests(DisableCase):
 
     def test_notify_script_gets_backup_and_is_awaited(self):
         self.service({**PROVIDER, "keepalived_notify": [{"name": "VI", "notify": "notify"}]})
-        self.world["n0"].hook_time = Uniform(3, 3)
+        self.world["n0"].hooks.duration = Uniform(3, 3)
         request = self.commit(True)
         assert_that(self.follow(request, limit=1), has_entries(state="moving"))
         assert_that(self.follow(request), has_entries(state="stopped"))
-        assert_that(self.world["n0"].script_calls[-1], contains_string("BACKUP"))
+        assert_that(self.world["n0"].hooks.script_calls[-1], contains_string("BACKUP"))
 
     def test_failing_state_hook_fails_the_stop(self):
         self.service({**PROVIDER, "on_release": "demote"})
-        self.world["n0"].failing.add(("release", VIP))
+        self.world["n0"].faults.failing_hooks.add(("release", VIP))
         assert_that(self.disable(), has_entries(state="failed"))
 
 

@@ -92,7 +92,7 @@ class QuietDisablingTests(DisabledReportCase):
             if self.node().config.systems["ip"].units:
                 machine.services.slow["stop", DB] = machine.services.slow["start", DB] = 15
             elif "alive" in self.file["cluster"]["system"]["ip"]:
-                machine.hook_time = Uniform(7, 7)
+                machine.hooks.duration = Uniform(7, 7)
         self.change(disabled=True, then=PAUSE + 3)
         self.expect_health("healthy: 3 of 3 nodes online; ip is disabled")
 

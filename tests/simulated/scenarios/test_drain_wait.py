@@ -52,7 +52,7 @@ class DrainWaitTests(CommandLineCase):
     def test_drain_outlasts_a_rename_of_the_system(self):
         file = larger(3, len(DATA))
         self.launch(file)
-        self.world["n0"].hook_time = Uniform(3, 3)
+        self.world["n0"].hooks.duration = Uniform(3, 3)
         self.request("n0", "drain")
         self.request("n1", "apply", file=renamed(file), force=True, timeout=120)
         self.world.run(1)
@@ -107,7 +107,7 @@ class DrainWaitTests(CommandLineCase):
 
     def test_slow_release_by_a_drained_peer_is_awaited(self):
         self.start()
-        self.world["n1"].hook_time = Uniform(9, 9)
+        self.world["n1"].hooks.duration = Uniform(9, 9)
         self.on("n1", "drain")
         self.drain(0)
         self.assertEqual(holdings(self.world)["n2"], DATA)
@@ -125,7 +125,7 @@ class DrainWaitTests(CommandLineCase):
         self.launch(description)
         for id in ("n1", "n2"):
             self.on(id, "drain wk")
-            self.world[id].hook_time = Uniform(9, 9)
+            self.world[id].hooks.duration = Uniform(9, 9)
         self.drain(NOT_SERVED, "); the handover of ip has not finished")
 
     def test_only_a_paused_owner_is_reported_as_unverified(self):
@@ -205,7 +205,7 @@ class DrainWaitTests(CommandLineCase):
     def test_on_release_is_awaited(self):
         self.start(on_release="release")
         self.world.run(10)
-        self.world["n0"].hook_time = Uniform(3, 3)
+        self.world["n0"].hooks.duration = Uniform(3, 3)
         self.drain(0)
         self.assertTrue(self.world["n0"].node.parts.state_hooks.idle)
 

@@ -188,7 +188,7 @@ class RestartTests(DrainingCase):
         self.running(with_database("n0", exclusive=True, hook_timeout=3000, voters=voters))
         self.world.run_until(lambda: "d" in self.world["n0"].held("db"), 60)
         self.kernel("n0").connections[VIP] = 5
-        self.world["n0"].hook_time = Uniform(2, 2)
+        self.world["n0"].hooks.duration = Uniform(2, 2)
         prepared = self.prepare("n0")
         self.world.run_until(lambda: self.node("n0").parts.restart.stage is Stage.RELEASING, 5)
         self.node("n0").parts.reconciler.failback.drain(["ip"])

@@ -120,8 +120,8 @@ class MoveTests(DrainingCase):
     def test_only_a_very_late_acquisition_has_a_gap(self):
         for seconds, gap in ((1, None), (6, greater_than(5))):
             self.serving(alive_attempts=100)
-            self.world["n1"].failing.add(("alive", VIP))
-            self.world.schedule(seconds, self.world["n1"].failing.clear)
+            self.world["n1"].faults.failing_hooks.add(("alive", VIP))
+            self.world.schedule(seconds, self.world["n1"].faults.failing_hooks.clear)
             assert_that(self.gaps(seconds + 9)[0], has_entries({VIP: gap}))
 
     def test_old_owner_that_is_down_has_not_kept_serving(self):

@@ -95,7 +95,7 @@ class PlainTests(HandoverCase):
 
     def test_slow_next_owner_is_waited_for(self):
         self.serving(PLAIN)
-        self.world["n1"].slowness = 0.05
+        self.world["n1"].processes.slowness = 0.05
         self.world.fault("n1 is slow")
         self.stop_command()
         assert_that(self.owners(), equal_to(["n1"]))
@@ -244,7 +244,7 @@ class ExposedSystemTests(OtherSystemCase):
 
     def test_failing_release_ends_the_wait(self):
         self.serving_beside(HOOKS)
-        self.world["n0"].failing.add(("down", "job"))
+        self.world["n0"].faults.failing_hooks.add(("down", "job"))
         self.world.fault("down fails on n0")
         outcome, seconds = self.stop_command()
         assert_that(outcome, contains_string("the release of other fails"))

@@ -115,7 +115,7 @@ class StartTests(ExclusiveTestCase):
         began = world.now
         world["flip1"].start()
         world.run_until(lambda: world["flip1"].held() == {TWO}, DETECTION)
-        runs = [(event, datum) for at, event, datum in world["flip1"].runs if at >= began]
+        runs = [(event, datum) for at, event, datum in world["flip1"].hooks.runs if at >= began]
         assert_that(sorted(runs[:2]), equal_to([("down", ONE), ("down", TWO)]))
         assert_that(runs[2:], equal_to([("alive", TWO)]))
         assert before is not None
@@ -215,7 +215,9 @@ class TakeoverTests(ExclusiveTestCase):
         world["flip1"].thaw()
         world.run(SETTLING)
         self.expect(world, ALL_ACTIVE)
-        assert_that([event for _, event, _ in world["flip1"].runs[3:]], is_not(has_item("down")))
+        assert_that(
+            [event for _, event, _ in world["flip1"].hooks.runs[3:]], is_not(has_item("down"))
+        )
 
     @sampled(range(10))
     def test_isolated_owner_releases_and_reacquires_after_healing(self, seeds) -> None:
@@ -255,7 +257,7 @@ class TakeoverTests(ExclusiveTestCase):
         for seed in seeds:
             world = self.exclusive(seed)
             for event in ("alive", "down"):
-                world["flip1"].slow.add((event, TWO))
+                world["flip1"].faults.slow_hooks.add((event, TWO))
             world["flip1"].running_node.parts.reconciler.systems["ip"].announce((TWO,))
             world.run(world.rng.uniform(0, 1))
             world.cut(("flip1",), ("flip", "flip2"))
@@ -265,8 +267,8 @@ class TakeoverTests(ExclusiveTestCase):
     def test_hanging_alive_is_killed_in_time_for_down(self, seeds) -> None:
         for seed in seeds:
             world = self.exclusive(seed)
-            world["flip1"].hanging.add(("alive", TWO))
-            world["flip1"].slow.add(("down", TWO))
+            world["flip1"].faults.hanging_hooks.add(("alive", TWO))
+            world["flip1"].faults.slow_hooks.add(("down", TWO))
             world.run(world.rng.uniform(0, 1))
             world["flip1"].running_node.parts.reconciler.systems["ip"].announce((TWO,))
             world.cut(("flip1",), ("flip", "flip2"))
@@ -282,7 +284,7 @@ class TakeoverTests(ExclusiveTestCase):
         world.run_until(lambda: set.union(*holdings(world).values()) == everything, 20)
         world.run(2)
         for datum in everything:
-            world["n0"].slow.add(("down", datum))
+            world["n0"].faults.slow_hooks.add(("down", datum))
         world.cut(("n0",), ("n1", "n2"))
         world.run_until(lambda: holdings(world)["n1"] | holdings(world)["n2"] == everything, 15)
 
@@ -295,7 +297,7 @@ class TakeoverTests(ExclusiveTestCase):
                 world[id].drift = -DRIFT if id == "flip1" else DRIFT
             world.start()
             self.await_holdings(world, ALL_ACTIVE)
-            world["flip1"].slow.add(("down", TWO))
+            world["flip1"].faults.slow_hooks.add(("down", TWO))
             world.run(world.rng.uniform(1, 3))
             world.cut(("flip1",), ("flip", "flip2"))
             await_served(world, "flip", {ONE, TWO}, DETECTION + WAIT)
@@ -310,7 +312,9 @@ class VoterTests(ExclusiveTestCase):
         world["flip2"].kill()
         world.run(3 * LEASE)
         self.expect(world, ALL_ACTIVE)
-        assert_that([event for _, event, _ in world["flip1"].runs[3:]], is_not(has_item("down")))
+        assert_that(
+            [event for _, event, _ in world["flip1"].hooks.runs[3:]], is_not(has_item("down"))
+        )
 
     def test_voter_restarts_move_nothing(self) -> None:
         world = self.exclusive()
@@ -319,7 +323,9 @@ class VoterTests(ExclusiveTestCase):
             world["flip2"].start()
             world.run(2)
         self.expect(world, ALL_ACTIVE)
-        assert_that([event for _, event, _ in world["flip1"].runs[3:]], is_not(has_item("down")))
+        assert_that(
+            [event for _, event, _ in world["flip1"].hooks.runs[3:]], is_not(has_item("down"))
+        )
 
     @sampled(range(10))
     def test_voter_that_lost_its_disk_waits_out_its_former_grants(self, seeds) -> None:
@@ -385,8 +391,12 @@ class VoterTests(ExclusiveTestCase):
         world = self.exclusive()
         world.network.loss = 0.2
         world.run(seconds)
-        assert_that([event for _, event, _ in world["flip1"].runs[3:]], is_not(has_item("down")))
-        assert_that([event for _, event, _ in world["flip"].runs[3:]], is_not(has_item("down")))
+        assert_that(
+            [event for _, event, _ in world["flip1"].hooks.runs[3:]], is_not(has_item("down"))
+        )
+        assert_that(
+            [event for _, event, _ in world["flip"].hooks.runs[3:]], is_not(has_item("down"))
+        )
 
     def test_node_with_a_different_voter_list_gets_no_grants(self) -> None:
         world = self.exclusive()
@@ -467,7 +477,7 @@ class RecoveryTests(ExclusiveTestCase):
 
     def test_grants_are_renewed_while_down_keeps_failing(self) -> None:
         world = self.exclusive()
-        world["flip1"].failing.add(("down", TWO))
+        world["flip1"].faults.failing_hooks.add(("down", TWO))
         world["flip1"].leave()
         world.run(6)
         assert_that(self.owner(world, TWO), equal_to("flip1"))
@@ -477,7 +487,7 @@ class RecoveryTests(ExclusiveTestCase):
         """The `alive` that the watchdog would refuse does not count as a failure."""
         world = self.exclusive()
         owner = world["flip1"]
-        owner.failing.add(("down", TWO))
+        owner.faults.failing_hooks.add(("down", TWO))
         world.fault("fail-hook flip1/down")
         world.cut(("flip1",), ("flip", "flip2"))
         world.run_until(lambda: "guarded" in kinds(owner), LEASE)
@@ -485,24 +495,24 @@ class RecoveryTests(ExclusiveTestCase):
         world.run(LEASE)
         assert_that(kinds(owner), is_not(has_item("gave-up")))
         assert_that(self.alarms(world, "flip1"), has_item("release-failed"))
-        owner.failing.clear()
+        owner.faults.failing_hooks.clear()
         world.run(SETTLING)
         self.expect(world, ALL_ACTIVE)
 
     def test_node_without_a_watchdog_hands_over_without_quarantine(self) -> None:
         """Its `alive` never ran, and so does not count as a failure."""
         world = self.cluster(system(exclusive=True, alive_attempts=1))
-        world["flip1"].starve_guards()
+        world["flip1"].processes.starve_guards()
         world.start()
         self.await_holdings(world, FLIP1_DOWN, 30)
         assert_that(kinds(world["flip1"]), is_not(has_item("gave-up")))
 
     def test_release_with_force_returns_the_grants(self) -> None:
         world = self.exclusive()
-        world["flip1"].failing.add(("down", TWO))
+        world["flip1"].faults.failing_hooks.add(("down", TWO))
         world["flip1"].leave()
         world.run(2)
-        world["flip1"].cease(("ip", TWO))
+        world["flip1"].resources.cease(("ip", TWO))
         reconciler = world["flip1"].running_node.parts.reconciler
         world.run_until(lambda: not reconciler.systems["ip"].holdings[TWO].hook.is_running, 1)
         reconciler.force_release("ip", TWO)
@@ -512,7 +522,7 @@ class RecoveryTests(ExclusiveTestCase):
         world = self.exclusive()
         before = self.number(world, "flip1", TWO)
         world.fault("step flip1:+60s")
-        world["flip1"].wall_offset += 60
+        world["flip1"].faults.wall_offset += 60
         await_served(world, "flip1", set(), 1)
         await_served(world, "flip1", {TWO}, 2)
         assert before is not None

@@ -66,13 +66,13 @@ class FailoverTests(ClusterTestCase):
             self.check_total_partition(self.example_cluster(seed))
 
     def check_total_partition(self, world: World) -> None:
-        runs = {machine.id: len(machine.runs) for machine in world.machines.values()}
+        runs = {machine.id: len(machine.hooks.runs) for machine in world.machines.values()}
         cut_all(world)
         world.run(60)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
         for machine in world.machines.values():
             assert_that(machine.running_node.parts.membership.has_quorum, equal_to(False))
-            assert_that(len(machine.runs), equal_to(runs[machine.id]))
+            assert_that(len(machine.hooks.runs), equal_to(runs[machine.id]))
             # A node that reaches no peer must assume that it is the isolated one.
             accused = [e.text for e in machine.running_node.journal.events(100) if "down" in e.kind]
             assert_that(accused, equal_to([]))
@@ -81,7 +81,8 @@ class FailoverTests(ClusterTestCase):
         self.expect(world, ALL_ACTIVE)
         for machine in world.machines.values():
             assert_that(
-                [run for run in machine.runs if run[1] == "down" and run[0] > 60], equal_to([])
+                [run for run in machine.hooks.runs if run[1] == "down" and run[0] > 60],
+                equal_to([]),
             )
 
 
@@ -117,7 +118,7 @@ class StartTests(ClusterTestCase):
             held = [
                 run
                 for machine in world.machines.values()
-                for run in machine.runs
+                for run in machine.hooks.runs
                 if run[1] == "down" and run[2] in ALL_ACTIVE[machine.id]
             ]
             assert_that(held, equal_to([]))
@@ -170,7 +171,7 @@ class StartTests(ClusterTestCase):
         world = self.example_cluster()
         world["flip1"].kill()
         world["flip1"].lose_disk()
-        world["flip1"].serve(("ip", ONE))
+        world["flip1"].resources.serve(("ip", ONE))
         world.start("flip1")
         self.await_holdings(world, ALL_ACTIVE)
         world.run(5)
@@ -196,16 +197,16 @@ class LeaveTests(ClusterTestCase):
 
     def test_handover_costs_only_two_hooks_and_a_message(self) -> None:
         world = self.example_cluster()
-        world["flip"].hook_time = world["flip1"].hook_time = Uniform(0.01, 0.01)
+        world["flip"].hooks.duration = world["flip1"].hooks.duration = Uniform(0.01, 0.01)
         world["flip1"].leave()
         self.await_holdings(world, FLIP1_DOWN)
-        down = max(at for at, event, _ in world["flip1"].runs if event == "down")
-        up = max(at for at, event, _ in world["flip"].runs if event == "alive")
+        down = max(at for at, event, _ in world["flip1"].hooks.runs if event == "down")
+        up = max(at for at, event, _ in world["flip"].hooks.runs if event == "alive")
         assert_that(up - down, less_than(0.015))
 
     def test_node_that_cannot_release_exits_without_announcing_it_left(self) -> None:
         world = self.example_cluster()
-        world["flip1"].failing.add(("down", TWO))
+        world["flip1"].faults.failing_hooks.add(("down", TWO))
         world["flip1"].leave()
         took = await_end(world, world["flip1"], 10)
         assert_that(took, greater_than(5))

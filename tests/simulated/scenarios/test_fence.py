@@ -43,9 +43,9 @@ class FailureTests(FenceTestCase):
         self.slow()
         end = self.owner.running_node.guard.fencing.keeper.ends["ip", ONE]
         self.world.run(end - clock.seconds() - 4)
-        self.owner.freeze_guard()
+        self.owner.processes.freeze_guard()
         self.world.run(device.expiry - clock.seconds() - 0.01)
-        self.owner.kill_guard()
+        self.owner.processes.kill_guard()
         assert_that(device.expiry, less_than(end))
         self.expect_failover(reset=True)
 
@@ -70,31 +70,31 @@ class FailureTests(FenceTestCase):
         self.expect_failover(reset=False)
 
     def test_killed_guard_is_replaced(self):
-        self.owner.kill_guard()
+        self.owner.processes.kill_guard()
         self.expect_undisturbed()
 
     def test_frozen_guard_is_replaced(self):
-        self.owner.freeze_guard()
+        self.owner.processes.freeze_guard()
         self.expect_undisturbed()
 
     def test_down_of_a_replaced_guard_is_awaited_although_the_daemon_stood_in(self):
         self.slow(8)
         self.inject(f"drain {OWNER}@T")
         self.world.run(1)
-        runs = len(self.owner.runs)
+        runs = len(self.owner.hooks.runs)
         self.inject(f"slow-guard {OWNER}@T-{self.world.now + 3:.2f}")
         self.world.run(6)
-        assert_that(self.owner.runs[runs:], empty())
+        assert_that(self.owner.hooks.runs[runs:], empty())
 
     def test_daemon_feeds_and_disarms_while_no_guard_runs(self):
-        self.owner.starve_guards()
+        self.owner.processes.starve_guards()
         self.expect_failover(reset=False, limit=20)
 
     def test_new_daemon_disarms_after_releasing_the_leftovers(self):
         self.kill_both()
         self.owner.start()
         self.world.run_until(lambda: not self.owner.watchdog.armed, 1)
-        assert_that((self.owner.served, self.resets.machines), equal_to((set(), [])))
+        assert_that((self.owner.resources.served, self.resets.machines), equal_to((set(), [])))
 
     def test_new_daemon_disarms_even_if_nothing_is_exclusive_any_more(self):
         self.kill_both()
@@ -115,13 +115,13 @@ class FailureTests(FenceTestCase):
         self.expect_failover(reset=True)
 
     def test_forced_release_of_a_leftover_disarms(self):
-        self.owner.failing.add(("down", ONE))
+        self.owner.faults.failing_hooks.add(("down", ONE))
         self.kill_both()
         self.owner.start()
         self.inject(f"drain {OWNER}@T")
         self.world.run(1)
         self.owner.running_node.parts.reconciler.force_release("ip", ONE)
-        self.owner.take_away(("ip", ONE))
+        self.owner.resources.take_away(("ip", ONE))
         self.world.run_until(lambda: not self.owner.watchdog.armed, 0.5)
 
 
@@ -138,7 +138,7 @@ class PlannedTests(FenceTestCase):
         self.world.agree(file)
 
     def expect_release(self):
-        self.world.run_until(lambda: ("ip", ONE) not in self.owner.served, 2 * STOP + 10)
+        self.world.run_until(lambda: ("ip", ONE) not in self.owner.resources.served, 2 * STOP + 10)
         self.world.run(0.1)
         assert_that((self.resets.machines, self.owner.watchdog.armed), equal_to(([], False)))
 
@@ -187,14 +187,14 @@ class PlannedTests(FenceTestCase):
     def test_rename(self):
         self.rename()
         self.expect_release()
-        self.world.run_until(lambda: self.heir.served, STOP + FAILOVER)
+        self.world.run_until(lambda: self.heir.resources.served, STOP + FAILOVER)
 
     def test_renamed_resource_waits_for_an_owner_that_fails_during_its_release(self):
         self.slow(55)
         self.rename()
         self.world.run(25)
         self.inject(f"cut {OWNER}/flip1,flip2@T")
-        self.world.run_until(lambda: self.heir.served, 2 * FAILOVER)
+        self.world.run_until(lambda: self.heir.resources.served, 2 * FAILOVER)
         assert_that(self.resets.machines, equal_to([OWNER]))
 
     def test_lease_changes(self):
@@ -210,7 +210,7 @@ class DeviceTests(FenceTestCase):
         reasons = {"missing": "not exist", "nowayout": "nowayout", "busy": "in use"}
         for defect, reason in (reasons | {"coarse": "requires a lease"}).items():
             self.start(defects={OWNER: defect, HEIR: defect})
-            runs = [event for _, event, _ in (*self.owner.runs, *self.heir.runs)]
+            runs = [event for _, event, _ in (*self.owner.hooks.runs, *self.heir.hooks.runs)]
             assert_that(("alive" in runs, self.owner.watchdog.armed), equal_to((False, False)))
             found = status(self.owner.running_node.parts)
             assert_that(found["guard"]["device"]["systems"]["ip"], contains_string(reason))

@@ -38,7 +38,7 @@ class GroupTestCase(ClusterTestCase):
 
     def live(self, world: World, id: str) -> list[str]:
         """Return the group members that are active on a machine."""
-        return [member for member in MEMBERS if world[id].has(("ip", "web"), member)]
+        return [member for member in MEMBERS if world[id].resources.has(("ip", "web"), member)]
 
 
 @quick
@@ -67,7 +67,7 @@ class GroupTests(GroupTestCase):
 
     def test_group_is_rolled_back_if_one_member_fails_to_start(self) -> None:
         world = self.world
-        world["flip"].failing.add(("alive", MEMBERS[1]))
+        world["flip"].faults.failing_hooks.add(("alive", MEMBERS[1]))
         world["flip1"].reboot()
         world.run(DETECTION + 8)
         assert_that(self.live(world, "flip"), equal_to([]))
@@ -78,7 +78,7 @@ class GroupTests(GroupTestCase):
 
     def test_member_that_fails_to_stop_blocks_the_whole_group(self) -> None:
         world = self.world
-        world["flip1"].failing.add(("down", MEMBERS[1]))
+        world["flip1"].faults.failing_hooks.add(("down", MEMBERS[1]))
         world["flip1"].leave()
         world.run(5)
         assert_that(self.live(world, "flip1"), equal_to([MEMBERS[1]]))
@@ -116,7 +116,7 @@ class ChangedTests(GroupTestCase):
             world[id].start(world.configuration_of(id, new))
             world.run(SETTLING)
         assert_that(self.live(world, "flip1"), equal_to([*MEMBERS[:2]]))
-        assert_that(world["flip1"].has(("ip", "web"), "10.1.0.4"), equal_to(True))
+        assert_that(world["flip1"].resources.has(("ip", "web"), "10.1.0.4"), equal_to(True))
         assert_that(is_converged(world), equal_to(True))
 
     def test_members_of_a_split_group_are_served_individually(self) -> None:

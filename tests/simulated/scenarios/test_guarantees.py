@@ -66,7 +66,7 @@ def peer_serves(world):
 
 
 def owner_stopped(world):
-    return not world[OWNER].served
+    return not world[OWNER].resources.served
 
 
 def check_time(check, results):

@@ -52,7 +52,7 @@ class HandoverProgressTests(CommandLineCase):
         if case.fault:
             self.fault(case.fault, 0)
         if case.slow:
-            self.world[case.slow].hook_time = Uniform(30, 30)
+            self.world[case.slow].hooks.duration = Uniform(30, 30)
         patches = []
         if case.defect:
             defects = defaultdict(Defects, n1=Defects(**{case.defect: frozenset({POINT})}))

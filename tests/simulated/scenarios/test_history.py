@@ -78,7 +78,9 @@ class HistoryCase(ClusterTestCase):
 
     def owner(self, datum="x"):
         machines = self.world.machines.values()
-        (owner,) = (one.id for one in machines if datum in {held for _, held in one.served})
+        (owner,) = (
+            one.id for one in machines if datum in {held for _, held in one.resources.served}
+        )
         return owner
 
     def eligible_at(self, limit=60):
@@ -92,7 +94,7 @@ class DrainTests(HistoryCase):
         world = self.begin(file(), file(BOTH), file({"web": ["x"], "db": ["y"], "job": ["z"]}))
         ask(world, "n0", "drain")
         world.run(1)
-        self.node.runs.clear()
+        self.node.hooks.runs.clear()
         self.change()
         self.reboot()
         self.change()
@@ -100,7 +102,7 @@ class DrainTests(HistoryCase):
         assert_that(
             self.eligibility_states(), equal_to(dict.fromkeys(("db", "job", "web"), DRAINED))
         )
-        assert_that([run for run in self.node.runs if "alive" in run], empty())
+        assert_that([run for run in self.node.hooks.runs if "alive" in run], empty())
         assert_that(ask(world, "n0", "status"), has_entries(drained=True))
         ask(world, "n0", "undrain")
         world.run(1)

@@ -84,7 +84,7 @@ class HoldChangeCase(ReconfigurationCase):
         return sorted(self.node(HEIR).committed.members)
 
     def owners(self):
-        return [id for id, machine in self.world.machines.items() if machine.served]
+        return [id for id, machine in self.world.machines.items() if machine.resources.served]
 
     def expect_owner_to_keep_it(self):
         self.world.run(RETENTION + VERDICT)
@@ -222,7 +222,7 @@ class BarrierTests(HoldChangeCase):
         self.patch(self.node(HEIR).parts.lease_server.voter, "release", lambda *arguments: [])
         answer = self.commit(renamed(self.file, voters=[*MINORITY, HEIR]))
         assert_that(answer["doubts"], empty())
-        self.world.run_until(lambda: self.world[OWNER].whole(("web", VIP)), LEASE / 4)
+        self.world.run_until(lambda: self.world[OWNER].resources.whole(("web", VIP)), LEASE / 4)
 
 
 class MissedVoterChangeTests(HoldChangeCase):
@@ -231,7 +231,7 @@ class MissedVoterChangeTests(HoldChangeCase):
     def setUp(self):
         self.serve()
         for id in MINORITY:
-            self.world[id].cannot_switch = True
+            self.world[id].faults.cannot_switch = True
         self.commit(with_system(self.file, voters=[*MINORITY, HEIR, "n3"]), force=True)
         self.cut_off(MINORITY)
 
@@ -242,7 +242,7 @@ class MissedVoterChangeTests(HoldChangeCase):
     def expect_wait_after_return(self):
         """The voter has the revision before its peers see it, so they notice no mismatch."""
         self.world.cut([OWNER], [NEIGHBOUR])
-        self.world[NEIGHBOUR].cannot_switch = False
+        self.world[NEIGHBOUR].faults.cannot_switch = False
         self.world.run(2)
         self.reconnect([NEIGHBOUR])
         roster = self.node(HEIR).parts.membership.roster

@@ -75,10 +75,10 @@ class LeaseTests(IncidentCase):
 
     def test_slow_start_of_the_lease_watchdog_forces_no_release(self):
         self.world = self.cluster(FILES["exclusive"])
-        self.world["n0"].starve_guards()
+        self.world["n0"].processes.starve_guards()
         self.world.start()
         self.world.run(2)
-        self.world["n0"].feed_guards()
+        self.world["n0"].processes.feed_guards()
         self.world.run(8)
         assert_that(self.warnings() + self.events("n0", "guarded"), empty())
 
@@ -103,7 +103,7 @@ class FenceTests(IncidentCase):
 
     def test_daemon_announces_the_reset_in_place_of_a_guard(self):
         self.isolate_owner("fail-stop n0")
-        self.owner.starve_guards()
+        self.owner.processes.starve_guards()
         self.world.run_until(lambda: self.owner.node is None, 15)
         self.expect_line("critical", RESET)
 

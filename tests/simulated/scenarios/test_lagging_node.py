@@ -70,7 +70,7 @@ class LaggingNodeTests(LaggingCase):
         for fault, after in (("leave", 0), ("upgrade", 1.5 * TIME_LIMIT)):  # during the review
             self.found()
             hole = self.black_hole(total=True)
-            self.world["n2"].hook_time, now = Uniform(25, 25), self.world.now
+            self.world["n2"].hooks.duration, now = Uniform(25, 25), self.world.now
             schedule_faults(self.world, [read(f"{fault} n2@{now + after:.3f}-{now + 60:.3f}")])
             self.world.run(0.1)
             file = self.request("n0", "config")["file"] | {"ping_timeout": 1500}
@@ -153,7 +153,7 @@ class LaggingNodeTests(LaggingCase):
 
     def set_hook_time(self, seconds):
         for machine in self.world.machines.values():
-            machine.hook_time = Uniform(seconds, seconds)
+            machine.hooks.duration = Uniform(seconds, seconds)
 
     def test_one_of_two_holders_waits_for_the_lagging_owner(self):
         self.lag()

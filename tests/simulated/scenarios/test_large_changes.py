@@ -37,7 +37,7 @@ class LargeChangeTests(ClusterTestCase):
         self.world.run(5)
         self.world.run_until(lambda: is_converged(self.world), SETTLING)
         for machine in self.world.machines.values():
-            machine.hook_time = Uniform(0.01, 0.03)
+            machine.hooks.duration = Uniform(0.01, 0.03)
 
     def membership(self, id):
         return self.world[id].node.parts.membership

@@ -2,7 +2,7 @@
 
 from hamcrest import assert_that, empty, equal_to, has_entries, has_length
 
-from flip.simulation.machine import HOOK_TIME
+from flip.simulation.hook_runs import HOOK_TIME
 from tests.simulated.laws import changes
 from tests.simulated.scenarios.case import ONE, system
 from tests.simulated.scenarios.fence_case import FAILOVER, FENCED, HEIR, STOP, FenceTestCase
@@ -40,13 +40,13 @@ class LateVoterTests(FenceTestCase):
 
     def remove_fence(self):
         for id in LATE:
-            self.world[id].cannot_switch = True
+            self.world[id].faults.cannot_switch = True
         self.change(UNFENCED)
 
     def catch_up(self):
         voters = [self.world[id] for id in LATE]
         for voter in voters:
-            voter.cannot_switch = False
+            voter.faults.cannot_switch = False
         self.world.run_until(
             lambda: not any(voter.config.systems["ip"].fence for voter in voters), FAILOVER
         )
@@ -64,7 +64,7 @@ class LateVoterTests(FenceTestCase):
         self.remove_fence()
         self.world.run_until(lambda: not self.barriers(), FAILOVER)
         self.world.run(5)
-        self.owner.cannot_switch = True
+        self.owner.faults.cannot_switch = True
         self.change(MOVED)
         self.catch_up()
         self.world.run_until(lambda: not self.barriers(), 2 * FAILOVER)
@@ -74,7 +74,7 @@ class LateVoterTests(FenceTestCase):
         self.slow(55)
         self.remove_fence()
         self.world.run(5)
-        self.owner.hook_time = HOOK_TIME
+        self.owner.hooks.duration = HOOK_TIME
         self.catch_up()
         self.world.run(STOP)
         assert_that(self.barriers(), has_length(1))

@@ -71,9 +71,9 @@ class NewFenceTests(LateTestCase):
         self.owner.freeze()
         end = self.owner.running_node.guard.fencing.keeper.ends["ip", ONE]
         self.world.run(end - self.owner.clock.seconds() - 11)
-        self.owner.freeze_guard()
+        self.owner.processes.freeze_guard()
         self.world.run(self.owner.watchdog.expiry - self.owner.clock.seconds() - 0.01)
-        self.owner.kill_guard()
+        self.owner.processes.kill_guard()
         assert_that(self.owner.watchdog.expiry, less_than(end))
         self.expect_failover(reset=True)
 
@@ -83,7 +83,7 @@ class NewFenceTests(LateTestCase):
         self.owner.start()
         self.world.run(5)
         assert_that(self.alarms()["no-watchdog"]["message"], REQUIRED)
-        assert_that(self.owner.served | self.heir.served, empty())
+        assert_that(self.owner.resources.served | self.heir.resources.served, empty())
         self.commit(self.edited(lease=19_000))
         self.world.run_until(self.owner.held, 30)
 
@@ -121,16 +121,16 @@ class InheritedFenceTests(LateTestCase):
         self.world.run(5)
         self.owner.reboot()
         self.owner.start()
-        self.world.run_until(lambda: self.owner.served, 30)
+        self.world.run_until(lambda: self.owner.resources.served, 30)
         assert_that(self.alarms()["lease-too-short"], has_entries(subject="db"))
         assert_that(self.resets.machines, empty())
 
     def test_raising_the_lease_clears_the_alarm_and_runs_no_hook(self):
         self.assert_serves_with_alarm()
-        runs = list(self.owner.runs)
+        runs = list(self.owner.hooks.runs)
         self.commit(self.edited(lease=19_000))
         self.expect_undisturbed()
-        assert_that((self.alarms(), list(self.owner.runs)), equal_to(({}, runs)))
+        assert_that((self.alarms(), list(self.owner.hooks.runs)), equal_to(({}, runs)))
         self.assert_refused(self.edited(lease=12_000))
 
     def test_changed_lease_further_system_and_different_device_are_refused(self):
@@ -151,12 +151,12 @@ class InheritedFenceTests(LateTestCase):
         self.expect_failover(reset=True)
 
     def test_lost_guard_and_slow_handover_reset_nothing(self):
-        self.owner.freeze_guard()
+        self.owner.processes.freeze_guard()
         self.assert_serves_with_alarm()
         self.slow()
         self.inject(f"drain {OWNER}@T")
         self.expect_failover(reset=False, limit=STOP + 2)
 
     def test_daemon_feeds_the_device_while_no_guard_runs(self):
-        self.owner.starve_guards()
+        self.owner.processes.starve_guards()
         self.expect_failover(reset=False, limit=20)

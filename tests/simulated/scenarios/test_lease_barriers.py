@@ -9,7 +9,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_entries,
 
 from flip.errors import LeasesPending
 from flip.simulation.distributions import Uniform
-from flip.simulation.machine import HOOK_TIME
+from flip.simulation.hook_runs import HOOK_TIME
 from tests.simulated.laws import changes
 from tests.simulated.scenarios.case import ONE, TWO, system
 from tests.simulated.scenarios.fence_case import (
@@ -60,7 +60,7 @@ class LeaseBarrierTests(FenceTestCase):
 
     def expect_service_without_barrier(self):
         self.world.run_until(lambda: not self.heir.config.systems["ip"].fenced, 3 * STOP)
-        self.world.run_until(lambda: self.heir.whole(POINT), FAILOVER)
+        self.world.run_until(lambda: self.heir.resources.whole(POINT), FAILOVER)
         assert_that(self.resets.machines, empty())
 
     def test_change_while_the_next_owner_waits_for_its_grants(self):
@@ -75,20 +75,20 @@ class LeaseBarrierTests(FenceTestCase):
         self.expect_service_without_barrier()
 
     def test_change_that_is_undone_during_a_slow_start(self):
-        self.heir.hook_time = Uniform(STOP, STOP)
+        self.heir.hooks.duration = Uniform(STOP, STOP)
         self.inject(f"drain {OWNER}@T")
         self.world.run_until(self.heir.held, FAILOVER)
-        self.heir.hook_time = HOOK_TIME
+        self.heir.hooks.duration = HOOK_TIME
         self.change(ONE)
         self.change(ONE, TWO)
         self.expect_service_without_barrier()
 
     def test_change_that_is_undone_before_the_owner_activates_it(self):
         self.inject(f"drain {OWNER}@T")
-        self.world.run_until(lambda: self.heir.whole(POINT), FAILOVER)
-        self.heir.cannot_switch = True
+        self.world.run_until(lambda: self.heir.resources.whole(POINT), FAILOVER)
+        self.heir.faults.cannot_switch = True
         self.change(ONE)
-        self.heir.cannot_switch = False
+        self.heir.faults.cannot_switch = False
         self.change(ONE, TWO)
         self.expect_service_without_barrier()
 
@@ -123,12 +123,12 @@ class SlowStopTests(FenceTestCase):
     def test_barrier_outlasts_the_grants_of_a_previous_run(self):
         self.restart_voters("restart")
         self.inject(f"cut {OWNER}/flip1,flip2@T")
-        self.world.run_until(lambda: self.heir.served, 2 * FAILOVER)
+        self.world.run_until(lambda: self.heir.resources.served, 2 * FAILOVER)
         assert_that(self.resets.machines, equal_to([OWNER]))
 
     def test_graceful_restarts_cause_no_reset(self):
         self.restart_voters("upgrade")
-        self.world.run_until(lambda: self.heir.served, 4 * STOP)
+        self.world.run_until(lambda: self.heir.resources.served, 4 * STOP)
         assert_that(self.resets.machines, empty())
 
     def test_move_is_refused_until_the_claim_under_a_removed_fence_has_ended(self):
@@ -137,7 +137,7 @@ class SlowStopTests(FenceTestCase):
         unfenced = system(**FENCED | {"lease": 12_000, "hook_timeout": 2000})
         del unfenced["cluster"]["system"]["ip"]["fence"]
         self.change(unfenced)
-        self.owner.hook_time = HOOK_TIME
+        self.owner.hooks.duration = HOOK_TIME
         refusal = changes.apply(self.world, HEIR, renamed(unfenced))
         assert_that(str(refusal), contains_string("still releasing"))
         assert_that(refusal, instance_of(LeasesPending))
@@ -151,7 +151,7 @@ class SlowStopTests(FenceTestCase):
         self.restart(self.world["flip2"], "restart")
         self.world.run(25)
         self.inject(f"cut {OWNER}/flip1,flip2,flip3@T")
-        self.world.run_until(lambda: self.heir.served, 2 * FAILOVER)
+        self.world.run_until(lambda: self.heir.resources.served, 2 * FAILOVER)
         assert_that(self.resets.machines, equal_to([OWNER]))
 
     def test_barrier_outlasts_the_last_renewal_by_a_list_that_has_grown_again(self):
@@ -163,7 +163,7 @@ class SlowStopTests(FenceTestCase):
         self.world.run(16)
         self.change(with_voters(voters, **moved))
         self.owner.kill()
-        self.world.run_until(lambda: self.heir.served, 2 * FAILOVER)
+        self.world.run_until(lambda: self.heir.resources.served, 2 * FAILOVER)
         assert_that(self.resets.machines, equal_to([OWNER]))
 
     def test_barrier_outlasts_the_last_promise_of_a_removed_voter(self):
@@ -176,5 +176,5 @@ class SlowStopTests(FenceTestCase):
         self.restart(self.world["flip2"], "restart")
         self.world.run(20)
         self.owner.kill()
-        self.world.run_until(lambda: self.heir.served, 3 * FAILOVER)
+        self.world.run_until(lambda: self.heir.resources.served, 3 * FAILOVER)
         assert_that(self.resets.machines, equal_to([OWNER]))

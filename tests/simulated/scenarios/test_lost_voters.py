@@ -74,12 +74,12 @@ class LostVotersCase(Operator, ClusterTestCase):
 
     def expect_no_hooks(self, id, since, seconds=2 * LEASE):
         self.world.run(seconds)
-        assert_that([run for run in self.world[id].runs if run[0] > since], empty())
+        assert_that([run for run in self.world[id].hooks.runs if run[0] > since], empty())
 
     def expect_no_release(self, id):
         began = self.world.now
         self.world.run(3 * LEASE)
-        events = [event for at, event, _ in self.world[id].runs if at > began]
+        events = [event for at, event, _ in self.world[id].hooks.runs if at > began]
         assert_that(events, not_(has_item("down")))
 
     def ineligible(self, id):
@@ -293,7 +293,7 @@ class CommonLossTests(LostVotersCase):
         self.world.heal()
         self.world.run(2 * LEASE)
         for id, data in before.items():
-            runs = self.world[id].runs
+            runs = self.world[id].hooks.runs
             started = {datum for at, event, datum in runs if at > began and event == "alive"}
             assert_that((self.world[id].held(), started - data), equal_to((data, set())), id)
 

@@ -51,14 +51,14 @@ class MoveTests(CommandLineCase):
 
     def test_command_waits_for_a_slow_start(self):
         self.start(data=2, type="failover", hook_timeout=60_000)
-        self.world["n1"].hook_time, began = Uniform(45, 45), self.world.now
+        self.world["n1"].hooks.duration, began = Uniform(45, 45), self.world.now
         assert_that(self.on("n0", "move ip n1 --json"), equal_to(0))
         assert_that(self.world.now - began, greater_than(45))
         assert_that(json.loads(self.out.getvalue())["state"], equal_to("served"))
 
     def test_command_outlasts_a_restart_of_the_target(self):
         self.start(data=1, type="failover")
-        self.world["n0"].hook_time = Uniform(5, 5)
+        self.world["n0"].hooks.duration = Uniform(5, 5)
         self.world.schedule(1, lambda: language.read("upgrade n1@0").impose(self.world))
         assert_that(self.on("n2", "move d0 n1"), equal_to(0), self.err.getvalue())
 
@@ -108,18 +108,18 @@ class MoveTests(CommandLineCase):
         self.start(data=1, verify="test", check_interval=500, alive_attempts=100)
         self.fault("fail-hook n0/alive", 0)
         self.fault("vanish n0", 2)
-        self.world.schedule(3, self.world["n0"].failing.clear)
+        self.world.schedule(3, self.world["n0"].faults.failing_hooks.clear)
         began = self.world.now
         assert_that(self.on("n2", "move d0 n0"), equal_to(0), self.err.getvalue())
         assert_that(self.world.now - began, greater_than(3))
 
     def test_move_back_works_after_a_repair(self):
         self.start(data=1, type="failover")
-        self.world["n1"].failing.add(("alive", "d0"))
+        self.world["n1"].faults.failing_hooks.add(("alive", "d0"))
         assert_that(self.on("n2", "move d0 n1"), equal_to(NOT_SERVED))
         self.world.run(3)
         assert_that(self.on("n2", "move d0 n0"), equal_to(0))
-        self.world["n1"].failing.clear()
+        self.world["n1"].faults.failing_hooks.clear()
         assert_that(self.on("n1", "retry"), equal_to(0))
         self.world.run(1)
         assert_that(self.on("n2", "move d0 n1"), equal_to(0), self.err.getvalue())
@@ -139,7 +139,7 @@ class MoveTests(CommandLineCase):
 
     def test_target_that_gives_up_fails_the_command(self):
         self.start(data=1, type="failover")
-        self.world["n1"].failing.add(("alive", "d0"))
+        self.world["n1"].faults.failing_hooks.add(("alive", "d0"))
         began = self.world.now
         assert_that(self.on("n2", "move d0 n1"), equal_to(NOT_SERVED))
         assert_that(self.world.now - began, less_than(10))
@@ -188,7 +188,7 @@ class MoveTests(CommandLineCase):
 
     def test_failing_release_fails_the_command(self):
         self.start(data=1, type="failover")
-        self.world["n0"].failing.add(("down", "d0"))
+        self.world["n0"].faults.failing_hooks.add(("down", "d0"))
         assert_that(self.on("n2", "move d0 n1"), equal_to(NOT_SERVED))
         assert_that(self.err.getvalue(), contains_string("release is failing on n0"))
 
@@ -207,7 +207,7 @@ class MoveTests(CommandLineCase):
 
     def test_later_move_ends_the_wait(self):
         self.start(data=1, type="failover")
-        self.world["n0"].hook_time = Uniform(5, 5)
+        self.world["n0"].hooks.duration = Uniform(5, 5)
         other = self.world["n1"].running_node.parts.move_command
         self.world.schedule(2, lambda: other.commit({"name": "ip", "target": "n2"}))
         assert_that(self.on("n2", "move d0 n1"), equal_to(NOT_SERVED))
@@ -215,7 +215,7 @@ class MoveTests(CommandLineCase):
 
     def test_outcome_is_unknown_if_the_local_node_dies(self):
         self.start(data=1, type="failover")
-        self.world["n0"].hook_time = Uniform(5, 5)
+        self.world["n0"].hooks.duration = Uniform(5, 5)
         self.world.schedule(2, self.world["n2"].kill)
         assert_that(self.on("n2", "move d0 n1"), equal_to(UNKNOWN))
 
@@ -225,10 +225,10 @@ class MoveTests(CommandLineCase):
         self.expect_refusal("move d0 n7", "no node")
         self.fault("drain n1", 1)
         self.expect_refusal("move d0 n1", "is drained")
-        self.world["n0"].check_faults.fails.add("ip")
+        self.world["n0"].faults.checks.fails.add("ip")
         self.world.run(10)
         self.expect_refusal("move d1 n0", "check is failing")
-        self.world["n0"].check_faults.fails.clear()
+        self.world["n0"].faults.checks.fails.clear()
         self.world.run(10)
         self.world["n0"].reboot()
         self.world.run(5)
@@ -243,6 +243,6 @@ class MoveTests(CommandLineCase):
         description["cluster"]["system"]["ip"]["check"] = [{"name": "a", "run": "a", "penalty": 5}]
         self.launch(description)
         self.expect_refusal("move d0 n2", "do not list it")
-        self.world["n1"].check_faults.fails.add("ip")
+        self.world["n1"].faults.checks.fails.add("ip")
         self.world.run(10)
         self.expect_refusal("move d0 n1", "penalty of 5")

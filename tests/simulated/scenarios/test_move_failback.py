@@ -78,7 +78,7 @@ class ManualFailbackTests(CommandLineCase):
         description["cluster"]["system"]["ip"] |= {"type": "failover", "check": CHECK}
         self.launch(description)
         for failing in ({"ip"}, set()) * 5:
-            self.world["n0"].check_faults.fails = failing
+            self.world["n0"].faults.checks.fails = failing
             self.world.fault("a check changes")
             self.world.run(3)
         self.assertEqual(self.standing("ip"), "returned")
@@ -127,7 +127,7 @@ class ManualFailbackTests(CommandLineCase):
         self.expect_failback("d0")
         self.world.run(10)
         self.fault("fail-check n0/ip", 10)
-        self.world["n0"].check_faults.fails.clear()
+        self.world["n0"].faults.checks.fails.clear()
         self.world.run(10)
         self.assertEqual(self.on("n2", "move wk n2"), 0)
         self.assertEqual(self.standing("ip"), "returned")

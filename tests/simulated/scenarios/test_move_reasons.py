@@ -46,9 +46,9 @@ class CauseTests(ClusterTestCase):
             self.moves(world, id)
         there, back = (TWO, "flip1", "flip"), (TWO, "flip", "flip1")
 
-        world["flip1"].check_faults.fails.add("ip")
+        world["flip1"].faults.checks.fails.add("ip")
         self.expect_moves(world, (*there, "check"))
-        world["flip1"].check_faults.fails.clear()
+        world["flip1"].faults.checks.fails.clear()
         self.expect_moves(world, (*back, "fit"))
 
         failback = world["flip1"].running_node.parts.reconciler.failback

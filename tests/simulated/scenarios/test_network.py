@@ -171,7 +171,7 @@ class PartitionTests(ClusterTestCase):
             await_served(world, "flip", {ONE, TWO}, SETTLING)
             world.run(world.rng.uniform(0, 20))
             for machine in world.machines.values():
-                machine.runs.clear()
+                machine.hooks.runs.clear()
             self.invariants.overlaps.longest = 0.0
             healed = world.now
             world.heal()
@@ -179,10 +179,14 @@ class PartitionTests(ClusterTestCase):
             world.run(5)
             self.expect(world, ALL_ACTIVE)
             releases = [
-                at for at, event, datum in world["flip"].runs if (event, datum) == ("down", TWO)
+                at
+                for at, event, datum in world["flip"].hooks.runs
+                if (event, datum) == ("down", TWO)
             ]
             announcements = [
-                at for at, event, datum in world["flip1"].runs if (event, datum) == ("alive", TWO)
+                at
+                for at, event, datum in world["flip1"].hooks.runs
+                if (event, datum) == ("alive", TWO)
             ]
             assert_that(len(releases), equal_to(1), f"seed {seed}")
             assert_that(max(announcements), greater_than(releases[0]), f"seed {seed}")
@@ -205,7 +209,7 @@ class PartitionTests(ClusterTestCase):
                 moved = [
                     r
                     for m in world.machines.values()
-                    for r in m.runs
+                    for r in m.hooks.runs
                     if r[1] == "down" and r[0] > 15
                 ]
                 assert_that(moved, equal_to([]), f"{order} {pause}")

@@ -32,7 +32,7 @@ class ScriptTestCase(ClusterTestCase):
 
     def calls(self, id):
         """Return the command lines that a machine has run since the last call."""
-        found = self.world[id].script_calls
+        found = self.world[id].hooks.script_calls
         before, self.seen[id] = self.seen.get(id, 0), len(found)
         return found[before:]
 
@@ -42,7 +42,7 @@ class ScriptTestCase(ClusterTestCase):
         assert_that(found, equal_to([master, standby]))
 
     def set_health(self, id, healthy):
-        fails = self.world[id].check_faults.fails
+        fails = self.world[id].faults.checks.fails
         (fails.discard if healthy else fails.add)("ip")
         self.world.fault(f"checks fail on {id}", began=not healthy)
 
@@ -71,12 +71,12 @@ class StartTests(ScriptTestCase):
 
     def test_failed_script_is_not_retried_automatically(self):
         world = self.begin(ENTRY)
-        world[MASTER].failing |= {("backup", "notify"), ("master", "notify")}
+        world[MASTER].faults.failing_hooks |= {("backup", "notify"), ("master", "notify")}
         self.expect_states("BACKUP MASTER", "BACKUP", seconds=60)
 
     def test_retry_runs_only_the_failed_scripts_as_now_configured(self):
         world = self.begin(ENTRY | {"notify_master": "typo"})
-        world[MASTER].failing.add(("master", "typo"))
+        world[MASTER].faults.failing_hooks.add(("master", "typo"))
         world.run(10)
         self.calls(MASTER)
         reconfigure(world, description(ENTRY | {"notify_master": "fixed"}))
@@ -159,7 +159,7 @@ class TransitionTests(ScriptTestCase):
             self.world.run(2.5)
 
     def test_transitions_queue_in_order_behind_a_slow_script(self):
-        self.world[STANDBY].hook_time = Uniform(20, 20)
+        self.world[STANDBY].hooks.duration = Uniform(20, 20)
         self.flap_standby(2)
         self.expect_states("", "FAULT", seconds=1)
         self.expect_states("", "BACKUP FAULT BACKUP", seconds=80)
@@ -167,16 +167,16 @@ class TransitionTests(ScriptTestCase):
     def test_full_backlog_drops_the_oldest_transitions(self):
         """The last call therefore has the current role."""
         machine = self.world[STANDBY]
-        usual, machine.hook_time = machine.hook_time, Uniform(100, 100)
+        usual, machine.hooks.duration = machine.hooks.duration, Uniform(100, 100)
         self.flap_standby(MOST_WAITING)
-        machine.hook_time = usual
+        machine.hooks.duration = usual
         self.world.run(100)
         calls = self.calls(STANDBY)
         assert_that(calls, has_length(1 + MOST_WAITING))
         assert_that(calls[-1], equal_to("notify INSTANCE VI_1 BACKUP 100"))
 
     def test_stop_waits_for_the_running_script_and_skips_the_queue(self):
-        self.world[STANDBY].hook_time = Uniform(25, 25)
+        self.world[STANDBY].hooks.duration = Uniform(25, 25)
         self.flap_standby(1)
         self.world[STANDBY].leave()
         self.expect_states("", "FAULT STOP", seconds=55)

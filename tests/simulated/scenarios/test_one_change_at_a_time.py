@@ -22,7 +22,7 @@ from flip.config.changes.server_references import restricted
 from flip.control.postponement import Postponement
 from flip.errors import LeasesPending, StopInProgress
 from flip.simulation.distributions import Uniform
-from flip.simulation.machine import HOOK_TIME
+from flip.simulation.hook_runs import HOOK_TIME
 from tests.simulated.laws import changes
 from tests.simulated.scenarios.case import ONE, TWO, system
 from tests.simulated.scenarios.fence_case import FAILOVER, FENCED, HEIR, OWNER, FenceTestCase
@@ -88,7 +88,7 @@ class StoppingCase(FenceTestCase):
         self.slow(STOP)
         self.commit(*edits, through=OWNER)
         self.world.run(2)
-        self.owner.hook_time = HOOK_TIME
+        self.owner.hooks.duration = HOOK_TIME
 
     def edited(self, *edits):
         file = copy.deepcopy(self.file)
@@ -126,7 +126,7 @@ class StoppingCase(FenceTestCase):
         assert_that(answers[0], has_entries(outcome="decided"))
         self.world.agree(file)
         self.world.run(2 * FAILOVER)
-        assert_that([*self.owner.served, *self.heir.served], not_(empty()))
+        assert_that([*self.owner.resources.served, *self.heir.resources.served], not_(empty()))
         assert_that(self.resets.machines, empty())
 
 
@@ -143,8 +143,8 @@ class WaitingTests(StoppingCase):
 
     def test_running_voters_that_lack_the_last_revision_do_not_end_the_wait(self):
         self.start()
-        self.owner.cannot_switch = True
-        self.world[ARBITER].cannot_switch = True
+        self.owner.faults.cannot_switch = True
+        self.world[ARBITER].faults.cannot_switch = True
         self.commit(add_data)
         assert_that(self.attempt(drop_voter, force=True), instance_of(LeasesPending))
 
@@ -170,7 +170,7 @@ class WaitingTests(StoppingCase):
         self.begin_stop(
             lambda file: settings(file).update(data=[ONE]), data=[ONE, TWO], hook_concurrency=2
         )
-        self.heir.hook_time = Uniform(STOP, STOP)
+        self.heir.hooks.duration = Uniform(STOP, STOP)
         self.inject(f"drain {OWNER}@T")
         self.world.run_until(self.heir.node.parts.reconciler.claims, FAILOVER)
         assert_that(self.attempt(add_data), has_properties(awaited=f"{OWNER} to stop ip"))
@@ -189,7 +189,7 @@ class WaitingTests(StoppingCase):
 
     def test_owner_that_has_not_applied_the_change_keeps_the_barrier(self):
         self.start()
-        self.owner.cannot_switch = True
+        self.owner.faults.cannot_switch = True
         self.commit(unlist_owner)
         self.world.run(5)
         assert_that(self.attempt(regroup), instance_of(StopInProgress))
@@ -231,7 +231,7 @@ class UnaffectedTests(StoppingCase):
             file["servers"][id]["systems"] = ["ip", "db"]
         self.begin_stop(rename, file=file)
         self.commit(lambda file: rename(file, "db"))
-        self.world.run_until(lambda: self.heir.whole(("dbx", TWO)), 5)
+        self.world.run_until(lambda: self.heir.resources.whole(("dbx", TWO)), 5)
         self.expect_wait(regroup)
 
     def test_server_that_is_confirmed_down_can_be_removed(self):
@@ -252,7 +252,7 @@ class UnaffectedTests(StoppingCase):
         self.commit(remove(OWNER), regroup, lambda file: file.pop("quorum", None))
         self.world.run(1)
         self.commit(remove(ARBITER))
-        self.world.run_until(lambda: self.heir.served, 3 * FAILOVER)
+        self.world.run_until(lambda: self.heir.resources.served, 3 * FAILOVER)
 
     def test_confirmation_ends_the_wait_for_lost_voters(self):
         file = system(**FENCED, voters=[OWNER, HEIR, ARBITER])
@@ -316,7 +316,7 @@ class MostVotersLostTests(StoppingCase):
     def test_one_new_host_restores_the_service(self):
         self.world[ARBITER].lose_disk()
         self.world[ARBITER].start(self.world.configuration_of(ARBITER))
-        self.world.run_until(lambda: self.heir.served, 3 * FAILOVER)
+        self.world.run_until(lambda: self.heir.resources.served, 3 * FAILOVER)
         self.world.run(FAILOVER)
         self.commit(remove(OWNER))
 
@@ -325,7 +325,7 @@ class MostVotersLostTests(StoppingCase):
             settings(file)["voters"] = [HEIR, "flip3", "flip4"]
 
         self.commit(rename, replace_voters, remove(OWNER), remove(ARBITER))
-        self.world.run_until(lambda: self.heir.served, 3 * FAILOVER)
+        self.world.run_until(lambda: self.heir.resources.served, 3 * FAILOVER)
 
 
 class MostVotersLostWithoutFenceTests(MostVotersLostTests):

@@ -59,7 +59,7 @@ class OutdatedRecordTests(ClusterTestCase):
         self.world.run(SETTLING)
 
     def hooks(self, id="n1"):
-        return [event for at, event, _ in self.world[id].runs if at > self.began]
+        return [event for at, event, _ in self.world[id].hooks.runs if at > self.began]
 
     def split_brains(self):
         events = (event for id in ("n1", "n2") for event in self.parts(id).journal.events(1000))
@@ -102,7 +102,7 @@ class OutdatedRecordTests(ClusterTestCase):
         self.return_without_tcp()
         self.restore_tcp()
         assert_that(self.hooks().count("down"), equal_to(0))
-        assert_that(self.world["n0"].served, empty())
+        assert_that(self.world["n0"].resources.served, empty())
         assert_that(bool(self.split_brains()))
 
     def test_owner_announces_what_the_peer_released_unseen(self):
@@ -135,7 +135,7 @@ class OutdatedRecordTests(ClusterTestCase):
             roster = self.parts(id).membership.roster
             roster.witness("n2", roster["n2"].incarnation + 1)
         self.world.heal()
-        self.world.run_until(lambda: not self.world["n1"].served, SETTLING)
+        self.world.run_until(lambda: not self.world["n1"].resources.served, SETTLING)
         assert_that(self.parts("n1").membership.roster["n2"].outdated)
 
     def test_new_record_ends_the_wait_even_without_its_claims(self):

@@ -30,7 +30,7 @@ class OverloadTests(ClusterTestCase):
         machines = self.world.machines.values()
         busy = sum(one.reactor.waiting > 0 for one in machines if one.reactor)
         for machine in machines:
-            machine.slowness = CALL * max(1.0, busy / (CPUS * len(machines)))
+            machine.processes.slowness = CALL * max(1.0, busy / (CPUS * len(machines)))
         self.world.schedule(SLICE, self.share_cpus)
 
     def sent(self):
@@ -64,7 +64,7 @@ class LaggingNodeTests(ClusterTestCase):
         """A node that publishes its acquisitions late reports one event per `alive` hook."""
         world = self.cluster(larger(10, 200))
         lagging = world["n0"]
-        lagging.hook_time = Uniform(0.1, 0.2)
+        lagging.hooks.duration = Uniform(0.1, 0.2)
         world.start()
         for _ in range(30):
             lagging.running_node.parts.membership.health.late(0.2)

@@ -42,12 +42,12 @@ class PauseCase(CommandLineCase):
 
     def pause(self, options=""):
         assert_that(self.on("n0", f"pause {options}"), equal_to(0), self.err.getvalue())
-        self.owner.check_faults.paused["ip"] = "ip"
+        self.owner.faults.checks.paused["ip"] = "ip"
         self.began = self.world.now
 
     def resume(self):
         assert_that(self.on("n0", "resume"), equal_to(0))
-        self.owner.check_faults.paused.clear()
+        self.owner.faults.checks.paused.clear()
 
     def status(self, id="n0"):
         return status(self.world[id].running_node.parts)
@@ -77,7 +77,7 @@ class CheckTests(PauseCase):
         check = self.owner.node.parts.health._checks["ip"][0]
         self.world.run_until(lambda: check.memory().due is None, 2)
         self.world.run(0.001)
-        self.owner.check_faults.hangs.clear()
+        self.owner.faults.checks.hangs.clear()
         self.resume()
         self.world.run(3)
         assert_that(self.started(), empty())
@@ -120,7 +120,7 @@ class CheckTests(PauseCase):
         changed["cluster"]["system"] = {"db": changed["cluster"]["system"]["ip"]}
         for server in changed["servers"].values():
             server["systems"] = ["db"]
-        self.owner.check_faults.fails.add("db")
+        self.owner.faults.checks.fails.add("db")
         moves = apply(self.world, "n1", changed, dry=True)["moves"]
         assert_that({one["target"] for one in moves}, equal_to({None, "n0"}))
         assert_that(self.holders(), equal_to(["n0"]))
@@ -151,7 +151,7 @@ class CheckTests(PauseCase):
         assert_that(self.status()["systems"]["ip"]["paused"], close_to(20, 0.1))
         self.world.run(19.99)
         assert_that(self.started(), empty())
-        self.owner.node.parts.reconciler.pauses.on_change(self.owner.check_faults.paused.clear)
+        self.owner.node.parts.reconciler.pauses.on_change(self.owner.faults.checks.paused.clear)
         self.world.run_until(lambda: self.holders() == ["n1"], 5)
         kinds = [event.kind for event in self.owner.node.journal.events(100)]
         assert_that(kinds, has_items("paused", "resumed"))
@@ -178,7 +178,7 @@ class ServiceTests(PauseCase):
 
     def test_running_verification_is_discarded(self):
         self.begin(**JOB)
-        self.owner.hook_time = Uniform(0.5, 0.5)
+        self.owner.hooks.duration = Uniform(0.5, 0.5)
         self.fault("vanish n0", 0)
         holding = self.owner.node.parts.reconciler.systems["ip"].holdings[VIP]
         self.world.run_until(lambda: holding.hook.activity is Activity.CHECK, 2)
@@ -190,7 +190,7 @@ class ServiceTests(PauseCase):
         self.begin(**JOB, alive_attempts=1)
         self.fault("fail-hook n0/alive", 0)
         self.fault("vanish n0", 0)
-        self.world.run_until(lambda: POINT in self.owner.served, 2)
+        self.world.run_until(lambda: POINT in self.owner.resources.served, 2)
         self.pause()
         self.world.run(10)
         assert_that(self.status()["systems"]["ip"]["standing"], equal_to("fit"))
@@ -239,7 +239,7 @@ class UnitTests(PauseCase):
             for address in addresses:
                 self.owner.stack.remove(address)
             self.world.run(3)
-            assert_that(POINT in self.owner.addressed, equal_to(bool(settings)))
+            assert_that(POINT in self.owner.resources.addressed, equal_to(bool(settings)))
             self.fault("upgrade n0", 6)
             assert_that(self.running_on(), empty())
             self.resume()

@@ -48,7 +48,7 @@ class PausedOutageTests(LogCase):
         self.inject("fail-check n0,n1")
         self.expect_alarm_on_time()
         assert_that(self.critical("n1"), empty())
-        self.world["n0"].check_faults.fails.clear()
+        self.world["n0"].faults.checks.fails.clear()
         self.expect_end()
 
     def test_stopped_unit_is_critical_until_it_runs(self):

@@ -40,7 +40,7 @@ class RankingTests(PenaltyCase):
 
     def test_convergence_notices_a_stale_penalty(self):
         world = self.begin()
-        world["n0"].check_faults.fails.add("ip/db")
+        world["n0"].faults.checks.fails.add("ip/db")
         missing = [*Convergence(world, self.invariants.neighbours).missing()]
         assert_that(
             missing, has_item(string_contains_in_order("n0", "penalty", " 20 ", "ip", " 0"))
@@ -80,10 +80,10 @@ class RankingTests(PenaltyCase):
     def test_replica_stays_until_a_better_node_holds_one(self):
         world = self.begin(type="replicate")
         self.break_checks(n0="db", n1="db", n2="web")
-        world["n2"].failing.add(("alive", "d0"))
+        world["n2"].faults.failing_hooks.add(("alive", "d0"))
         self.forget_hooks()
         self.break_checks(n2="")
-        assert_that(world["n0"].runs, empty())
+        assert_that(world["n0"].hooks.runs, empty())
 
     def test_link_check_moves_the_resource_within_400_ms(self):
         world = self.begin()
@@ -111,7 +111,7 @@ class StartTests(PenaltyCase):
     def test_node_with_an_unknown_penalty_acquires_nothing(self):
         checks = [CHECKS[0], CHECKS[1] | {"timeout": 5000}]
         self.world = world = self.cluster(self.describe(check=checks))
-        world["n0"].check_faults.hangs.add("ip/cache")
+        world["n0"].faults.checks.hangs.add("ip/cache")
         world.start()
         world.run(10)
         self.expect_owners("n1")
@@ -142,7 +142,7 @@ class ReconfigurationTests(PenaltyCase):
         self.break_checks(n0="cache")
         self.forget_hooks()
         self.change([CHECKS[1], {"name": "new", "tcp": "127.0.0.1:83"}, CHECKS[0]])
-        world["n0"].check_faults.fails.add("ip/renamed")
+        world["n0"].faults.checks.fails.add("ip/renamed")
         self.change([CHECKS[1] | {"name": "renamed", "penalty": 30}])
         assert_that(self.hooks(world), empty())
         assert_that(self.status("n0")["systems"]["ip"], has_entries(penalty=30))
@@ -226,7 +226,7 @@ class ChangedCheckTests(PenaltyCase):
     def test_renamed_system_keeps_its_results(self):
         self.begin()
         self.break_checks(n0="cache")
-        self.world["n0"].check_faults.fails.add("web/cache")
+        self.world["n0"].faults.checks.fails.add("web/cache")
         renamed = self.describe()
         renamed["cluster"]["system"] = {"web": renamed["cluster"]["system"]["ip"]}
         for server in renamed["servers"].values():

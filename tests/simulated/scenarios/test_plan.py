@@ -60,20 +60,20 @@ class PlanTests(PlanCase):
 
     def test_unhealthy_node_is_passed_over(self):
         self.start(1, type="failover", check={"run": "a"})
-        self.world["n1"].check_faults.fails.add("ip")
+        self.world["n1"].faults.checks.fails.add("ip")
         self.world.run(10)
         self.expect_truth("n0", n2=["d0"])
 
     def test_demoted_node_is_passed_over(self):
         self.start(1, type="failover", check={"run": "a", "penalty": 5})
-        self.world["n1"].check_faults.fails.add("ip")
+        self.world["n1"].faults.checks.fails.add("ip")
         self.world.run(10)
         self.expect_truth("n0", n2=["d0"])
 
     def test_paused_node_is_not_passed_over(self):
         self.start(1, type="failover", check={"run": "a"})
         self.request("n1", "pause")
-        self.world["n1"].check_faults.fails.add("ip")
+        self.world["n1"].faults.checks.fails.add("ip")
         self.world.run(10)
         self.expect_truth("n0", n1=["d0"])
 
@@ -186,7 +186,7 @@ class PlanTests(PlanCase):
     def fail_next_owners(self, **check):
         self.start(1, type="failover", check={"run": "a", **check})
         for id in ("n1", "n2"):
-            self.world[id].check_faults.fails.add("ip")
+            self.world[id].faults.checks.fails.add("ip")
         self.world.run(10)
 
     def test_unhealthy_next_owner_is_a_last_resort(self):

@@ -39,10 +39,10 @@ class OrphanTests(ClusterTestCase):
         for seed in seeds:
             world = self.example_cluster(seed)
             flip1 = world["flip1"]
-            flip1.slow.add(("down", TWO))
+            flip1.faults.slow_hooks.add(("down", TWO))
             flip1.leave()
             world.run(world.rng.uniform(0.1, 5))
-            flip1.slow.clear()
+            flip1.faults.slow_hooks.clear()
             flip1.kill()
             flip1.start()
             world.run(SETTLING + 10)
@@ -53,13 +53,13 @@ class OrphanTests(ClusterTestCase):
         for seed in seeds:
             world = self.example_cluster(seed)
             flip1 = world["flip1"]
-            flip1.slow.add(("down", TWO))
+            flip1.faults.slow_hooks.add(("down", TWO))
             left = flip1.leave()
             world.run(11)
             self.successResultOf(left)
-            assert_that(flip1.running_hooks, equal_to({}))
+            assert_that(flip1.hooks.running, equal_to({}))
             assert_that(flip1.held(), equal_to(set()))
-            flip1.slow.clear()
+            flip1.faults.slow_hooks.clear()
             flip1.start()
             world.run(SETTLING + 10)
             self.expect(world, ALL_ACTIVE)
@@ -80,8 +80,8 @@ class StallTests(ClusterTestCase):
             world["flip1"].thaw()
             world.run(SETTLING)
             self.expect(world, ALL_ACTIVE)
-            releases = [at for at, event, _ in world["flip"].runs if event == "down"]
-            announcements = [at for at, event, _ in world["flip1"].runs if event == "alive"]
+            releases = [at for at, event, _ in world["flip"].hooks.runs if event == "down"]
+            announcements = [at for at, event, _ in world["flip1"].hooks.runs if event == "alive"]
             assert_that(max(announcements), greater_than(max(releases)), f"seed {seed}")
 
     @first_tier  # rule D5
@@ -198,7 +198,7 @@ class ClockTests(ClusterTestCase):
     def test_wall_clock_step_moves_nothing(self) -> None:
         world = self.example_cluster()
         for offset in (-3600.0, 7200.0, 0.0):
-            world["flip1"].wall_offset = offset
+            world["flip1"].faults.wall_offset = offset
             world.run(20)
             self.expect(world, ALL_ACTIVE)
 
@@ -207,7 +207,7 @@ class ClockTests(ClusterTestCase):
         world = self.example_cluster()
         world["flip1"].reboot()
         world["flip1"].lose_disk()
-        world["flip1"].wall_offset = -86400.0
+        world["flip1"].faults.wall_offset = -86400.0
         world.run(0.3)
         world["flip1"].start()
         self.await_holdings(world, ALL_ACTIVE, 6)
@@ -219,7 +219,7 @@ class ClockTests(ClusterTestCase):
         world["flip1"].leave()
         world.run(5)
         world["flip1"].lose_disk()
-        world["flip1"].wall_offset = -86400.0
+        world["flip1"].faults.wall_offset = -86400.0
         world["flip1"].start()
         self.await_holdings(world, ALL_ACTIVE, 6)
 
@@ -252,7 +252,7 @@ class HookTests(ClusterTestCase):
 
     def test_node_whose_alive_keeps_failing_hands_over_until_retry(self) -> None:
         world = self.cluster()
-        world["flip1"].failing.add(("alive", TWO))
+        world["flip1"].faults.failing_hooks.add(("alive", TWO))
         world.start()
         self.await_holdings(world, FLIP1_DOWN, 15)
         world.run(20)
@@ -260,51 +260,51 @@ class HookTests(ClusterTestCase):
         record = world["flip"].running_node.parts.membership.roster["flip1"].record
         assert record is not None
         assert_that(record.ineligible, equal_to(("ip",)))
-        world["flip1"].failing.clear()
+        world["flip1"].faults.failing_hooks.clear()
         world["flip1"].running_node.parts.reconciler.retry()
         self.await_holdings(world, ALL_ACTIVE, 5)
 
     def test_quarantined_node_is_eligible_again_after_retry_after(self) -> None:
         world = self.example_cluster(retry_after=5000)
-        world["flip1"].failing.add(("alive", TWO))
+        world["flip1"].faults.failing_hooks.add(("alive", TWO))
         world["flip1"].reboot()
         world.run(0.3)
         world["flip1"].start()
         await_served(world, "flip", {ONE, TWO}, 20)
-        world["flip1"].failing.clear()
+        world["flip1"].faults.failing_hooks.clear()
         self.await_holdings(world, ALL_ACTIVE, 10)
 
     def test_only_remaining_server_keeps_retrying_alive(self) -> None:
         world = self.example_cluster()
         world["flip1"].reboot()
         self.await_holdings(world, FLIP1_DOWN)
-        world["flip"].failing.add(("alive", TWO))
+        world["flip"].faults.failing_hooks.add(("alive", TWO))
         world["flip"].reboot()
         world.run(1)
         world["flip"].start()
         world.run(60)
         assert_that(world["flip"].held(), has_item(ONE))
-        world["flip"].failing.clear()
+        world["flip"].faults.failing_hooks.clear()
         self.await_holdings(world, FLIP1_DOWN, 35)
 
     def test_first_node_to_recover_serves_when_alive_fails_on_all(self) -> None:
         world = self.cluster()
         for id in ("flip", "flip1"):
-            world[id].failing.add(("alive", TWO))
+            world[id].faults.failing_hooks.add(("alive", TWO))
         world.start()
         world.run(60)
-        world["flip"].failing.clear()
+        world["flip"].faults.failing_hooks.clear()
         world.run_until(lambda: TWO in world["flip"].held() and is_converged(world), 120)
 
     def test_hanging_down_blocks_the_handover_until_it_succeeds(self) -> None:
         world = self.example_cluster(hook_timeout=3000)
-        world["flip1"].hanging.add(("down", TWO))
+        world["flip1"].faults.hanging_hooks.add(("down", TWO))
         exclude(
             world["flip1"].running_node.parts.reconciler.eligibility, "excluded by the test", None
         )
         world.run(10)
         assert_that(world["flip"].held(), equal_to({ONE}))
-        world["flip1"].hanging.clear()
+        world["flip1"].faults.hanging_hooks.clear()
         await_served(world, "flip", {ONE, TWO}, 40)
         assert_that(self.invariants.overlaps.longest, equal_to(0.0))
 

@@ -204,8 +204,8 @@ class ProgramCluster:
         return {
             one
             for one in ADDRESSES
-            for point in machine.served
-            if machine.has(point, one) or machine.has(point, f"{one}/24")
+            for point in machine.resources.served
+            if machine.resources.has(point, one) or machine.resources.has(point, f"{one}/24")
         }
 
     def mismatches(self):
@@ -391,18 +391,18 @@ class OrderTests(ProgramTestCase):
 
     def test_programs_converge_if_the_old_name_is_released_last(self):
         machine = self.world[OWNER]
-        usual, machine.hook_time = machine.hook_time, Uniform(4, 4)
+        usual, machine.hooks.duration = machine.hooks.duration, Uniform(4, 4)
         self.cluster.rename()
-        self.world.run_until(lambda: bool(machine.running_hooks), 1)
-        machine.hook_time = usual
+        self.world.run_until(lambda: bool(machine.hooks.running), 1)
+        machine.hooks.duration = usual
         self.converge(15)
 
     def test_new_name_does_not_stop_a_resource_held_under_the_old_one(self):
-        self.world[OWNER].failing.add(("down", X))
+        self.world[OWNER].faults.failing_hooks.add(("down", X))
         ask(self.world, OWNER, "drain", system="db")
         self.cluster.services["web"].nodes = (STANDBY,)
         self.cluster.apply()
-        self.world[OWNER].failing.add(("alive", X))
+        self.world[OWNER].faults.failing_hooks.add(("alive", X))
         self.cluster.services["web"].nodes = NODES
         self.cluster.rename()
         self.world.run(5)
@@ -478,7 +478,7 @@ class StopTests(ProgramTestCase):
         assert_that(all(call.good for call in self.cluster.calls if call.node == OWNER))
 
     def test_stopping_node_reports_fault_for_an_unreleased_removed_system(self):
-        self.world[OWNER].hook_time = Uniform(2, 2)
+        self.world[OWNER].hooks.duration = Uniform(2, 2)
         self.cluster.services["web"].nodes = (STANDBY,)
         self.cluster.apply()
         self.world[OWNER].leave()
@@ -536,7 +536,7 @@ class GeneratedTests(SynchronousTestCase):
         elif step == "retry":
             ask(cluster.world, id, "retry")
         elif step == "slow":
-            cluster.world[id].hook_time = Uniform(0.01, 2)
+            cluster.world[id].hooks.duration = Uniform(0.01, 2)
         elif step == "rename":
             service.name = f"{service.name[0]}{rng.choice((0, number))}"
         elif step == "regroup":
@@ -577,7 +577,7 @@ class SubscriberTests(ClusterTestCase):
     def test_leases_are_released_and_regained_although_logging_raises(self):
         self.break_logger()
         world = self.example_cluster(exclusive=True)
-        world["flip1"].wall_offset += 60
+        world["flip1"].faults.wall_offset += 60
         world.fault("step flip1:+60s")
         await_served(world, "flip1", set(), 1)
         await_served(world, "flip1", {TWO}, 2)

@@ -31,7 +31,7 @@ class QuarantineCase(ClusterTestCase):
         """Start with `alive` failing on flip1 for these data points, and wait for the failover."""
         world = self.cluster(system(retry_after=RETRY * 1000, **settings))
         for datum in data or (ONE, TWO):
-            world["flip1"].failing.add(("alive", datum))
+            world["flip1"].faults.failing_hooks.add(("alive", datum))
         world.start()
         self.await_holdings(world, FLIP1_DOWN)
         world.run(1)
@@ -39,9 +39,9 @@ class QuarantineCase(ClusterTestCase):
 
     def moves(self, world: World, seconds: float, id: str = "flip") -> int:
         """Run for some seconds, and return the number of releases on a machine."""
-        before = len(world[id].runs)
+        before = len(world[id].hooks.runs)
         world.run(seconds)
-        return sum(event == "down" for _, event, _ in world[id].runs[before:])
+        return sum(event == "down" for _, event, _ in world[id].hooks.runs[before:])
 
 
 class HookTests(QuarantineCase):
@@ -61,7 +61,7 @@ class HookTests(QuarantineCase):
     def test_node_whose_alive_hangs_stays_quarantined(self) -> None:
         for settings in ({}, {"exclusive": True}):
             world = self.cluster(system(retry_after=RETRY * 1000, hook_timeout=2000, **settings))
-            world["flip1"].hanging |= {("alive", ONE), ("alive", TWO)}
+            world["flip1"].faults.hanging_hooks |= {("alive", ONE), ("alive", TWO)}
             world.start()
             self.await_holdings(world, FLIP1_DOWN, 30)
             world.run(1)
@@ -69,7 +69,7 @@ class HookTests(QuarantineCase):
 
     def test_group_with_a_failing_member_moves_as_a_whole_and_stays(self) -> None:
         world = self.cluster(system(retry_after=RETRY * 1000, data=[[ONE, TWO], "x"]))
-        world["flip1"].failing.add(("alive", TWO))
+        world["flip1"].faults.failing_hooks.add(("alive", TWO))
         world.start()
         everything = {"flip": {ONE, "x"}, "flip1": set[str](), "flip2": set[str]()}
         self.await_holdings(world, everything)
@@ -81,9 +81,9 @@ class HookTests(QuarantineCase):
         world = self.broken(check=check)
         moves = []
         for _ in range(6):
-            world["flip1"].check_faults.fails.add("ip")
+            world["flip1"].faults.checks.fails.add("ip")
             world.run(5)
-            world["flip1"].check_faults.fails.clear()
+            world["flip1"].faults.checks.fails.clear()
             moves.append(self.moves(world, 20))
         assert_that(moves, equal_to([1, 0, 0, 0, 0, 0]))
 
@@ -99,25 +99,25 @@ class HookTests(QuarantineCase):
 
     def test_time_spent_in_a_failing_release_does_not_count_as_quarantine(self) -> None:
         world = self.cluster(system(retry_after=1000, type="failover"))
-        world["flip1"].failing |= {
+        world["flip1"].faults.failing_hooks |= {
             (event, one) for event in ("alive", "down") for one in (ONE, TWO)
         }
         world.start()
         world.run(30)
-        world["flip1"].failing -= {("down", ONE), ("down", TWO)}
+        world["flip1"].faults.failing_hooks -= {("down", ONE), ("down", TWO)}
         self.await_holdings(world, FLIP1_DOWN, 31)
         assert_that(self.moves(world, 60), equal_to(0))
 
     def test_retry_ends_the_quarantine(self) -> None:
         world = self.broken()
-        world["flip1"].failing.clear()
+        world["flip1"].faults.failing_hooks.clear()
         world["flip1"].running_node.parts.reconciler.retry()
         self.await_holdings(world, ALL_ACTIVE, 2)
 
     def test_first_restart_ends_the_quarantine(self) -> None:
         world = self.broken()
         world["flip1"].kill()
-        world["flip1"].failing.clear()
+        world["flip1"].faults.failing_hooks.clear()
         world["flip1"].start()
         self.await_holdings(world, ALL_ACTIVE)
 
@@ -126,7 +126,7 @@ class HookTests(QuarantineCase):
         for fixed, expected in ((True, ALL_ACTIVE), (False, FLIP1_DOWN)):
             world = self.broken()
             if fixed:
-                world["flip1"].failing.clear()
+                world["flip1"].faults.failing_hooks.clear()
             changed = system(retry_after=RETRY * 1000, exclusive=True) | {"config_version": 1}
             base = world.configure(changed)
             for id in world.machines:
@@ -141,7 +141,7 @@ class HookTests(QuarantineCase):
     def test_previously_stable_owner_gets_exactly_one_more_attempt(self) -> None:
         world = self.example_cluster(retry_after=RETRY * 1000)
         world.run(70)
-        world["flip1"].failing.add(("alive", TWO))
+        world["flip1"].faults.failing_hooks.add(("alive", TWO))
         world["flip1"].reboot()
         world.run(0.3)
         world["flip1"].start()
@@ -152,7 +152,7 @@ class HookTests(QuarantineCase):
         world = self.broken()
         world["flip"].reboot()
         world.run(10)
-        world["flip1"].failing.clear()
+        world["flip1"].faults.failing_hooks.clear()
         everything = {"flip": set[str](), "flip1": {ONE, TWO}, "flip2": set[str]()}
         world.run(31)
         assert_that(holdings(world), equal_to(everything))
@@ -162,17 +162,17 @@ class HookTests(QuarantineCase):
         for first, other in (("flip", "flip1"), ("flip1", "flip")):
             world = self.cluster(system(retry_after=RETRY * 1000))
             for id in (first, other):
-                world[id].failing |= {("alive", ONE), ("alive", TWO)}
+                world[id].faults.failing_hooks |= {("alive", ONE), ("alive", TWO)}
             world.start()
             world.run(100)
-            world[first].failing.clear()
+            world[first].faults.failing_hooks.clear()
             world.run_until(lambda first=first, world=world: len(world[first].held()) == 2, 60)
             assert_that(self.moves(world, 60, first), equal_to(0))
 
     def test_data_point_that_fails_everywhere_causes_no_endless_moves(self) -> None:
         world = self.cluster(system(retry_after=RETRY * 1000, data=["x", "y", "z"]))
         for id in ("flip", "flip1"):
-            world[id].failing.add(("alive", "x"))
+            world[id].faults.failing_hooks.add(("alive", "x"))
         world.start()
         world.run(100)
         moves = self.moves(world, 150) + self.moves(world, 150, "flip1")
@@ -195,8 +195,8 @@ class VanishingTests(QuarantineCase):
     def remove(self, world: World, id: str, times: int, pause: float) -> None:
         """Remove everything that a machine serves, as an external program would."""
         for _ in range(times):
-            for point in sorted(world[id].served):
-                world[id].take_away(point)
+            for point in sorted(world[id].resources.served):
+                world[id].resources.take_away(point)
             world.run(pause)
 
     def test_node_that_keeps_losing_addresses_is_quarantined(self) -> None:
@@ -231,6 +231,6 @@ class VanishingTests(QuarantineCase):
 
     def test_address_that_cannot_be_restored_fails_over(self) -> None:
         world = self.provided()
-        world["flip1"].failing.add(("alive", TWO))
+        world["flip1"].faults.failing_hooks.add(("alive", TWO))
         self.remove(world, "flip1", 1, 5)
         assert_that(holdings(world), equal_to(FLIP1_DOWN))

@@ -29,12 +29,14 @@ class ReannouncementTests(ClusterTestCase):
             world.heal()
             self.await_holdings(world, ALL_ACTIVE)
             world.run(3)
-            loser = [run for run in world["flip"].runs if run[0] >= healed and run[2] == TWO]
+            loser = [run for run in world["flip"].hooks.runs if run[0] >= healed and run[2] == TWO]
             assert_that(
                 [event for _, event, _ in loser], equal_to(["down"]), "\n".join(world.history)
             )
             [(released_at, _, _)] = loser
-            winner = [run for run in world["flip1"].runs if run[0] >= healed and run[2] == TWO]
+            winner = [
+                run for run in world["flip1"].hooks.runs if run[0] >= healed and run[2] == TWO
+            ]
             assert_that([event for _, event, _ in winner], equal_to(["alive", "alive"]))
             # Once when the partition heals, and again when it is the only owner.
             assert_that(winner[0][0], less_than(released_at))
@@ -51,6 +53,8 @@ class ReannouncementTests(ClusterTestCase):
             world.run_until(lambda: world["flip1"].held() in (set(), {TWO}), 3)
             world.run(0.5)
         runs = [
-            run for run in world["flip"].runs if healed <= run[0] < healed + 1 and run[2] == TWO
+            run
+            for run in world["flip"].hooks.runs
+            if healed <= run[0] < healed + 1 and run[2] == TWO
         ]
         assert_that([event for _, event, _ in runs if event == "alive"], has_length(2))

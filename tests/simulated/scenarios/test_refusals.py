@@ -49,7 +49,7 @@ def with_n1_elsewhere():
 
 
 def acquired(machine):
-    return [datum for _, hook, datum in machine.runs if hook != "down"]
+    return [datum for _, hook, datum in machine.hooks.runs if hook != "down"]
 
 
 class RefusalCase(ReconfigurationCase):
@@ -204,7 +204,7 @@ class SilenceTests(RefusalCase):
 
         for program in (Closes, ReadsAndCloses, Echoes, ComplainsLate):
             world = self.unchecked(PAIR)
-            reactor = world["n0"].spawn("program")
+            reactor = world["n0"].processes.spawn("program")
             reactor.listenTCP(2200, Factory.forProtocol(program), interface=world["n0"].address)
             world.start("n1")
             await_served(world, "n1", ALL, LONG)
@@ -268,7 +268,7 @@ class LimitTests(RefusalCase):
         """Its notice about that key does not mean that it uses the key."""
         self.revoke()
         self.world["n1"].reboot()
-        self.world["n1"].runs.clear()
+        self.world["n1"].hooks.runs.clear()
         await_served(self.world, "n0", ALL, LONG)
         self.world["n1"].file = PAIR | {"key": self.committed()["key"]}
         self.node("n0").parts.membership._seal.switch([bytes(32)], ["n0", "n1"])

@@ -155,7 +155,7 @@ class SystemTests(ReloadTestCase):
         """Remove the system while its `down` hook fails, and check the owner's status."""
         world = self.running(self.two(**other))
         world.run_until(lambda: self.serving(world) == ["x", "y"], SETTLING)
-        world["n0"].failing.add(("down", "x"))
+        world["n0"].faults.failing_hooks.add(("down", "x"))
         self.reload(world, larger(3, 3, config_version=2))
         world.run(2)
         answer = status(world["n0"].running_node.parts)

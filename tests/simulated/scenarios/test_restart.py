@@ -61,7 +61,7 @@ class RestartTestCase(ClusterTestCase):
         self.changes = Changes(world)
         self.events = {id: world[id].running_node.journal.newest_event for id in IDS}
         for id in IDS:
-            world[id].runs.clear()
+            world[id].hooks.runs.clear()
         return world
 
     def description(self, **settings):
@@ -103,7 +103,7 @@ class UndisturbedTests(RestartTestCase):
 
     def test_restart_runs_no_hook(self):
         world = self.check()
-        assert_that([run for id in IDS for run in world[id].runs], empty())
+        assert_that([run for id in IDS for run in world[id].hooks.runs], empty())
         assert_that(self.kinds("flip"), has_item("restarting"))
 
     def test_addresses_survive_a_restart_of_twice_the_kernel_lease(self):
@@ -136,13 +136,13 @@ class UndisturbedTests(RestartTestCase):
 
     def test_restart_runs_no_state_hook_for_a_kept_resource(self):
         world = self.begin(on_acquire="acquire", on_release="release", **vips())
-        world["flip1"].state_calls.clear()
+        world["flip1"].hooks.state_calls.clear()
         self.upgrade("flip1")
         world.run(20)
-        assert_that(world["flip1"].state_calls.get(("ip", TWO)), equal_to(None))
+        assert_that(world["flip1"].hooks.state_calls.get(("ip", TWO)), equal_to(None))
         world["flip1"].leave()
         await_end(world, world["flip1"], 10)
-        assert_that(world["flip1"].state_calls[("ip", TWO)], equal_to("release"))
+        assert_that(world["flip1"].hooks.state_calls[("ip", TWO)], equal_to("release"))
 
     def test_new_run_renews_its_addresses_without_quorum(self):
         """The previous run would have done the same."""
@@ -201,7 +201,7 @@ class HandoverTests(RestartTestCase):
         self.upgrade("flip1", 6)
         await_served(world, "flip", {ONE, TWO}, 0.5)
         await_end(world, world["flip1"], 1)
-        assert_that(world["flip1"].served, empty())
+        assert_that(world["flip1"].resources.served, empty())
         assert_that(world["flip"].state("flip1"), equal_to(State.ALIVE))
         world.run(20)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
@@ -246,9 +246,9 @@ class WaitingTests(RestartTestCase):
 
     def test_restart_waits_for_a_running_hook(self):
         world = self.begin(hook_timeout=3000)
-        world["flip1"].slow.add(("alive", ONE))
+        world["flip1"].faults.slow_hooks.add(("alive", ONE))
         world["flip"].leave()
-        world.run_until(lambda: world["flip1"].runs, 2)
+        world.run_until(lambda: world["flip1"].hooks.runs, 2)
         await_fired(world, self.prepare("flip1"), 5)
         assert_that(
             world["flip1"].running_node.parts.reconciler.claims()["ip"][ONE], is_(Phase.HELD)
@@ -268,7 +268,7 @@ class WaitingTests(RestartTestCase):
         await_fired(world, self.prepare("flip1"), 1)
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(2)
-        assert_that(world["flip1"].runs, empty())
+        assert_that(world["flip1"].hooks.runs, empty())
 
     def test_vote_ends_the_grace_period(self):
         """A peer that has missed the announcement cannot vote the node down by itself."""
@@ -291,7 +291,7 @@ class WaitingTests(RestartTestCase):
         world.cut(["flip1"], ["flip", "flip2"])
         self.upgrade("flip1", 8)
         await_end(world, world["flip1"], 6)
-        assert_that(world["flip1"].served, empty())
+        assert_that(world["flip1"].resources.served, empty())
 
     def test_owners_that_must_hand_over_take_turns(self):
         """If every owner released at once, no node could take over."""
@@ -303,7 +303,7 @@ class WaitingTests(RestartTestCase):
     def test_next_owner_waits_for_the_handover_of_a_restarting_peer(self):
         """The peer's turn begins with its handover."""
         world = self.begin(exclusive=True, hook_timeout=2000)
-        world["flip"].slow.add(("down", ONE))
+        world["flip"].faults.slow_hooks.add(("down", ONE))
         self.upgrade("flip")
         world.run(1)
         self.upgrade("flip1")
@@ -369,10 +369,10 @@ class RefusalTests(RestartTestCase):
 
     def test_restart_is_refused_if_a_release_fails(self):
         world = self.begin(exclusive=True)
-        world["flip1"].failing.add(("down", TWO))
+        world["flip1"].faults.failing_hooks.add(("down", TWO))
         self.refused(self.prepare("flip1"), "It has to release", 12)
         world.run_until(lambda: world["flip1"].running_node.parts.reconciler.ownership.held, 5)
-        world["flip1"].failing.clear()
+        world["flip1"].faults.failing_hooks.clear()
         self.await_holdings(world, ALL_ACTIVE)
 
     def test_file_edited_after_the_check_is_checked_again(self):
@@ -397,7 +397,7 @@ class RefusalTests(RestartTestCase):
                 raise CannotRestart("It cannot start.")
 
         prepared = self.prepare("flip1", check)
-        world.run_until(lambda: world["flip1"].runs, 1)
+        world.run_until(lambda: world["flip1"].hooks.runs, 1)
         world.reload("flip1", world.configure(system(exclusive=True) | {"log_level": "debug"}))
         self.refused(prepared, "cannot start")
         world.run(1)
@@ -451,13 +451,13 @@ class CarriedStateTests(RestartTestCase):
 
     def test_release_backoff_and_its_alarm_survive_a_restart(self):
         world = self.begin()
-        world["flip1"].failing.add(("down", TWO))
+        world["flip1"].faults.failing_hooks.add(("down", TWO))
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(4)
-        world["flip1"].runs.clear()
+        world["flip1"].hooks.runs.clear()
         parts = self.restart("flip1")
         world.run(2)
-        assert_that(world["flip1"].runs, empty())
+        assert_that(world["flip1"].hooks.runs, empty())
         assert_that(parts.alarms.active()[0].code, equal_to(AlarmCode.RELEASE_FAILED))
 
     def test_conflict_alarm_survives_without_a_second_event(self):

@@ -118,7 +118,7 @@ class WithoutTcpTests(ReconfigurationCase):
         self.start(with_arbiter())
         edited = with_system(self.file, check=[CHECK], all_unfit="release")
         for id in ("n0", "n1"):
-            self.world[id].check_faults.fails.add("ip")
+            self.world[id].faults.checks.fails.add("ip")
         self.roll_out(edited, "n0", "n1", "n2")
         self.world.run(ACTIVATION)
         assert_that(self.running_file(edited), equal_to([]))

@@ -197,7 +197,7 @@ class StalePrimaryTests(RoleCase):
     def test_move_fails_if_a_different_node_is_chosen_meanwhile(self):
         self.begin()
         self.do("promote n1")
-        self.world["n0"].hook_time = Uniform(0.8, 0.8)
+        self.world["n0"].hooks.duration = Uniform(0.8, 0.8)
         roles = self.world["n2"].running_node.parts.reconciler.roles
         self.world.schedule(0.5, lambda: roles.appoint("ip", "n0"))
         assert_that(self.on("n2", "move ip n1"), not_(0))
@@ -280,5 +280,5 @@ class ChangeTests(RoleCase):
             renamed["servers"][id]["systems"] = ["db"]
         assert_that(apply(self.world, "n0", renamed)["moves"], empty())
         self.world.run(QUIET)
-        assert_that(self.world["n0"].served, empty())
+        assert_that(self.world["n0"].resources.served, empty())
         assert_that(self.problems("n0"), has_item("primary-barred"))

@@ -57,7 +57,7 @@ class SharedServiceCase(ServiceCase):
         self.service = SharedService(self.world)
         self.world.agree(file)
         self.world.start()
-        self.world.run_until(lambda: self.owner.addressed, 60)
+        self.world.run_until(lambda: self.owner.resources.addressed, 60)
         self.world.run(3)
         self.service.calls.clear()
 
@@ -226,10 +226,10 @@ class VerificationTests(SharedServiceCase):
         self.begin(A, B, verify="probe", check_interval=5000)
         self.fault(f"slow-hook n0/down/{B}")
         self.change(A)
-        self.owner.hook_time = Uniform(2.5, 2.5)
+        self.owner.hooks.duration = Uniform(2.5, 2.5)
         self.crash()
         self.await_call(f"stop {B}")
-        self.owner.hook_time = Uniform(0.01, 0.01)
+        self.owner.hooks.duration = Uniform(0.01, 0.01)
         self.expect(f"stop {B}", f"start {A}", seconds=0.1)
         self.expect()
         assert_that(kinds(self.owner), is_not(has_item("drift")))
@@ -253,12 +253,12 @@ class PauseTests(SharedServiceCase):
         self.fault("pause n0")
         self.change(A)
         self.expect(f"stop {B}")
-        self.owner.runs.clear()
+        self.owner.hooks.runs.clear()
         reconciler = self.owner.node.parts.reconciler
         reconciler.systems["ip"].announce((A,))
         reconciler.pauses.end()
         self.await_call(f"start {A}")
-        assert_that([event for _, event, _ in self.owner.runs], equal_to(["alive", "alive"]))
+        assert_that([event for _, event, _ in self.owner.hooks.runs], equal_to(["alive", "alive"]))
 
     def test_service_that_has_moved_away_is_not_started(self):
         self.begin(A, B)
@@ -374,4 +374,4 @@ class UnaffectedTests(SharedServiceCase):
         self.begin(A)
         self.change()
         self.expect(f"stop {A}")
-        assert_that(self.owner.served, empty())
+        assert_that(self.owner.resources.served, empty())

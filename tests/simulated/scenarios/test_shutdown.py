@@ -59,7 +59,7 @@ class SlowHookTests(ShutdownTestCase):
         data = [[f"d{point}-{member}" for member in range(members)] for point in range(points)]
         limits = {"hook_timeout": 15000 * members, "hook_concurrency": 1}
         owner = self.begin(system(type="failover", data=data, exclusive=exclusive, **limits))
-        held, owner.hook_time = owner.held(), Uniform(seconds, seconds)
+        held, owner.hooks.duration = owner.held(), Uniform(seconds, seconds)
         if running_alive:
             self.node.parts.reconciler.reannounce()
             self.world.run(1)
@@ -77,7 +77,7 @@ class SlowHookTests(ShutdownTestCase):
         for id in (OWNER, NEXT_OWNER):
             description["servers"][id]["systems"] = ["ip", "db"]
         owner = self.begin(description)
-        owner.slow.add(("down", TWO))
+        owner.faults.slow_hooks.add(("down", TWO))
         owner.leave()
         self.world.run(1)
         assert_that(self.world[NEXT_OWNER].held(), equal_to({ONE}))
@@ -89,21 +89,21 @@ class SlowHookTests(ShutdownTestCase):
     def test_node_stays_a_member_until_on_release_has_ended(self):
         owner = self.begin(system(on_release="withdraw", hook_timeout=20000))
         self.world.run(5)
-        owner.hook_time = Uniform(12, 12)
+        owner.hooks.duration = Uniform(12, 12)
         owner.leave()
         self.world.run(20)
         found = status(self.node.parts)
         assert_that(found["status"], equal_to("leaving"))
         assert_that(found["awaited"], has_item(contains_string("on_release")))
         self.run_until_exit(6)
-        assert_that(owner.state_calls["ip", TWO], equal_to("release"))
+        assert_that(owner.hooks.state_calls["ip", TWO], equal_to("release"))
 
     def test_notify_stop_does_not_wait_for_a_slow_on_release(self):
         scripts = [{"name": "VI_1", "notify_stop": "stopped"}]
         settings = {"type": "failover", "on_release": "withdraw", "hook_timeout": 20000}
         owner = self.begin(system(keepalived_notify=scripts, **settings))
         self.world.run(5)
-        owner.hook_time = Uniform(5, 5)
+        owner.hooks.duration = Uniform(5, 5)
         owner.leave()
         self.world.run(7)
         assert_that(status(self.node.parts)["awaited"], has_item(contains_string("on_release")))
@@ -113,7 +113,7 @@ class SlowHookTests(ShutdownTestCase):
         owner, link = self.begin(system(hook_timeout=20000)), RecordingLink()
         reporter = SystemdReporter(self.node.parts.clock, link)
         reporter.start(self.node.parts)
-        owner.slow.add(("down", TWO))
+        owner.faults.slow_hooks.add(("down", TWO))
         reporter.stopping()
         owner.leave()
         self.world.run(18)
@@ -134,14 +134,14 @@ class SlowHookTests(ShutdownTestCase):
         assert_that(owner.held(), empty())
 
     def test_restart_waits_for_a_slow_exclusive_release(self):
-        self.begin(system(exclusive=True, hook_timeout=35000)).slow.add(("down", TWO))
+        self.begin(system(exclusive=True, hook_timeout=35000)).faults.slow_hooks.add(("down", TWO))
         prepared = Deferred.fromCoroutine(self.node.parts.restart.prepare())
         self.world.run_until(lambda: prepared.called, 40)
         assert_that(self.successResultOf(prepared), equal_to(None))
 
     def test_simulator_starts_a_node_only_after_its_slow_stop(self):
         owner = self.begin(system())
-        owner.slow.add(("down", TWO))
+        owner.faults.slow_hooks.add(("down", TWO))
         now = round(self.world.now)
         schedule_faults(self.world, [read(f"leave {OWNER}@{now + 1}-{now + 3}")])
         self.world.run_until(lambda: owner.node not in (None, self.node), 15)
@@ -150,7 +150,7 @@ class SlowHookTests(ShutdownTestCase):
 class FailingHookTests(ShutdownTestCase):
     def leave(self, fault, **settings):
         owner = self.begin(system(**settings))
-        getattr(owner, fault).add(("down", TWO))
+        getattr(owner.faults, f"{fault}_hooks").add(("down", TWO))
         owner.leave()
         return owner
 
@@ -165,16 +165,16 @@ class FailingHookTests(ShutdownTestCase):
     def test_failing_hook_is_retried_within_its_timeout(self):
         owner = self.leave("failing", hook_timeout=20000)
         self.world.run(12)
-        owner.failing.clear()
+        owner.faults.failing_hooks.clear()
         self.run_until_exit(6)
         assert_that(self.node.parts.shutdown.left, equal_to(True))
 
     def test_stop_retries_an_already_failing_hook_at_once(self):
         owner = self.begin(system())
-        owner.failing.add(("down", TWO))
+        owner.faults.failing_hooks.add(("down", TWO))
         self.node.parts.reconciler.failback.drain(["ip"])
         self.world.run(18)
-        owner.failing.clear()
+        owner.faults.failing_hooks.clear()
         owner.leave()
         self.run_until_exit(2)
         assert_that(owner.held(), empty())
@@ -184,7 +184,7 @@ class FailingHookTests(ShutdownTestCase):
         self.world.run(30)
         assert_that(status(self.node.parts)["awaited"], has_item(contains_string("which fails")))
         assert_that(self.world[NEXT_OWNER].held(), equal_to({ONE}))
-        owner.cease(("ip", TWO))
+        owner.resources.cease(("ip", TWO))
         self.node.parts.reconciler.force_release("ip", TWO)
         await_served(self.world, NEXT_OWNER, {ONE, TWO}, 1)
         assert_that(self.seconds_until_exit(owner), less_than(2))
@@ -192,7 +192,7 @@ class FailingHookTests(ShutdownTestCase):
     def test_release_forced_during_the_hook_returns_the_lease(self):
         owner = self.leave("hanging", exclusive=True, hook_timeout=10000)
         self.world.run(2)
-        owner.cease(("ip", TWO))
+        owner.resources.cease(("ip", TWO))
         self.node.parts.reconciler.force_release("ip", TWO)
         await_served(self.world, NEXT_OWNER, {ONE, TWO}, 10)
 

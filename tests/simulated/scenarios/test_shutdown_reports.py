@@ -34,7 +34,7 @@ class ShutdownReportTests(LogCase):
 
     def test_first_host_to_return_is_quiet_during_its_cleanup(self):
         self.shut_down("n0,n1,n2", stop=0.1)
-        self.world["n1"].hook_time = Uniform(3, 3)
+        self.world["n1"].hooks.duration = Uniform(3, 3)
         self.world.start("n1")
         self.world.run(5)
         assert_that(self.warnings(), empty())

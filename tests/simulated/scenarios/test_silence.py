@@ -32,7 +32,7 @@ class SilenceTests(DelayCase):
         self.world = self.cluster(self.describe(**settings))
         for id, machine in self.world.machines.items():
             if id in silent:
-                machine.check_faults.silent.add("ip")
+                machine.faults.checks.silent.add("ip")
             machine.start()
             self.world.run(0.01)
         self.world.run(SETTLING)
@@ -40,7 +40,7 @@ class SilenceTests(DelayCase):
     def silence(self, *ids):
         """Make exactly these services silent."""
         for id, machine in self.world.machines.items():
-            machine.check_faults.silent = {"ip"} if id in ids else set()
+            machine.faults.checks.silent = {"ip"} if id in ids else set()
         self.world.fault(f"silent services: {ids}")
 
     def expect_move(self, *silent, to):
@@ -106,7 +106,7 @@ class SilenceTests(DelayCase):
 
     def test_silence_outranks_the_penalties_of_other_checks(self):
         self.begin(check=[PLAIN, {"name": "cache", "http": "http://127.0.0.1/", "penalty": 255}])
-        self.world["n1"].check_faults.fails.add("ip/cache")
+        self.world["n1"].faults.checks.fails.add("ip/cache")
         self.world.run(WAIT)
         self.expect_move("n0", "n2", to="n1")
 
@@ -125,7 +125,7 @@ class SilenceTests(DelayCase):
             self.restart(id)
             self.expect_nothing_for(WAIT)
             self.expect_owners("n1")
-            assert_that(self.world["n0"].runs, empty())
+            assert_that(self.world["n0"].hooks.runs, empty())
 
     def test_restart_remembers_that_the_service_has_reacted(self):
         self.begin()
@@ -148,7 +148,7 @@ class SilenceTests(DelayCase):
             self.begin()
             self.silence("n0")
             self.start_again("n0", how)
-            assert_that(self.world["n0"].runs, is_not(has_item(has_item("alive"))))
+            assert_that(self.world["n0"].hooks.runs, is_not(has_item(has_item("alive"))))
             assert_that(self.check_of("n0"), has_entries(fit=False))
             self.expect_move(to="n0")
 
@@ -157,7 +157,7 @@ class SilenceTests(DelayCase):
         self.silence(*ALL)
         self.world.run(WAIT)
         for machine in self.world.machines.values():
-            machine.check_faults.hangs.add("ip")
+            machine.faults.checks.hangs.add("ip")
         self.world.run(WAIT)
 
     def test_full_queue_is_still_silence_after_a_start(self):

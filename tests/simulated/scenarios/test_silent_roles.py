@@ -20,8 +20,8 @@ class SilenceCase(RoleCase):
 
     def answer_again(self, id):
         self.world.fault(f"{id} answers")
-        self.world[id].check_faults.hangs.clear()
-        self.world[id].check_faults.fails.clear()
+        self.world[id].faults.checks.hangs.clear()
+        self.world[id].faults.checks.fails.clear()
         self.world.run(QUIET)
 
     def boot_slowly(self, id, fault="fail-check"):

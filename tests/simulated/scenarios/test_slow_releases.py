@@ -65,7 +65,7 @@ class SlowReleaseTests(UnitWatchCase):
 
     def test_attempts_of_a_hook_add_up(self):
         self.with_hooks()
-        self.world["n0"].hook_time = Uniform(1.1, 1.1)  # within the margin, but killed once
+        self.world["n0"].hooks.duration = Uniform(1.1, 1.1)  # within the margin, but killed once
         self.drain()
         self.follow_advice()
         self.undrain()
@@ -99,13 +99,13 @@ class SlowReleaseTests(UnitWatchCase):
 
     def test_slow_cleanup_at_a_start_is_no_alarm(self):
         self.with_hooks()
-        self.world["n1"].hook_time = Uniform(1.4, 1.4)
+        self.world["n1"].hooks.duration = Uniform(1.4, 1.4)
         self.restart("n1")
         assert_that(self.alarms("n1"), empty())
 
     def fail_release(self, exclusive=True):
         self.with_hooks(exclusive)
-        self.world["n0"].failing.add(("down", "d0"))
+        self.world["n0"].faults.failing_hooks.add(("down", "d0"))
         ask(self.world, "n0", "drain")
         self.world.run(5)
 
@@ -116,7 +116,7 @@ class SlowReleaseTests(UnitWatchCase):
 
     def test_retry_ends_the_alarm_of_a_failing_release_only_by_its_success(self):
         self.fail_release()
-        self.world["n0"].failing.clear()
+        self.world["n0"].faults.failing_hooks.clear()
         self.node().parts.reconciler.retry()
         assert_that(self.alarms("n0"), has_key("release-failed"))
         self.await_owner("n1")

@@ -8,7 +8,7 @@ from twisted.logger import LogLevel, capturedLogs
 
 from flip.cluster.wire.impairments import Defects
 from flip.monitoring.reports import impairments
-from flip.simulation.machine import Machine
+from flip.simulation.resources import ActiveResources
 from tests.simulated.scenarios.command_line_case import NOT_SERVED, CommandLineCase
 from tests.simulated.scenarios.unit_watch_case import UNIT
 from tests.simulated.scenarios.unit_watch_case import description as with_unit
@@ -23,7 +23,7 @@ class StartTests(CommandLineCase):
         super().setUp()
         self.dead = set()  # the data points that do not work on n1
         for name in ("has", "service_works"):
-            self.patch(Machine, name, self.unless_dead(getattr(Machine, name)))
+            self.patch(ActiveResources, name, self.unless_dead(getattr(ActiveResources, name)))
 
     def sleep(self, seconds):
         super().sleep(seconds if self.world.now < self.launched + 2 else 1)
@@ -33,9 +33,9 @@ class StartTests(CommandLineCase):
         self.launched = self.world.now
 
     def unless_dead(self, works):
-        def patched(machine, point, *members):
-            dead = machine.id == "n1" and point[1] in self.dead
-            return not dead and works(machine, point, *members)
+        def patched(resources, point, *members):
+            dead = resources._machine.id == "n1" and point[1] in self.dead
+            return not dead and works(resources, point, *members)
 
         return patched
 
@@ -74,7 +74,7 @@ class StartTests(CommandLineCase):
 
     def test_outage_lasts_until_a_verification_passes(self):
         self.start_dead()
-        self.patch(Machine, "has", lambda *_: False)
+        self.patch(ActiveResources, "has", lambda *_: False)
         self.on("n0", "drain")
         self.world.run(25)
         self.on("n0", "undrain")
@@ -101,7 +101,7 @@ class StartTests(CommandLineCase):
             self.world.schedule(20, self.dead.clear)
             self.assertEqual(self.on("n0", line), 0)
             self.assertTrue(20 < self.world.now - began < 25)
-            self.assertEqual([run[1] for run in self.world["n1"].runs].count("alive"), 1)
+            self.assertEqual([run[1] for run in self.world["n1"].hooks.runs].count("alive"), 1)
             self.assertEqual(self.codes("n0"), [])
 
     def test_unit_that_dies_after_each_start_fails_the_move(self):
@@ -123,7 +123,7 @@ class StartTests(CommandLineCase):
         while self.codes("n0"):  # a status after every step of the simulation would take too long
             self.assertLess(self.world.now, deadline)
             self.world.run(min(1, deadline - self.world.now))
-        self.assertEqual([run[1] for run in self.world["n1"].runs].count("alive"), 1)
+        self.assertEqual([run[1] for run in self.world["n1"].hooks.runs].count("alive"), 1)
 
     def test_wait_allows_for_the_timeout_of_the_check(self):
         self.start(data=1, verify={"run": "test", "interval": HOUR, "timeout": 90_000})

@@ -30,7 +30,7 @@ class StateHookTests(ClusterTestCase):
 
     def test_starting_node_runs_on_release_for_what_it_does_not_hold(self):
         expected = {("ip", ONE): "acquire", ("ip", TWO): "release"}
-        assert_that(self.world["flip"].state_calls, equal_to(expected))
+        assert_that(self.world["flip"].hooks.state_calls, equal_to(expected))
 
     def test_remaining_owner_runs_on_acquire_last_after_a_split_brain(self):
         self.world["flip1"].freeze()
@@ -44,9 +44,9 @@ class StateHookTests(ClusterTestCase):
         world, machine = self.world, self.world["flip"]
         drain(world["flip1"])
         self.await_holdings(world, FLIP1_DOWN)
-        usual, machine.hook_time = machine.hook_time, Uniform(5, 5)
+        usual, machine.hooks.duration = machine.hooks.duration, Uniform(5, 5)
         world.run(1)
-        machine.hook_time = usual
+        machine.hooks.duration = usual
         world["flip1"].running_node.parts.reconciler.failback.undrain(("ip",))
         world.fault("drain of flip1", began=False)
         self.converge()
@@ -54,7 +54,7 @@ class StateHookTests(ClusterTestCase):
     def test_stop_runs_on_release_for_every_resource(self):
         self.world["flip1"].leave()
         self.converge()
-        assert_that(set(self.world["flip1"].state_calls.values()), equal_to({"release"}))
+        assert_that(set(self.world["flip1"].hooks.state_calls.values()), equal_to({"release"}))
 
     def test_recorded_on_release_runs_for_a_resource_removed_while_down(self):
         machine = self.world["flip1"]
@@ -63,23 +63,25 @@ class StateHookTests(ClusterTestCase):
             self.world.configuration_of("flip1", self.world.configure(system(data=[ONE])))
         )
         self.world.run(10)
-        assert_that(machine.state_calls["ip", TWO], equal_to("release"))
+        assert_that(machine.hooks.state_calls["ip", TWO], equal_to("release"))
 
     def test_failing_member_is_an_alarm_and_blocks_no_other_member(self):
         machine = self.world["flip1"]
-        machine.failing.add(("acquire", "b"))
+        machine.faults.failing_hooks.add(("acquire", "b"))
         reconfigure(self.world, system(data=[["a", "b", "c"], ONE], **HOOKS))
         self.world.run(60)
-        assert_that(machine.state_calls, has_entries({("ip", one): "acquire" for one in "ac"}))
+        assert_that(
+            machine.hooks.state_calls, has_entries({("ip", one): "acquire" for one in "ac"})
+        )
         assert_that(alarms(machine), has_entries("state-hook-failed", contains_string("for b (")))
         assert_that(sum("acquire b:" in line for line in self.world.history), less_than(9))
-        machine.failing.clear()
+        machine.faults.failing_hooks.clear()
         self.converge(31)
         assert_that(alarms(machine), empty())
 
     def test_failing_on_release_delays_no_takeover_and_can_be_abandoned(self):
         machine = self.world["flip1"]
-        machine.failing.add(("release", TWO))
+        machine.faults.failing_hooks.add(("release", TWO))
         control = commands(machine.running_node, None)
         drain(machine)
         self.await_holdings(self.world, FLIP1_DOWN, 0.5)
@@ -93,10 +95,10 @@ class StateHookTests(ClusterTestCase):
         renamed["cluster"]["system"] = {"vip": renamed["cluster"]["system"]["ip"]}
         for id in ("flip", "flip1"):
             renamed["servers"][id]["systems"] = ["vip"]
-        world["flip1"].failing.add(("release", TWO))
+        world["flip1"].faults.failing_hooks.add(("release", TWO))
         reconfigure(world, renamed)
         world.run(3)
-        world["flip1"].failing.clear()
+        world["flip1"].faults.failing_hooks.clear()
         self.converge()
         calls = [line for line in world.history if "flip1: " in line and f"{TWO}: success" in line]
         assert_that(calls[-1], contains_string("acquire"))
@@ -138,7 +140,7 @@ class LocalMoveTests(ClusterTestCase):
     def test_release_without_a_next_owner_is_reported(self):
         world, moves = self.begin(check={"tcp": "127.0.0.1:80"}, all_unfit="release")
         for id in ("flip", "flip1"):
-            world[id].check_faults.fails.add("ip")
+            world[id].faults.checks.fails.add("ip")
             world.fault(f"checks fail on {id}")
             world.run(15)
         kind, members, *rest = moves()[-1]

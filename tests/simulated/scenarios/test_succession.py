@@ -62,7 +62,7 @@ def hosts(world):
     return [
         machine.id
         for machine in world.machines.values()
-        if any(machine.has(point, "x") for point in machine.served)
+        if any(machine.resources.has(point, "x") for point in machine.resources.served)
     ]
 
 
@@ -70,7 +70,7 @@ class SuccessionTests(VerdictCase):
     def slow(self, description, hook=HOOK, **files):
         world = self.healthy(description, **files)
         for machine in world.machines.values():
-            machine.hook_time = Uniform(hook, hook)
+            machine.hooks.duration = Uniform(hook, hook)
         return world
 
     @sampled((*range(60), 112, 164), (7, 112, 164))
@@ -107,7 +107,7 @@ class SuccessionTests(VerdictCase):
         both, without = cluster([["x"], ["y"]], ["ip", "db"]), cluster([["y"]], ["db"])
         again = demoted(cluster([["x"], ["y"]], ["web", "db"]))
         world = self.healthy(both, without=without, again=again)
-        world["n0"].failing.add(("down", "x"))
+        world["n0"].faults.failing_hooks.add(("down", "x"))
         for file in ("without", "again"):
             world.change(Method.APPLY, file)
             world.run(3)
@@ -121,7 +121,7 @@ class SuccessionTests(VerdictCase):
         """The node catches up with the revision before it knows its peers' claims."""
         world = self.healthy(cluster([["x"]]), renamed=demoted(cluster([["x"]], ["web"])))
         world["n1"].kill()
-        world["n0"].failing.add(("down", "x"))
+        world["n0"].faults.failing_hooks.add(("down", "x"))
         world.run(4)
         world.change(Method.APPLY, "renamed")
         world.run(3)
@@ -138,7 +138,7 @@ class SuccessionTests(VerdictCase):
         files = {"moved": moved, "more": more}
         for seed in range(2):
             world = self.healthy(first, seed, **files)
-            world["n0"].failing.add(("down", "x"))
+            world["n0"].faults.failing_hooks.add(("down", "x"))
             for file in files:
                 world.change(Method.APPLY, file)
                 world.run(2)
@@ -149,7 +149,7 @@ class SuccessionTests(VerdictCase):
         again = demoted(cluster([["x"], ["y"]], ["web", "db"]))
         for steps in (("again", None), ("without", None, "again")):
             world = self.healthy(both, without=without, again=again)
-            world["n0"].failing.add(("down", "x"))
+            world["n0"].faults.failing_hooks.add(("down", "x"))
             for file in steps:
                 if file is None:
                     world["n1"].kill()
@@ -158,7 +158,7 @@ class SuccessionTests(VerdictCase):
                     world.change(Method.APPLY, file)
                 world.run(5)
             assert_that(hosts(world), equal_to(["n0"]), str(steps))
-            world["n0"].failing.clear()
+            world["n0"].faults.failing_hooks.clear()
             world.run_until(lambda world=world: hosts(world) == ["n1"], 40)
 
     @sampled(CHANGES[1:], (RENAMED, UNGROUPED))
@@ -168,10 +168,10 @@ class SuccessionTests(VerdictCase):
             world = self.healthy(cluster(*before), changed=demoted(cluster(*after)))
             world["n1"].leave()
             world.run(2)
-            world["n1"].hook_time = Uniform(2.9, 2.9)
+            world["n1"].hooks.duration = Uniform(2.9, 2.9)
             world.start("n1")
-            world.run_until(lambda world=world: world["n1"].running_hooks, 10)
-            world["n1"].hook_time = Uniform(STEP, STEP)
+            world.run_until(lambda world=world: world["n1"].hooks.running, 10)
+            world["n1"].hooks.duration = Uniform(STEP, STEP)
             began = world.now
             world.change(Method.APPLY, "changed")
             world.run_until(lambda world=world: "n1" in hosts(world), 15)
@@ -182,11 +182,11 @@ class SuccessionTests(VerdictCase):
         world = self.healthy(cluster([["x"]], exclusive=True))
         world["n0"].leave()
         world.run(3)
-        world["n0"].failing.add(("down", "x"))
+        world["n0"].faults.failing_hooks.add(("down", "x"))
         world.start("n0")
         world.run(8)
         assert_that(hosts(world), equal_to(["n1"]))
-        world["n0"].failing.clear()
+        world["n0"].faults.failing_hooks.clear()
         world.run_until(lambda: hosts(world) == ["n0"], 20)
 
     def test_same_name_in_an_unchanged_system_is_a_different_resource(self):
@@ -195,7 +195,7 @@ class SuccessionTests(VerdictCase):
         for description in (both, without):
             description["servers"]["n0"]["systems"].remove("db")
         world = self.healthy(both, without=without)
-        world["n0"].failing.add(("down", "x"))
+        world["n0"].faults.failing_hooks.add(("down", "x"))
         world.change(Method.APPLY, "without")
         world.run(3)
         world["n1"].leave()
@@ -209,7 +209,7 @@ class NewlyExclusiveTests(VerdictCase):
     def releasing(self, systems=("ip",), seed=1, servers=4):
         changed = demoted(cluster([["x"]], systems, servers, exclusive=True))
         world = self.healthy(cluster([["x"]], servers=servers), seed, changed=changed)
-        world["n0"].failing.add(("down", "x"))
+        world["n0"].faults.failing_hooks.add(("down", "x"))
         world.change(Method.APPLY, "changed")
         world.run(3)
         return world
@@ -228,7 +228,7 @@ class NewlyExclusiveTests(VerdictCase):
         world["n1"].kill()
         world.start("n1")
         self.assert_waits(world, "web")
-        world["n0"].failing.clear()
+        world["n0"].faults.failing_hooks.clear()
         world.start("n0")
         world.run_until(lambda: hosts(world) == ["n1"], 20)
 
@@ -261,7 +261,7 @@ class NewlyExclusiveTests(VerdictCase):
             world = self.releasing(servers=3)
             self.crash(world, damage)
             self.assert_waits(world)
-            world["n0"].failing.clear()
+            world["n0"].faults.failing_hooks.clear()
             world.start("n0")
             world.run_until(lambda world=world: hosts(world) == ["n1"], 20)
 
@@ -269,7 +269,7 @@ class NewlyExclusiveTests(VerdictCase):
         """n2 misses the records of the release, as if gossip had skipped them."""
         changed = cluster([["x"]], servers=3, exclusive=True)
         world = self.healthy(cluster([["x"]], servers=3), changed=changed)
-        world["n0"].hook_time = Uniform(HOOK, HOOK)
+        world["n0"].hooks.duration = Uniform(HOOK, HOOK)
         world.change(Method.APPLY, "changed")
         world.run_until(lambda: world["n2"].running_node.journal.unleased, 5)
         parts = world["n2"].running_node.parts
@@ -297,7 +297,7 @@ class NewlyExclusiveTests(VerdictCase):
         assert_that(hosts(world), equal_to(["n0"]))
         waiting = status(world["n2"].running_node.parts)["systems"]["ip"]["waiting"]
         assert_that(waiting["x"], contains_string("flip confirm-down n0"))
-        world["n0"].failing.clear()
+        world["n0"].faults.failing_hooks.clear()
         world.start("n0")
         world.run_until(lambda: hosts(world) == ["n1"], 20)
 
@@ -318,7 +318,7 @@ class NewlyExclusiveTests(VerdictCase):
         """This also holds for a peer that missed its release."""
         changed = cluster([["x"]], exclusive=True)
         world = self.healthy(cluster([["x"]]), changed=changed)
-        world["n0"].hook_time = Uniform(HOOK, HOOK)
+        world["n0"].hooks.duration = Uniform(HOOK, HOOK)
         world.change(Method.APPLY, "changed")
         world.run(1.5)
         world.cut(["n1"], world.others("n1"))
@@ -336,7 +336,7 @@ class NewlyExclusiveTests(VerdictCase):
         world.run(5)
         world["n1"].leave()
         world.run_until(lambda: not world["n1"].running, 10)
-        world["n0"].failing.clear()
+        world["n0"].faults.failing_hooks.clear()
         world.start("n0")
         for id in ("n2", "n3"):
             world[id].running_node.parts.reconciler.failback.drain()
@@ -384,7 +384,7 @@ class NewlyExclusiveTests(VerdictCase):
         world = self.healthy(cluster([["x"]]), changed=changed)
         membership = world["n0"].running_node.parts.membership
         self.patch(world["n0"].running_node.parts.reconciler, "_publish", lambda *_: None)
-        world["n0"].failing.add(("down", "x"))
+        world["n0"].faults.failing_hooks.add(("down", "x"))
         world.change(Method.APPLY, "changed")
         world.run_until(lambda: world["n0"].exclusive("ip"), 10)
         world.run(0.8)
@@ -402,7 +402,7 @@ class NewlyExclusiveTests(VerdictCase):
         changed = cluster([["x"]], exclusive=True)
         changed["cluster"]["system"]["ip"]["hook_timeout"] = 1000
         world = self.healthy(cluster([["x"]]), changed=changed)
-        world["n0"].hook_time = Uniform(5, 5)
+        world["n0"].hooks.duration = Uniform(5, 5)
         world["n0"].leave()
         world.change(Method.APPLY, "changed")
         world.run_until(lambda: not world["n0"].running and hosts(world) == ["n1"], 15)
@@ -422,12 +422,12 @@ class HistoryTests(VerdictCase):
 
     def quarantined(self, data, member, **files):
         world = self.healthy(cluster([data]), **files)
-        world["n0"].failing.add(("alive", member))
+        world["n0"].faults.failing_hooks.add(("alive", member))
         world["n0"].reboot()
         world.start("n0")
         world.run(15)
         assert_that(hosts(world), equal_to(["n1"]))
-        world["n0"].failing.clear()
+        world["n0"].faults.failing_hooks.clear()
         return world
 
     def test_only_a_longer_timeout_ends_a_quarantine(self):
@@ -485,7 +485,7 @@ class ReplicationTests(VerdictCase):
             world.offer(id, base)
             world.run(1)
         assert_that(hosts(world), equal_to(["n0", "n1", "n2", "n3"]))
-        assert_that([run for run in world["n0"].runs if run[1] == "down"], empty())
+        assert_that([run for run in world["n0"].hooks.runs if run[1] == "down"], empty())
 
 
 class LocalSuccessionTests(VerdictCase):
@@ -493,8 +493,8 @@ class LocalSuccessionTests(VerdictCase):
         renamed = cluster([["x"]], ["web"], alive="start", down="stop")
         world = self.healthy(cluster([["x"]]), renamed=renamed)
         owner = world["n0"]
-        owner.hook_time = Uniform(HOOK, HOOK)
-        owner.runs.clear()
+        owner.hooks.duration = Uniform(HOOK, HOOK)
+        owner.hooks.runs.clear()
         world.change(Method.APPLY, "renamed")
         world.run_until(lambda: owner.held("web"), 20)
         assert_that(owner.held("ip"), empty())

@@ -209,7 +209,7 @@ class SimulatedSharedCheckTests(ManySystemsCase):
         for part in ("s0", "s1", "s1/web"):
             check = {"name": "web", "tcp": "127.0.0.1:80", "shared": True}
             world = self.serving(2, check=[check])
-            world["n0"].check_faults.fails.add(part)
+            world["n0"].faults.checks.fails.add(part)
             world.run(10)
             assert world["n1"].held("s0")
             assert world["n1"].held("s1")

@@ -96,7 +96,7 @@ class ReporterTests(ClusterTestCase):
         world.agree(description)
         self.addCleanup(world.close)
         for machine in world.machines.values():
-            machine.forces_start = False
+            machine.commands.forces_start = False
         return world
 
     def test_node_that_refuses_its_start_does_not_keep_the_operator_waiting(self):

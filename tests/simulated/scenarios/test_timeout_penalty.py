@@ -15,7 +15,7 @@ class TimeoutPenaltyTests(DelayCase):
 
     def slow_down(self, *ids):
         for id in ids:
-            self.world[id].check_faults.hangs.add("ip")
+            self.world[id].faults.checks.hangs.add("ip")
         self.world.fault(f"slow checks on {ids}")
         self.world.run(QUIET)
 
@@ -31,16 +31,16 @@ class TimeoutPenaltyTests(DelayCase):
     def test_nothing_moves_if_the_owner_notices_a_slow_backend_first_and_its_recovery_last(self):
         self.begin(check=[TOLERANT])
         self.world.fault("a slow backend")
-        self.world["n0"].check_faults.hangs.add("ip")
+        self.world["n0"].faults.checks.hangs.add("ip")
         self.await_result("n0", "failures")
         for id in ("n1", "n2"):
-            self.world[id].check_faults.hangs.add("ip")
+            self.world[id].faults.checks.hangs.add("ip")
         self.expect_nothing_for(QUIET)
         self.world.fault("the backend recovers")
-        self.world["n1"].check_faults.hangs.clear()
+        self.world["n1"].faults.checks.hangs.clear()
         self.await_result("n1", "successes")
         for id in ("n0", "n2"):
-            self.world[id].check_faults.hangs.clear()
+            self.world[id].faults.checks.hangs.clear()
         self.expect_nothing_for(QUIET)
 
     def await_result(self, id, counter):
@@ -48,7 +48,7 @@ class TimeoutPenaltyTests(DelayCase):
 
     def test_wait_for_the_other_nodes_is_short_even_with_a_long_interval(self):
         self.begin(check=[TOLERANT | {"interval": 20_000, "fall": 1}])
-        self.world["n0"].check_faults.hangs.add("ip")
+        self.world["n0"].faults.checks.hangs.add("ip")
         self.world.fault("a slow check")
         self.world.run_until(lambda: not self.check_of("n0")["fit"], 21)
         self.world.fault("a demotion")

@@ -86,9 +86,9 @@ class TwoNodeCase(ClusterTestCase):
 
     def stays(self, world: World) -> None:
         """Assert that no hook runs and nothing moves."""
-        ran = [len(machine.runs) for machine in world.machines.values()]
+        ran = [len(machine.hooks.runs) for machine in world.machines.values()]
         world.run(LATER)
-        assert_that([len(machine.runs) for machine in world.machines.values()], equal_to(ran))
+        assert_that([len(machine.hooks.runs) for machine in world.machines.values()], equal_to(ran))
         assert_that(self.divided(world), equal_to(True))
 
     def isolate(self, world: World, id: str) -> None:
@@ -359,7 +359,7 @@ class QuorumOneTests(TwoNodeCase):
         world[B].start()
         world.run_until(lambda: self.divided(world) and is_converged(world), SETTLING)
         announcements = [
-            run for run in world[A].runs if run[0] >= back and run[1:] == ("alive", ONE)
+            run for run in world[A].hooks.runs if run[0] >= back and run[1:] == ("alive", ONE)
         ]
         assert_that(announcements, has_length(1), "\n".join(world.history))
 
@@ -432,9 +432,9 @@ class LossTests(TwoNodeCase):
         for seed in seeds:
             world = self.two(seed)
             world.network.loss = 0.1
-            ran = [len(machine.runs) for machine in world.machines.values()]
+            ran = [len(machine.hooks.runs) for machine in world.machines.values()]
             world.run(600)
-            assert_that([len(one.runs) for one in world.machines.values()], equal_to(ran))
+            assert_that([len(one.hooks.runs) for one in world.machines.values()], equal_to(ran))
             reached = [world[id].running_node.parts.membership.witness for id in (A, B)]
             assert_that([one and one.reached() for one in reached], equal_to([True, True]))
 

@@ -177,7 +177,7 @@ class OutageTests(UnfinishedCase):
         self.world.run(MARGIN)
         self.world["n0"].disk.save(b"", "flush")
         self.inject("reboot n0", then=2 * MARGIN)
-        self.world["n0"].hook_time = Uniform(2.0, 2.0)
+        self.world["n0"].hooks.duration = Uniform(2.0, 2.0)
         self.world.start("n0")
         for _ in range(20):
             assert_that(self.critical("n1"), empty())

@@ -149,5 +149,5 @@ class MovedUnitTests(ChangeCase):
         assert_that(answer["changes"], is_not(has_item(contains_string("restarts no unit"))))
         self.world.run(0.3)
         assert_that(self.steps_of(DB), equal_to([f"n0 -{DB}"]))
-        self.world.run_until(lambda: POINT in self.world["n0"].addressed, 60)
+        self.world.run_until(lambda: POINT in self.world["n0"].resources.addressed, 60)
         assert_that(self.steps_of(TIMER), equal_to([f"n1 -{TIMER}", f"n0 +{TIMER}"]))

@@ -59,7 +59,7 @@ class StopTests(StrayCase):
     def test_strays_are_stopped_in_order_and_the_owner_notices_nothing(self):
         for settings in ({}, EXCLUSIVE, FENCED, {"vip_first": True}):
             self.running(**UNITS, **settings)
-            self.world.run_until(lambda: POINT in self.world["n0"].addressed, 30)
+            self.world.run_until(lambda: POINT in self.world["n0"].resources.addressed, 30)
             self.start_strays()
             self.world.run_until(self.alarms, CONFIRMATION)
             self.expect_steps(1, *STOPPED)
@@ -71,14 +71,14 @@ class StopTests(StrayCase):
     def test_strays_are_stopped_after_a_start_at_which_the_guard_was_slow(self):
         for settings in (EXCLUSIVE, FENCED):
             self.running(**UNITS, **settings)
-            self.world.run_until(lambda: POINT in self.world["n0"].addressed, 30)
+            self.world.run_until(lambda: POINT in self.world["n0"].resources.addressed, 30)
             standby = self.world["n2"]
             standby.kill()
-            standby.starve_guards()
-            standby.kill_guard()
+            standby.processes.starve_guards()
+            standby.processes.kill_guard()
             standby.start()
             self.world.run(5)
-            standby.feed_guards()
+            standby.processes.feed_guards()
             self.world.run(15)
             self.start_strays()
             self.expect_steps(CONFIRMATION + 1, *STOPPED)

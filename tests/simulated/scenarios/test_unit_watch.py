@@ -54,14 +54,14 @@ class StatusTests(UnitWatchCase):
 class FaultTests(UnitWatchCase):
     def test_standby_is_skipped_even_as_the_last_resort_and_recovers(self):
         world = self.serving(exclusive=True)
-        world["n1"].lacks.add(UNIT)
-        world["n2"].lacks.add(UNIT)
+        world["n1"].faults.lacks.add(UNIT)
+        world["n2"].faults.lacks.add(UNIT)
         world.run(PERIOD + 1)
         assert_that(self.alarms("n1")["unit-unusable"], contains_string(UNIT))
         world["n0"].leave()
         world.run(5)
         assert_that(self.owners(), empty())
-        world["n2"].lacks.clear()
+        world["n2"].faults.lacks.clear()
         world.run_until(lambda: self.owners() == ["n2"], PERIOD + 2)
         world.run(1)
         assert_that(self.alarms("n2"), is_not(has_key("unit-unusable")))
@@ -80,7 +80,7 @@ class FaultTests(UnitWatchCase):
 
     def test_owner_stays_while_its_units_run_or_are_paused(self):
         world = self.serving()
-        world["n0"].lacks.add(UNIT)
+        world["n0"].faults.lacks.add(UNIT)
         world.run(PERIOD + 1)
         assert_that(self.alarms("n0"), has_key("unit-unusable"))
         pauses = self.node("n0").parts.reconciler.pauses
@@ -93,7 +93,7 @@ class FaultTests(UnitWatchCase):
         world = self.serving()
         world["n0"].leave()
         world.run(5)
-        world["n0"].lacks.add(UNIT)
+        world["n0"].faults.lacks.add(UNIT)
         self.delay_surveys("n0")
         before = self.changes()
         self.restart("n0")
@@ -135,7 +135,7 @@ class FaultTests(UnitWatchCase):
 class ReviewTests(UnitWatchCase):
     def test_new_unit_that_a_standby_lacks_is_refused_but_an_old_fault_blocks_nothing(self):
         world = self.running(description())
-        world["n2"].lacks.add("new.service")
+        world["n2"].faults.lacks.add("new.service")
         file = with_system(self.file, units=[UNIT, "new.service"])
         refusal = self.refused(self.apply, file)
         assert_that(refusal, contains_string("n2: cluster.system.ip.units: new.service is not"))
@@ -144,7 +144,7 @@ class ReviewTests(UnitWatchCase):
         assert_that(setting, equal_to(edit))
         assert_that(effect, contains_string("starts only new.service"))
         world = self.serving()
-        world["n1"].lacks.add(UNIT)
+        world["n1"].faults.lacks.add(UNIT)
         world.run(PERIOD + 1)
         answer = self.apply(with_system(self.file, order=["n1"]))
         assert_that((answer["moves"], self.owners()), equal_to(([], ["n0"])))
@@ -152,7 +152,7 @@ class ReviewTests(UnitWatchCase):
     def test_nodes_that_object_get_one_warning_and_are_not_taken_for_older_ones(self):
         world = self.running(description())
         for id in ("n1", "n2"):
-            world[id].lacks.add("new.service")
+            world[id].faults.lacks.add("new.service")
         file = with_system(self.file, units=["new.service"], check={"tcp": "127.0.0.1:80"})
         warnings = self.apply(file, dry=True)["doubts"]
         (warning,) = (one for one in warnings if "n1" in one)

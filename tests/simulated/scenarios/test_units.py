@@ -135,7 +135,7 @@ class TimingTests(ServiceCase):
     def test_vip_is_renewed_in_time_when_most_of_the_lease_is_reserved_for_the_stop(self):
         for settings in ({"fence": "watchdog"}, {"hook_timeout": 4800}):
             self.running(**UNITS, exclusive=True, lease=7600, **settings)
-            assert_that(self.world["n0"].whole(POINT), equal_to(True))
+            assert_that(self.world["n0"].resources.whole(POINT), equal_to(True))
             self.expect_steps(10)
 
     def test_isolated_node_abandons_a_slow_start(self):
@@ -222,7 +222,7 @@ class WatchingTests(ServiceCase):
             reply((1, "Failed to connect to bus"))
 
         def kill(arguments, reply, *_):  # as the timeout of a verification does
-            for end in list(self.world["n0"].running_hooks):
+            for end in list(self.world["n0"].hooks.running):
                 end(False)
 
         for systemctl in (refuse, kill):
@@ -326,7 +326,7 @@ class ReviewTests(ServiceCase):
             self.world = world = self.cluster(described(**service))
             world.agree(described(**service))
             for machine in world.machines.values():
-                machine.hook_time = Uniform(1, 1)
+                machine.hooks.duration = Uniform(1, 1)
             world.start()
             world.run(5)
             doubts = self.preview(described(**service, hook_timeout=200), "doubts")
@@ -335,7 +335,7 @@ class ReviewTests(ServiceCase):
     def test_unit_that_no_node_could_serve_under_its_new_name_is_an_outage(self):
         self.agreed(described(units=[DB], data=["old"]))
         for machine in self.world.machines.values():
-            machine.check_faults.fails.add("ip")
+            machine.faults.checks.fails.add("ip")
         unfit = {"check": {"tcp": "127.0.0.1:80"}, "all_unfit": "release"}
         refusals = self.preview(described(units=[DB], data=["new"], **unfit), "refusals")
         assert_that(refusals, contains_string("no node could serve new"))
@@ -388,13 +388,13 @@ class ChangeTests(ServiceCase):
         Invariants(world)
         world.agree(before)
         world.start()
-        world.run_until(lambda: POINT in world["n0"].addressed, 15)
+        world.run_until(lambda: POINT in world["n0"].resources.addressed, 15)
         self.fault(f"slow-stop n0/{DB}:0.9s")
         world.change(method, "after")
         ((name, system),) = after["cluster"]["system"].items()
         point = name, system["data"][0]
         world.run(1.5)
-        world.run_until(lambda: not world.changing and world[owner].whole(point), 60)
+        world.run_until(lambda: not world.changing and world[owner].resources.whole(point), 60)
         world.run(2)
         running = {
             (id, unit.name)

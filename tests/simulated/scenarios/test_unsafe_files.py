@@ -31,8 +31,8 @@ class KeyCase(UnsafeCase):
     def cluster(self, description, seed=1):
         world = super().cluster(description, seed)
         for machine in world.machines.values():
-            machine.guards_key = True
-            machine.has_readable_key = self.has_readable_key
+            machine.faults.guards_key = True
+            machine.faults.has_readable_key = self.has_readable_key
         return world
 
     def expect_serving(self, *alarms):
@@ -124,7 +124,7 @@ class ReadableKeyTests(KeyCase):
 
     def chmod(self):
         for machine in self.world.machines.values():
-            machine.has_readable_key = False
+            machine.faults.has_readable_key = False
 
     def test_chmod_admits_a_refused_node(self):
         self.launch(STRONG)
@@ -162,7 +162,7 @@ class ExposedKeyTests(KeyCase):
     def setUp(self):
         super().setUp()
         self.launch(STRONG)
-        self.world["n0"].has_readable_key = True
+        self.world["n0"].faults.has_readable_key = True
 
     def test_reload_is_refused_until_the_chmod_also_after_the_alarm(self):
         for pause in (0, 2 * unsafe_watch.PERIOD):
@@ -171,7 +171,7 @@ class ExposedKeyTests(KeyCase):
             assert_that(self.printed(), contains_string("chmod o-r"))
         assert_that((self.stored().number, len(self.owners())), equal_to((0, 1)))
         assert_that(self.problems("n0"), has_item("unsafe-setup"))
-        self.world["n0"].has_readable_key = False
+        self.world["n0"].faults.has_readable_key = False
         assert_that(self.reload_file(self.edited), equal_to(0), self.printed())
 
     def test_other_changes_commit(self):

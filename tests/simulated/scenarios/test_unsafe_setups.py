@@ -94,17 +94,17 @@ class ExistingClusterTests(UnsafeCase):
 
     def test_node_without_state_does_not_bring_a_setup_that_its_peers_lack(self):
         self.launch(SERVICE)
-        self.world["n0"].unsafe_units[DB] = UnsafeKind.STARTS_AT_BOOT
+        self.world["n0"].faults.unsafe_units[DB] = UnsafeKind.STARTS_AT_BOOT
         self.restart("n0", stateless=True)
         assert_that(self.owners(), equal_to(["n1"]))
-        self.world["n0"].unsafe_units.clear()
+        self.world["n0"].faults.unsafe_units.clear()
         self.world.run(2 * SETTLING)
         assert_that((self.owners(), self.problems("n0")), equal_to((["n0"], {})))
 
     def test_setup_that_appears_on_a_host_raises_the_alarm_and_stops_nothing(self):
         self.launch(SERVICE)
         began = self.world.now
-        self.world["n0"].unsafe_units[DB] = UnsafeKind.STARTS_AT_BOOT
+        self.world["n0"].faults.unsafe_units[DB] = UnsafeKind.STARTS_AT_BOOT
         self.world.run(unsafe_watch.PERIOD)
         assert_that([*self.problems("n0")], equal_to(["unsafe-setup"]))
         assert_that(self.hooks_since(began), empty())
@@ -217,9 +217,9 @@ class ChangeTests(UnsafeCase):
         two_servers = copy.deepcopy(SERVICE)
         two_servers["servers"]["n2"]["systems"] = []
         self.existing(two_servers)
-        self.world["n2"].unsafe_units = {DB: UnsafeKind.STARTS_AT_BOOT}
+        self.world["n2"].faults.unsafe_units = {DB: UnsafeKind.STARTS_AT_BOOT}
         self.expect_refused(SERVICE, f"unsafe: {DB}")
-        self.world["n2"].unsafe_units = dict(self.unsafe_units)
+        self.world["n2"].faults.unsafe_units = dict(self.unsafe_units)
         self.expect_changed(SERVICE)
 
 

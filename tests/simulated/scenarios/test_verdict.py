@@ -169,14 +169,14 @@ class ServiceTests(VerdictCase):
 
     def test_resource_is_unserved_while_alive_runs_after_a_failure(self):
         world = self.healthy(system())
-        world["flip"].hook_time = Uniform(8.0, 8.0)
+        world["flip"].hooks.duration = Uniform(8.0, 8.0)
         world["flip1"].reboot()
         world.run(5)
         assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
 
     def test_claim_with_failed_alive_and_stuck_down_is_unserved(self):
         world = self.healthy(system())
-        world["flip"].failing |= {("alive", TWO), ("down", TWO)}
+        world["flip"].faults.failing_hooks |= {("alive", TWO), ("down", TWO)}
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(30)
         assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
@@ -193,7 +193,7 @@ class ServiceTests(VerdictCase):
     def test_replica_that_fails_to_start_is_reported_missing(self):
         world = self.healthy(system(type="replicate"))
         world["flip1"].reboot()
-        world["flip1"].failing.add(("alive", ONE))
+        world["flip1"].faults.failing_hooks.add(("alive", ONE))
         world.start("flip1")
         world.run(20)
         assert_that(text(world, "flip2", "replica-missing"), contains_string("on flip1"))
@@ -202,7 +202,7 @@ class ServiceTests(VerdictCase):
         world = self.healthy(system())
         world["flip1"].kill()
         world.run(5)
-        world["flip1"].failing.add(("down", TWO))
+        world["flip1"].faults.failing_hooks.add(("down", TWO))
         world.start("flip1")
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(20)
@@ -255,8 +255,8 @@ class ServiceTests(VerdictCase):
     def test_held_resource_is_unserved_while_it_is_restored(self):
         """A claim stays held while `alive` restores what `verify` has found missing."""
         world = self.healthy(system(verify="verify", check_interval=1000))
-        world["flip"].hook_time = Uniform(6.0, 6.0)
-        world["flip"].take_away(("ip", ONE))
+        world["flip"].hooks.duration = Uniform(6.0, 6.0)
+        world["flip"].resources.take_away(("ip", ONE))
         world.run_until(lambda: ONE in world["flip"].held(), 20)  # `alive` has started
         world.run(4)
         for id in ("flip", "flip2"):
@@ -270,8 +270,8 @@ class ServiceTests(VerdictCase):
     def test_lost_replica_is_missing_even_during_the_startup_allowance(self):
         settings = {"verify": "verify", "check_interval": 1000, "hook_timeout": 30000}
         world = self.healthy(system(type="replicate", **settings))
-        world["flip"].hook_time = Uniform(3.0, 3.0)
-        world["flip"].take_away(("ip", ONE))
+        world["flip"].hooks.duration = Uniform(3.0, 3.0)
+        world["flip"].resources.take_away(("ip", ONE))
         world.run_until(lambda: ONE in world["flip"].held(), 20)  # `alive` has started
         assert_that(codes(world, "flip", "critical"), equal_to({"replica-missing"}))
 
@@ -293,7 +293,7 @@ class ServiceTests(VerdictCase):
         world = self.healthy(system(failback="manual"))
         world.cut(["flip1"], ["flip", "flip2"])
         world.run(8)
-        world["flip1"].failing.add(("down", TWO))
+        world["flip1"].faults.failing_hooks.add(("down", TWO))
         world.heal()
         world.run(6)
         assert_that(codes(world, "flip2", "critical"), equal_to({"split-brain"}))
@@ -301,7 +301,7 @@ class ServiceTests(VerdictCase):
     def test_leftover_of_a_killed_daemon_counts_as_a_second_owner(self):
         """Unlike a precautionary cleanup, it counts until `down` has ended."""
         world = self.healthy(system(failback="manual", hook_timeout=30000))
-        world["flip1"].hook_time = Uniform(20.0, 20.0)
+        world["flip1"].hooks.duration = Uniform(20.0, 20.0)
         world["flip1"].kill()
         await_served(world, "flip", {ONE, TWO}, 10)
         world.start("flip1")
@@ -314,7 +314,7 @@ class ServiceTests(VerdictCase):
         world = self.healthy(system(**settings), changed=system(**settings, delay=1))
         world.change(Method.APPLY, "changed")
         world.run(1)
-        world["flip1"].hook_time = Uniform(20.0, 20.0)
+        world["flip1"].hooks.duration = Uniform(20.0, 20.0)
         world.cut(["flip1"], ["flip", "flip2"])
         world.run(8)
         world.heal()
@@ -323,18 +323,18 @@ class ServiceTests(VerdictCase):
 
     def test_failed_state_hook_is_reported_by_peers_until_it_succeeds(self):
         world = self.healthy(system(on_acquire="acquire"))
-        world["flip"].failing.add(("acquire", TWO))
+        world["flip"].faults.failing_hooks.add(("acquire", TWO))
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(15)
         assert_that(text(world, "flip2", "hook-failed"), contains_string("failed on flip"))
-        world["flip"].failing.clear()
+        world["flip"].faults.failing_hooks.clear()
         world.run(40)
         assert_that(codes(world, "flip2"), empty())
 
     def test_failed_release_of_an_orphan_is_reported_by_peers(self):
         """The peer restarted with a configuration that no longer has the data point."""
         world = self.healthy(system(), changed=system(data=[ONE]))
-        world["flip1"].failing.add(("down", TWO))
+        world["flip1"].faults.failing_hooks.add(("down", TWO))
         world.change(Method.APPLY, "changed")
         world.run(2)
         world["flip1"].kill()
@@ -363,7 +363,7 @@ class HandoverTests(VerdictCase):
     def slow(self, description, **files):
         world = self.healthy(description, **files)
         for machine in world.machines.values():
-            machine.hook_time = SLOW
+            machine.hooks.duration = SLOW
         return world
 
     def test_drain_and_undrain_report_no_problem(self):
@@ -390,7 +390,7 @@ class HandoverTests(VerdictCase):
         planned.
         """
         world = self.healthy(trio(5, type="failover", hook_timeout=20000))
-        world["n0"].hook_time = Uniform(15.0, 15.0)
+        world["n0"].hooks.duration = Uniform(15.0, 15.0)
         world["n0"].running_node.parts.reconciler.failback.drain(["ip"])
         world["n4"].kill()
         world.run(1)
@@ -403,7 +403,7 @@ class HandoverTests(VerdictCase):
         """A node that cleans up after a failed `alive` serves nothing."""
         world = self.healthy(trio(5, type="failover", hook_timeout=20000, alive_attempts=1))
         for machine in world.machines.values():
-            machine.failing |= {("alive", "d0"), ("down", "d0")}
+            machine.faults.failing_hooks |= {("alive", "d0"), ("down", "d0")}
         world["n0"].reboot()
         world["n4"].kill()
         world.run(5)
@@ -415,7 +415,7 @@ class HandoverTests(VerdictCase):
         """A node that starts at the same time sees only the release."""
         settings = {"type": "failover", "hook_timeout": 20000, "exclusive": True}
         world = self.healthy(trio(**settings))
-        world["n0"].hook_time = Uniform(15.0, 15.0)
+        world["n0"].hooks.duration = Uniform(15.0, 15.0)
         world["n0"].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(6)
         for machine in world.machines.values():
@@ -444,7 +444,7 @@ class HandoverTests(VerdictCase):
     def test_cleanup_under_a_newer_configuration_is_not_a_second_owner(self):
         """The standby runs `down` for a system that became exclusive, before the arbiter knows."""
         world = self.healthy(system(type="failover"))
-        world["flip"].hook_time = Uniform(0.9, 0.9)
+        world["flip"].hooks.duration = Uniform(0.9, 0.9)
         newer = system(type="failover", exclusive=True) | {"config_version": 1}
         world.run(15)
         world.reload("flip", world.configure(newer))
@@ -488,7 +488,7 @@ class HandoverTests(VerdictCase):
 
     def test_surplus_replica_that_cannot_be_released_is_a_second_owner(self):
         world = self.healthy(system(type="replicate"), changed=system())
-        world["flip"].failing.add(("down", TWO))
+        world["flip"].faults.failing_hooks.add(("down", TWO))
         world.change(Method.APPLY, "changed")
         world.run(4)
         assert_that(data(world, "flip2")["twice"], equal_to([TWO]))
@@ -498,8 +498,8 @@ class HandoverTests(VerdictCase):
         for delay in (0, 1, 2):
             world = self.healthy(trio(type="failover", data=["d0"]))
             world.run(delay)
-            world["n1"].failing.add(("alive", "d0"))
-            world["n1"].hook_time = Uniform(0.6, 0.6)
+            world["n1"].faults.failing_hooks.add(("alive", "d0"))
+            world["n1"].hooks.duration = Uniform(0.6, 0.6)
             world["n0"].running_node.parts.reconciler.failback.drain(["ip"])
             world.run(1.2)
             assert_that(data(world, "n2")["unserved"], equal_to(["d0"]))
@@ -510,7 +510,7 @@ class HandoverTests(VerdictCase):
         first, second = (world[id].running_node.parts.reconciler for id in ("flip", "flip1"))
         first.failback.drain(["ip"])
         world.run(2)
-        world["flip"].failing.add(("alive", ONE))
+        world["flip"].faults.failing_hooks.add(("alive", ONE))
         first.failback.undrain(["ip"])
         world.run(1)
         second.failback.drain(["ip"])
@@ -519,7 +519,7 @@ class HandoverTests(VerdictCase):
 
     def test_overdue_handover_becomes_an_outage_on_every_node(self):
         world = self.healthy(trio(5, type="failover", hook_timeout=1000, alive_attempts=100))
-        world["n1"].failing.add(("alive", "d0"))
+        world["n1"].faults.failing_hooks.add(("alive", "d0"))
         world["n0"].leave()
         world.run(1)
         assert_that(codes(world, "n1", "critical"), equal_to({"unserved"}))
@@ -530,7 +530,7 @@ class HandoverTests(VerdictCase):
         for type, code in (("failover", "unserved"), ("replicate", "replica-missing")):
             world = self.healthy(trio(type=type, hook_timeout=30000, alive_attempts=100))
             drained = world["n0" if type == "failover" else "n1"].running_node.parts.reconciler
-            world["n1"].failing.add(("alive", "d0"))
+            world["n1"].faults.failing_hooks.add(("alive", "d0"))
             drained.failback.drain(["ip"])
             if type == "replicate":
                 world.run(1)
@@ -541,7 +541,7 @@ class HandoverTests(VerdictCase):
     def test_failed_alive_of_an_added_replica_is_critical(self):
         settings = {"type": "replicate", "hook_timeout": 30000, "alive_attempts": 100}
         world = self.healthy(trio(**settings), changed=trio(**settings, data=["d0", "new"]))
-        world["n1"].failing.add(("alive", "new"))
+        world["n1"].faults.failing_hooks.add(("alive", "new"))
         world.change(Method.APPLY, "changed")
         world.run(6)
         assert_that(codes(world, "n2", "critical"), equal_to({"replica-missing"}))
@@ -549,7 +549,7 @@ class HandoverTests(VerdictCase):
     def test_failed_release_of_a_group_is_an_outage_at_once(self):
         """Some members are already released, so the allowance for a slow release does not apply."""
         world = self.healthy(system(data=[[TWO, ONE]], hook_timeout=30000))
-        world["flip1"].failing.add(("down", TWO))
+        world["flip1"].faults.failing_hooks.add(("down", TWO))
         world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
         world.run(5)
         assert_that(codes(world, "flip2", "critical"), equal_to({"unserved"}))
@@ -561,7 +561,7 @@ class HandoverTests(VerdictCase):
             first, second = (world[id].running_node.parts.reconciler for id in ("flip", "flip1"))
             first.failback.drain(["ip"])
             world.run(2)
-            world["flip"].hook_time = Uniform(6.0, 6.0)
+            world["flip"].hooks.duration = Uniform(6.0, 6.0)
             first.failback.undrain(["ip"])
             world.run(0.5)
             second.failback.drain(["ip"])
@@ -576,7 +576,7 @@ class HandoverTests(VerdictCase):
         """For a group it is also an outage, because a member is already released."""
         for points, critical in (([TWO], set()), ([[TWO, ONE]], {"unserved"})):
             world = self.healthy(system(data=points, hook_timeout=1000))
-            world["flip1"].failing.add(("down", TWO))
+            world["flip1"].faults.failing_hooks.add(("down", TWO))
             world["flip1"].running_node.parts.reconciler.failback.drain(["ip"])
             world.run(8)
             assert_that(

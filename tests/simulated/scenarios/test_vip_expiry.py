@@ -71,7 +71,7 @@ class IdleKernelTests(ServiceCase):
         world.store_first_revision({})
         world.start()
         world.run(10)
-        assert_that(world["n0"].guards, empty())
+        assert_that(world["n0"].processes.guards, empty())
         changes.apply(world, "n1", described(**EXCLUSIVE))
         world.agree(described(**EXCLUSIVE))
         world.run(20)
@@ -105,21 +105,23 @@ class WatchdogTests(ServiceCase):
         self.running(**EXCLUSIVE)
         self.fault("freeze-guard n0")
         self.expect_steps(8)
-        assert_that([one.frozen for one in self.world["n0"].guards.values()], equal_to([False]))
+        assert_that(
+            [one.frozen for one in self.world["n0"].processes.guards.values()], equal_to([False])
+        )
 
     def test_watchdog_exits_with_a_stopped_daemon(self):
         self.running(**EXCLUSIVE)
         self.fault("leave n0")
         await_end(self.world, self.world["n0"], 5)
         self.world.run(0.01)
-        assert_that(self.world["n0"].guards, empty())
+        assert_that(self.world["n0"].processes.guards, empty())
 
     def test_remaining_watchdog_leaves_the_lock_to_its_successor_and_exits(self):
         self.running(**EXCLUSIVE, units=[DB], hook_timeout=1000)
         owner = self.world["n0"]
         self.fault("kill n0")
         self.world.run(1)
-        assert_that(owner.guards, has_length(1))
-        assert_that(owner.guard_lock_holder, equal_to(None))
+        assert_that(owner.processes.guards, has_length(1))
+        assert_that(owner.processes.guard_lock_holder, equal_to(None))
         self.world.run(5)
-        assert_that(owner.guards, empty())
+        assert_that(owner.processes.guards, empty())

@@ -82,8 +82,8 @@ class VipFirstCase(ServiceCase):
         self.expect("n1", 1, *UP[: 2 if "units" in settings else 1])
 
     def slow_hooks_under_vip(self, id, seconds):
-        self.world.run_until(lambda: self.world[id].addressed, 10)
-        self.world[id].hook_time = Uniform(seconds, seconds)
+        self.world.run_until(lambda: self.world[id].resources.addressed, 10)
+        self.world[id].hooks.duration = Uniform(seconds, seconds)
 
     def lapse(self, owner):
         """Let the lease of a node run out, although it keeps its quorum."""
@@ -289,7 +289,7 @@ class UnplannedTests(VipFirstCase):
         self.agreed(LEASED)
         self.fault(f"slow-stop n0/{DB}:0.5s")
         self.world["n0"].kill()
-        self.world["n0"].kill_guard()
+        self.world["n0"].processes.kill_guard()
         self.world["n0"].start()
         self.world.run(2)
         assert_that(self.steps.seen[0], equal_to("n0 -VIP"))
@@ -331,7 +331,9 @@ class StartTests(VipFirstCase):
             self.expect("n1", 4, "+VIP")
             self.lift("cut n0")
             self.world.run(5)
-            hosts = [id for id, machine in self.world.machines.items() if machine.addressed]
+            hosts = [
+                id for id, machine in self.world.machines.items() if machine.resources.addressed
+            ]
             assert_that(hosts, equal_to([owner]))
 
     def test_service_waits_for_a_vip_that_another_host_has(self):
@@ -365,7 +367,7 @@ class StartTests(VipFirstCase):
 
     def test_failure_of_a_new_hook_leaves_a_working_service_its_vip(self):
         self.agreed(HOOKS)
-        self.world["n0"].hanging.add(("alive", VIP))
+        self.world["n0"].faults.hanging_hooks.add(("alive", VIP))
         self.change(HOOKS | {"alive": "other", "hook_timeout": 1000})
         self.await_failure("n0")
         self.expect("n0", 0)
@@ -423,7 +425,7 @@ class StartTests(VipFirstCase):
         self.await_failure("n1")
         self.fault("cut n1")
         self.world.run(10)
-        assert_that(self.world["n1"].addressed, empty())
+        assert_that(self.world["n1"].resources.addressed, empty())
 
     def test_service_does_not_start_if_a_release_is_due_once_the_vip_is_there(self):
         self.agreed(HOOKS | {"remove_on_start": False})

@@ -105,7 +105,7 @@ class GivingWayTests(PairCase):
         world = self.pair(data=[sorted(VIPS)])
         world.run(70)
         cut_all(world)
-        with patch.object(world[OWNER], "announce") as announce:
+        with patch.object(world[OWNER].resources, "announce") as announce:
             world.run_until(lambda: yielded(world), SETTLING)
         assert_that({call.args[0].ip for call in announce.call_args_list}, equal_to(VIPS))
 

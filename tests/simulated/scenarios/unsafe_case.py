@@ -32,8 +32,8 @@ class UnsafeCase(CommandLineCase):
         world = World(description, seed)
         self.addCleanup(world.close)
         for machine in world.machines.values():
-            machine.forces_start = False
-            machine.unsafe_units = dict(self.unsafe_units)
+            machine.commands.forces_start = False
+            machine.faults.unsafe_units = dict(self.unsafe_units)
         return world
 
     def existing(self, description):

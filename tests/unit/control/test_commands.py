@@ -19,11 +19,11 @@ class CommandTests(ClusterTestCase):
 
     def test_retry_makes_a_node_that_gave_up_acquire_again(self) -> None:
         world = self.cluster()
-        world["flip1"].failing.add(("alive", TWO))
+        world["flip1"].faults.failing_hooks.add(("alive", TWO))
         world.start()
         world.run(15)
         assert_that(holdings(world), equal_to({"flip": {ONE, TWO}, "flip1": set(), "flip2": set()}))
-        world["flip1"].failing.clear()
+        world["flip1"].faults.failing_hooks.clear()
         ask(world, "flip1", "retry", system="ip")
         self.await_holdings(world, ALL_ACTIVE, 2)
 
@@ -46,14 +46,14 @@ class ReleaseTests(ClusterTestCase):
         world = self.example_cluster()
         world["flip1"].kill()
         world.run(10)
-        world["flip"].failing.add(("down", TWO))
+        world["flip"].faults.failing_hooks.add(("down", TWO))
         world["flip1"].start()
         world.run(10)
         return world
 
     def test_forced_release_is_logged_and_the_next_owner_takes_over(self) -> None:
         world = self.stuck()
-        world["flip"].cease(("ip", TWO))  # the operator's manual cleanup
+        world["flip"].resources.cease(("ip", TWO))  # the operator's manual cleanup
         with capturedLogs() as logs:
             ask(world, "flip", "release", system="ip", datum=TWO, force=True)
         assert_that(formatEvent(logs[0]), contains_string("by force"))

@@ -77,7 +77,7 @@ class CheckTests(ClusterTestCase):
         world = self.example_cluster(check=check)
         status = ask(world, "flip1", "status")["systems"]["ip"]
         assert_that(status["check"], has_entries(fit=True, reason=None))
-        world["flip1"].check_faults.fails.add("ip")
+        world["flip1"].faults.checks.fails.add("ip")
         self.await_holdings(world, DRAINED, 5)
         status = ask(world, "flip1", "status")["systems"]["ip"]
         assert_that(status["check"]["fit"], equal_to(False))

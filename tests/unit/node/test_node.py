@@ -113,7 +113,7 @@ class StartTests(NodeTestCase):
         machine = world["flip1"]
         machine.start()
         machine.kill()
-        machine.wall_offset = -3600.0
+        machine.faults.wall_offset = -3600.0
         machine.start()
         record = machine.running_node.parts.membership.own.record
         assert_that(record.incarnation, equal_to(int(START * 1000) + 1))
@@ -184,7 +184,7 @@ class StopTests(NodeTestCase):
 
         def observe(change: object) -> None:
             record = node.parts.membership.own.record
-            seen.append((Status(record.status), bool(machine.served)))
+            seen.append((Status(record.status), bool(machine.resources.served)))
 
         node.parts.membership.roster.subscribe(observe)
         machine.leave()
@@ -207,7 +207,7 @@ def _squat(world: World, squatter: Machine, listen: str) -> IListeningPort:
     """Open flip1's port from a process other than flip."""
     from twisted.internet.protocol import DatagramProtocol, Factory
 
-    reactor = squatter.spawn("squatter")
+    reactor = squatter.processes.spawn("squatter")
     protocol = DatagramProtocol() if listen == "listenUDP" else Factory()
     port: IListeningPort = getattr(reactor, listen)(
         squatter.config.me.port, protocol, interface=squatter.address

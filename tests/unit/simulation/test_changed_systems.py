@@ -193,7 +193,7 @@ class ServedTests(PlantedFaultCase):
         self.stop_deciding()
         world["flip2"].reboot()
         world["flip"].running_node.parts.reconciler.systems["ip"].force_release(ONE)
-        world["flip"].cease(("ip", ONE))
+        world["flip"].resources.cease(("ip", ONE))
         self.assert_violated(violation_of("Served", f"{ONE} .* unserved"), world.run, 30)
 
 
@@ -253,7 +253,7 @@ class OwnerTests(PlantedFaultCase):
     def test_overlap_across_a_system_rename_is_a_violation(self):
         self.patch(Succession, "_obstacle", nothing)
         world = self.begin(system(data=[ONE]))
-        world["flip1"].hook_time = Uniform(2, 2)
+        world["flip1"].hooks.duration = Uniform(2, 2)
         self.change(renamed(system(data=[ONE], order=["flip"])))
         self.assert_violated(
             violation_of("BreakBeforeMake", f"flip .*{ONE} while flip1"), world.run, 2
@@ -262,15 +262,15 @@ class OwnerTests(PlantedFaultCase):
     def test_split_brain_is_detected_while_one_node_has_an_old_file(self):
         world = self.alone(system())
         self.change(system(exclusive=True), "flip", "flip1")
-        world["flip"].serve(("ip", ONE))
-        self.assert_violated(violation_of("Exclusive"), world["flip1"].serve, ("ip", ONE))
+        world["flip"].resources.serve(("ip", ONE))
+        self.assert_violated(violation_of("Exclusive"), world["flip1"].resources.serve, ("ip", ONE))
 
     def test_split_brain_is_detected_under_a_new_data_point_name(self):
         world = self.alone(system(exclusive=True))
-        world["flip"].serve(("ip", ONE))
+        world["flip"].resources.serve(("ip", ONE))
         self.change(system(exclusive=True, data=[{"id": "both", "members": [ONE, TWO]}]))
         self.assert_violated(
-            violation_of("Exclusive", f"as {ONE}"), world["flip1"].serve, ("ip", "both")
+            violation_of("Exclusive", f"as {ONE}"), world["flip1"].resources.serve, ("ip", "both")
         )
 
     def test_overlap_from_before_exclusivity_is_excused_only_briefly(self):
@@ -278,9 +278,9 @@ class OwnerTests(PlantedFaultCase):
         world = self.alone(system())
         self.patch(type(world["flip"]), "running", True)
         world.observers.stepped.clear()
-        world["flip"].serve(("ip", ONE))
+        world["flip"].resources.serve(("ip", ONE))
         self.change(system(exclusive=True))
-        world["flip1"].serve(("ip", ONE))
+        world["flip1"].resources.serve(("ip", ONE))
         world.run(1)
         self.assert_violated(violation_of("Exclusive"), world.run, 30)
 
@@ -310,7 +310,7 @@ class StateHookTests(PlantedFaultCase):
         world = self.begin(system())
         self.change(system(**STATE_HOOKS))
         world.run(5)
-        world["flip"].state_calls["ip", TWO] = "acquire"
+        world["flip"].hooks.state_calls["ip", TWO] = "acquire"
         found = [*state_hook_mismatches(world)]
         assert_that(found, has_item(contains_string("flip does not serve")))
 

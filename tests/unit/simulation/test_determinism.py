@@ -76,7 +76,7 @@ def simulate(seed: int) -> tuple[str, int]:
     Invariants(world)
     world.network.latency = LogNormal(0.002, 1.0, 0.5)
     world.network.reordering = 0.05
-    world["n3"].drift, world["n4"].slowness = 0.03, 0.002
+    world["n3"].drift, world["n4"].processes.slowness = 0.03, 0.002
     digest = Digest(world)
     try:
         schedule_faults(world, [read(text) for text in FAULTS])

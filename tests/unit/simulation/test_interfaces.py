@@ -39,7 +39,7 @@ class StandInTests(SynchronousTestCase):
         self.world = World(EXAMPLE_CONFIG)
         self.addCleanup(self.world.close)
         self.machine = self.world["flip"]
-        self.reactor = self.machine.spawn("test")
+        self.reactor = self.machine.processes.spawn("test")
 
     def test_host_prober_echo_hooks_and_disk_implement_their_protocols(self) -> None:
         machine, reactor = self.machine, self.reactor

@@ -44,7 +44,7 @@ class KernelTests(SynchronousTestCase):
         for id in ("flip", "flip1"):
             self.world[id].stack.plug_in("eth0")
         self.machine = self.world["flip"]
-        self.process = self.machine.spawn("daemon")
+        self.process = self.machine.processes.spawn("daemon")
         self.kernel = self.started("flip", "daemon")
         self.recorder = EventRecorder()
         self.kernel.observe(self.recorder)
@@ -52,7 +52,7 @@ class KernelTests(SynchronousTestCase):
     def started(self, id: str, name: str) -> SimulatedKernel:
         """Start and return the kernel interface of a process on a machine."""
         machine = self.world[id]
-        process = machine.processes.get(name) or machine.spawn(name)
+        process = machine.processes.reactors.get(name) or machine.processes.spawn(name)
         kernel = SimulatedKernel(machine, process)
         self.fired(kernel.start())
         return kernel
@@ -121,7 +121,7 @@ class KernelTests(SynchronousTestCase):
 
     def test_addresses_outlive_a_killed_process(self) -> None:
         self.fired(self.kernel.apply([AddAddress(ONE)]))
-        self.machine.end("daemon")
+        self.machine.processes.end("daemon")
         again = self.started("flip", "daemon again")
         assert_that(list(again.addresses()), equal_to([ONE]))
 
@@ -141,7 +141,7 @@ class KernelTests(SynchronousTestCase):
     def test_events_lost_in_an_overrun_are_recovered_by_a_dump(self) -> None:
         self.fired(self.kernel.apply([AddAddress(ONE), AddAddress(TWO)]))
         self.world.run(0.1)
-        self.machine.overruns = 1.0
+        self.machine.faults.overruns = 1.0
         self.machine.stack.remove(ONE)
         self.machine.stack.pull_out("eth0")
         self.world.run(1)

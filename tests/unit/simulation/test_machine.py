@@ -35,7 +35,7 @@ class HookTests(SynchronousTestCase):
         self.world = World(EXAMPLE_CONFIG, 1)
         self.addCleanup(self.world.close)
         self.machine = self.world["flip1"]
-        self.hooks = SimulatedHooks(self.machine, self.machine.spawn("daemon"))
+        self.hooks = SimulatedHooks(self.machine, self.machine.processes.spawn("daemon"))
 
     def call(self, event: str) -> HookCall:
         """Return a hook call for `TWO`."""
@@ -53,15 +53,15 @@ class HookTests(SynchronousTestCase):
     def test_resource_is_served_from_alive_until_down_succeeds(self) -> None:
         self.run_hook("alive")
         assert_that(self.machine.held(), equal_to({TWO}))
-        self.machine.failing.add(("down", TWO))
+        self.machine.faults.failing_hooks.add(("down", TWO))
         self.run_hook("down")
         assert_that(self.machine.held(), equal_to({TWO}))
-        self.machine.failing.clear()
+        self.machine.faults.failing_hooks.clear()
         self.run_hook("down")
         assert_that(self.machine.held(), equal_to(set()))
 
     def test_hook_durations_follow_the_machines_distribution(self) -> None:
-        self.machine.hook_time = LogNormal(0.1, 0.5, 1.0)
+        self.machine.hooks.duration = LogNormal(0.1, 0.5, 1.0)
         taken = sorted(self.run_hook("alive")[0] for _ in range(101))
         assert_that(taken[50], close_to(0.1, 0.03))
         assert_that(taken[-1], greater_than(0.2))
@@ -72,28 +72,28 @@ class HookTests(SynchronousTestCase):
             "hanging": (TIMEOUT, False),
             "slow": (TIMEOUT * 0.99, True),
         }
-        self.machine.hook_time = Uniform(0.5, 0.5)
+        self.machine.hooks.duration = Uniform(0.5, 0.5)
         for name, (seconds, good) in cases.items():
-            getattr(self.machine, name).add(("alive", TWO))
+            getattr(self.machine.faults, f"{name}_hooks").add(("alive", TWO))
             took, result = self.run_hook("alive")
             assert_that(took, close_to(seconds, 0.001), name)
             assert_that(isinstance(result, HookResult if good else HookFailed), equal_to(True))
-            getattr(self.machine, name).clear()
-        self.machine.hook_time = Uniform(5.0, 5.0)
+            getattr(self.machine.faults, f"{name}_hooks").clear()
+        self.machine.hooks.duration = Uniform(5.0, 5.0)
         took, result = self.run_hook("alive")
         assert_that(took, close_to(TIMEOUT, 0.001))
         assert_that(isinstance(result, HookFailed), equal_to(True))
 
     def test_hook_timeout_is_measured_on_the_machines_clock(self) -> None:
         self.machine.drift = 0.05
-        self.machine.hanging.add(("alive", TWO))
+        self.machine.faults.hanging_hooks.add(("alive", TWO))
         took, _ = self.run_hook("alive")
         assert_that(took, close_to(TIMEOUT / 1.05, 0.001))
 
     def test_hook_outlives_a_killed_parent_and_reports_no_result(self) -> None:
         self.run_hook("alive")
         done = self.hooks.run(self.call("down"))
-        self.machine.end("daemon")
+        self.machine.processes.end("daemon")
         self.world.run(1)
         assert_that(self.machine.held(), equal_to(set()))
         self.assertNoResult(done)
@@ -106,7 +106,7 @@ class ProcessTests(ClusterTestCase):
         self.world = self.example_cluster()
         self.machine = self.world["flip1"]
         self.ticks: list[float] = []
-        self.other = self.machine.spawn("other")
+        self.other = self.machine.processes.spawn("other")
         self.tick()
 
     def tick(self) -> None:
@@ -127,15 +127,15 @@ class ProcessTests(ClusterTestCase):
         self.machine.freeze()
         assert_that(self.ticked(5.5), equal_to(5))
         self.machine.thaw()
-        self.machine.freeze("other")
+        self.machine.processes.freeze("other")
         assert_that((self.ticked(5), self.machine.running), equal_to((0, True)))
-        self.machine.thaw("other")
+        self.machine.processes.thaw("other")
         assert_that(self.ticked(5), close_to(5, 1))
 
     def test_reboot_ends_all_processes_and_clears_resources(self) -> None:
         self.machine.reboot()
-        assert_that((self.ticked(5), self.machine.served), equal_to((0, set())))
-        assert_that(list(self.machine.processes), equal_to([]))
+        assert_that((self.ticked(5), self.machine.resources.served), equal_to((0, set())))
+        assert_that(list(self.machine.processes.reactors), equal_to([]))
 
     def test_drift_affects_process_timers_and_wall_time(self) -> None:
         wall = self.machine.wall()
@@ -143,13 +143,13 @@ class ProcessTests(ClusterTestCase):
         assert_that(self.ticked(20.2), equal_to(21))
         assert_that(self.machine.wall() - wall, close_to(21.21, 0.001))
         self.machine.drift = 0.0
-        self.machine.wall_offset = -5.0
+        self.machine.faults.wall_offset = -5.0
         assert_that(self.machine.wall() - wall, close_to(16.21, 0.001))
 
     def test_drift_change_moves_pending_timers(self) -> None:
         over: list[float] = []
         began = self.world.now
-        waiting = self.machine.spawn("waiting")  # has no other timers
+        waiting = self.machine.processes.spawn("waiting")  # has no other timers
         waiting.callLater(10.5, lambda: over.append(self.world.now - began))
         self.machine.drift = 0.05
         self.world.run(20)
@@ -157,9 +157,11 @@ class ProcessTests(ClusterTestCase):
 
     def test_process_started_on_a_slow_machine_is_slow(self) -> None:
         over: list[float] = []
-        self.machine.slowness = 0.5
+        self.machine.processes.slowness = 0.5
         began = self.world.now
-        self.machine.spawn("third").callLater(1.0, lambda: over.append(self.world.now - began))
+        self.machine.processes.spawn("third").callLater(
+            1.0, lambda: over.append(self.world.now - began)
+        )
         self.world.run(2)
         assert_that(over[0], close_to(1.5, 0.001))
 
@@ -186,17 +188,17 @@ class DegradedMachineTests(ClusterTestCase):
 
     def test_slow_node_keeps_its_resource_until_it_cannot_answer(self) -> None:
         world = self.example_cluster()
-        world["flip1"].slowness = 0.01
+        world["flip1"].processes.slowness = 0.01
         world.run(30)
         self.expect(world, ALL_ACTIVE)
-        world["flip1"].slowness = 3.0
+        world["flip1"].processes.slowness = 3.0
         await_served(world, "flip", {ONE, TWO}, 30)
 
     def test_failover_to_a_slow_machine_takes_longer(self) -> None:
         seconds = []
         for slowness in (0.0, 0.05):
             world = self.example_cluster()
-            world["flip"].slowness = slowness
+            world["flip"].processes.slowness = slowness
             world["flip1"].kill()
             seconds.append(await_served(world, "flip", {ONE, TWO}, 30))
         assert_that(seconds[0], less_than(seconds[1]))
@@ -223,7 +225,9 @@ class WarmStartTests(ClusterTestCase):
         world.run(2.0)
         nodes = [machine.running_node.parts for machine in world.machines.values()]
         assert_that(all(node.membership.ready for node in nodes), equal_to(True))
-        assert_that({len(machine.served) for machine in world.machines.values()}, equal_to({1}))
+        assert_that(
+            {len(machine.resources.served) for machine in world.machines.values()}, equal_to({1})
+        )
 
     def test_nodes_send_only_small_packets(self) -> None:
         world = World(larger(30, 0), 1)

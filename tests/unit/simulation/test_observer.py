@@ -72,7 +72,7 @@ class ObserverTests(ClusterTestCase):
         assert_that(self.observer.steps, greater_than(10))
 
     def test_failed_down_hook_is_reported_and_the_resource_stays_served(self) -> None:
-        self.world["flip1"].failing.add(("down", TWO))
+        self.world["flip1"].faults.failing_hooks.add(("down", TWO))
         self.world["flip1"].leave()
         self.world.run(1)
         assert_that(self.observer.events, has_item(("ended", "flip1", "down", TWO, False)))

@@ -62,12 +62,12 @@ class ConfigurationTests(ClusterTestCase):
         self.addCleanup(world.close)
         assert_that(world.observers.stepped, empty())
         for machine in world.machines.values():
-            machine.serve(("ip", TWO))
+            machine.resources.serve(("ip", TWO))
         world.run(60)
 
     def test_world_with_invariants_raises_on_a_second_owner(self) -> None:
         world = self.example_cluster()
-        world["flip"].serve(("ip", TWO))
+        world["flip"].resources.serve(("ip", TWO))
         assert_that(calling(world.run).with_args(60), raises(Violation))
 
 

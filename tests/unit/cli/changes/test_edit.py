@@ -169,7 +169,7 @@ class DialogueTests(EditCase):
         self.apply(addresses())
         self.world.run(5)
         for machine in self.world.machines.values():
-            machine.lacks.add("eht0")
+            machine.faults.lacks.add("eht0")
         self.edit(1, replace("eth0", "eht0"), "n")
         self.assert_said("refused")
         self.resume(0, look, "y", options=["--force"])

@@ -39,7 +39,7 @@ class Run:
         self.world, self.size = world, size
         self.truth, self.views, self.steps = {}, [], []
         for machine in world.machines.values():
-            machine.hook_time = Uniform(0.01, 0.01)
+            machine.hooks.duration = Uniform(0.01, 0.01)
         world.start()
         self.settle("start")
 
@@ -182,7 +182,7 @@ class HistoryTests(ClusterTestCase):
 
     def test_loss_that_no_event_reports_yet_makes_counts_inexact(self):
         run = self.begin()
-        run.world["n2"].hook_time = Uniform(4, 4)
+        run.world["n2"].hooks.duration = Uniform(4, 4)
         run.world["n1"].running_node.parts.reconciler.failback.drain()
         run.world.run(3)
         run.look()

@@ -77,7 +77,7 @@ class MetricsTests(ClusterTestCase):
 
     def test_failed_hooks_are_counted_separately(self) -> None:
         world = self.example_cluster()
-        world["flip1"].failing |= {("alive", ONE)}
+        world["flip1"].faults.failing_hooks |= {("alive", ONE)}
         world["flip"].kill()
         world.run(10)
         name = 'flip_hook_duration_seconds_count{event="alive",result="failed",system="ip"}'

@@ -56,7 +56,7 @@ class PenaltyTests(AlertCase):
     def test_service_that_hangs_everywhere(self):
         self.start(systems_with({"tcp": "127.0.0.1:80"}))
         for machine in self.world.machines.values():
-            machine.check_faults.silent.add("s0")
+            machine.faults.checks.silent.add("s0")
         self.world.run(55)
         assert_that(self.reports()[-1], has_properties(severity="critical", unserved=(FIRST,)))
 
@@ -164,7 +164,7 @@ class RepeatedOutageTests(AlertCase):
     def test_checks_that_follow_planned_moves(self):
         """As with a service that hooks start, the check passes only on the owner, and late."""
         self.start(systems_with([PROXY]))
-        faults = {id: machine.check_faults.fails for id, machine in self.world.machines.items()}
+        faults = {id: machine.faults.checks.fails for id, machine in self.world.machines.items()}
         self.inject("fail-check n1,n2", then=5)
         for old, new in ("n0", "n1"), ("n1", "n0"), ("n0", "n1"):
             now = self.world.now

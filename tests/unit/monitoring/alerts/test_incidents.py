@@ -254,7 +254,7 @@ class FailureTests(AlertCase):
         self.start(larger(1, 1) | {"cluster": described(**PROVIDER, check=CHECK)["cluster"]})
         self.inject("fail-check n0", then=15)
         self.inject("upgrade n0", then=AFTERMATH)
-        self.world["n0"].check_faults.fails.clear()
+        self.world["n0"].faults.checks.fails.clear()
         self.inject("upgrade n0", then=AFTERMATH + 10)
         self.expect_severities("critical", "ok")
 

@@ -100,7 +100,7 @@ class IncidentKeyTests(AlertCase):
         self.inject("upgrade n1", then=40)
         self.inject("restart-empty n2", then=40)
         self.inject("fail-check n2", 20)
-        self.world["n1"].check_faults.fails.clear()
+        self.world["n1"].faults.checks.fails.clear()
         self.world.run(AFTERMATH)
         assert_that(self.reports()[-1].severity, equal_to("ok"))
         assert_that(self.keys(), has_length(1))

@@ -146,7 +146,7 @@ class ClusterProblemTests(ClusterTestCase):
     def test_hook_that_fails_everywhere_is_critical(self) -> None:
         world = self.example_cluster()
         for id in ("flip", "flip1"):
-            world[id].failing.add(("alive", ONE))
+            world[id].faults.failing_hooks.add(("alive", ONE))
         world["flip"].kill()
         world.run(10)
         status = ask(world, "flip1")
@@ -161,11 +161,11 @@ class ClusterProblemTests(ClusterTestCase):
     def test_retries_of_a_failing_node_do_not_count_as_serving(self) -> None:
         """The arbiter reports this too."""
         world = self.cluster()
-        world["flip1"].failing.add(("alive", TWO))
+        world["flip1"].faults.failing_hooks.add(("alive", TWO))
         world.start()
         world.run(15)
         assert_that([one.code for one in problems_of(world, "flip2")], equal_to(["no-standby"]))
-        world["flip1"].failing.add(("alive", ONE))
+        world["flip1"].faults.failing_hooks.add(("alive", ONE))
         world["flip"].kill()
         world.run(10)
         status = ask(world, "flip2")

@@ -133,7 +133,7 @@ class GrantsTests(ClusterTestCase):
     def test_failing_down_hook_raises_an_alarm_immediately(self) -> None:
         """No peer can acquire the resource while the lease is being renewed."""
         world = self.exclusive()
-        world["flip"].failing.add(("down", ONE))
+        world["flip"].faults.failing_hooks.add(("down", ONE))
         world["flip"].leave()
         world.run(1)
         assert_that(
@@ -149,7 +149,7 @@ class GrantsTests(ClusterTestCase):
 
     def test_failing_down_hook_past_the_lease_raises_lease_expired(self) -> None:
         world = self.exclusive()
-        world["flip"].failing.add(("down", ONE))
+        world["flip"].faults.failing_hooks.add(("down", ONE))
         world.cut(("flip",), ("flip1", "flip2"))
         assert_that(calling(world.run).with_args(9), raises(Violation, "flip and flip1 hold"))
         # Released clients recognize this alarm by these words.

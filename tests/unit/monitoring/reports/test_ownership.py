@@ -59,7 +59,7 @@ class WhereTests(ClusterTestCase):
 
     def test_assigned_node_reports_why_it_cannot_serve(self) -> None:
         world = self.example_cluster()
-        world["flip"].failing.add(("alive", TWO))
+        world["flip"].faults.failing_hooks.add(("alive", TWO))
         world["flip1"].kill()
         world.run(4)
         (point,) = ask(world, "flip", TWO)["points"]

@@ -94,7 +94,7 @@ class ProblemTests(ClusterTestCase):
 
     def test_failed_alive_hook_is_reported_with_its_reason(self) -> None:
         world = self.example_cluster()
-        world["flip"].failing.add(("alive", TWO))
+        world["flip"].faults.failing_hooks.add(("alive", TWO))
         world["flip1"].kill()
         world.run(4)
         assert_that(
@@ -123,7 +123,7 @@ class ProblemTests(ClusterTestCase):
 
     def test_quarantined_node_reports_the_data_point_and_the_reason(self) -> None:
         world = self.cluster()
-        world["flip1"].failing.add(("alive", TWO))
+        world["flip1"].faults.failing_hooks.add(("alive", TWO))
         world.start()
         world.run(15)
         system = ask(world, "flip1")["systems"]["ip"]
@@ -138,7 +138,7 @@ class ProblemTests(ClusterTestCase):
         world = self.example_cluster()
         world["flip1"].kill()
         world.run(10)
-        world["flip"].failing.add(("down", TWO))
+        world["flip"].faults.failing_hooks.add(("down", TWO))
         world["flip1"].start()
         world.run(10)
         answer = ask(world, "flip")

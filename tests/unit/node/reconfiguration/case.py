@@ -105,7 +105,7 @@ class Operator:
 
     def served(self):
         machines = self.world.machines.values()
-        return sorted(datum for machine in machines for _, datum in machine.served)
+        return sorted(datum for machine in machines for _, datum in machine.resources.served)
 
 
 class ReconfigurationCase(Operator, ClusterTestCase):

@@ -65,7 +65,7 @@ class AlertSettingTests(ReconfigurationCase):
 
 class ReviewTests(ReconfigurationCase):
     def test_host_that_lacks_a_secret_is_named_with_the_file(self):
-        self.running()["n2"].lacks.update(("pager.url", "smtp.password"))
+        self.running()["n2"].faults.lacks.update(("pager.url", "smtp.password"))
         login = {"mail": "a@b", "smtp_user": "a", "smtp_password_file": "smtp.password"}
         for alert, name in (({"send": "file:pager.url"}, "pager.url"), (login, "smtp.password")):
             file = self.file | {"alert": alert}
@@ -74,7 +74,7 @@ class ReviewTests(ReconfigurationCase):
             assert_that(self.refused(self.reload, "n0", file), contains_string(name))
 
     def test_objecting_host_is_still_expected_to_serve(self):
-        self.running()["n2"].lacks.add("pager.url")
+        self.running()["n2"].faults.lacks.add("pager.url")
         file = with_system(self.file, data=["10.9.0.1", "10.9.0.2", "10.9.0.3"])
         moves = self.apply(file, dry=True)["moves"]
         answer = self.apply(file | {"alert": {"send": "file:pager.url"}}, dry=True)

@@ -66,7 +66,7 @@ class BrokenCheckTests(ReconfigurationCase):
         self.running(with_system(larger(3, 3), check=[WORKING], all_unfit="release"), founded=True)
         for faults in ("silent", "hangs"):
             for machine in self.world.machines.values():
-                getattr(machine.check_faults, faults).add("ip")
+                getattr(machine.faults.checks, faults).add("ip")
             self.world.run(10)
 
     def test_timeout_can_be_raised_while_all_services_are_hung(self):
@@ -131,7 +131,7 @@ class BrokenCheckTests(ReconfigurationCase):
     def test_new_check_without_a_reaction_passes(self):
         self.start(WORKING)
         for machine in self.world.machines.values():
-            machine.check_faults.silent.add("ip/other")
+            machine.faults.checks.silent.add("ip/other")
         other = {"name": "other", "tcp": "127.0.0.1:81"}
         assert_that(self.refusals(self.checked(WORKING, other)), empty())
 
@@ -139,7 +139,7 @@ class BrokenCheckTests(ReconfigurationCase):
         self.start(WORKING)
         for silent in (["n0"], ["n1", "n2"]):
             for id in silent:
-                self.world[id].check_faults.silent.add("ip")
+                self.world[id].faults.checks.silent.add("ip")
             self.world.run(10)
             answer = self.apply(with_system(self.file, all_unfit="release"), dry=True)
             assert_that([*answer["moves"], *answer["refusals"]], empty())

@@ -23,7 +23,7 @@ class CloudPreviewTests(ReconfigurationCase):
         world = self.running(with_system(described([VIP]), cloud="aws"))
         world.cloud.read_only.add("n0")
         world.cloud.route(VIP, "n1")
-        world.run_until(lambda: ("ip", VIP) in world["n1"].served, 120)
+        world.run_until(lambda: ("ip", VIP) in world["n1"].resources.served, 120)
         world.run(10)
         assert_that(self.moves(with_system(self.file, retry_after=9000)), empty())
         assert_that(self.moves(with_data(self.file, VIP, OTHER)), equal_to([(OTHER, "n1")]))

@@ -171,7 +171,7 @@ class EffectTests(ReconfigurationCase):
     def test_interface_missing_on_all_hosts_is_refused_unless_forced(self):
         world = self.running(addresses())
         for machine in world.machines.values():
-            machine.lacks.add("eht0")
+            machine.faults.lacks.add("eht0")
         typo = {"config": {"interface": "eht0"}}
         self.assert_refused(with_system(self.file, **typo), '"eht0" does not exist')
         self.assert_refused(with_data(self.file, {"id": "192.0.2.10", **typo}), "192.0.2.10")
@@ -182,7 +182,7 @@ class EffectTests(ReconfigurationCase):
 
     def test_interface_missing_on_one_host_is_only_a_warning(self):
         world = self.running(addresses())
-        world["n1"].lacks.add("eth1")
+        world["n1"].faults.lacks.add("eth1")
         answer = self.apply(with_system(self.file, config={"interface": "eth1"}), dry=True)
         assert_that(answer["refusals"], empty())
         assert_that(answer["doubts"], has_item(starts_with("n1 cannot serve ip")))

@@ -134,7 +134,7 @@ class DisableTests(DisableCase):
         self.outdate("n2")
         assert_that(self.disable(), names("n2", "unverified", "outdated"))
         for id in ("n0", "n1"):
-            self.world[id].check_faults.fails.add("ip")
+            self.world[id].faults.checks.fails.add("ip")
         self.world.run(30)
         assert_that(self.served(), empty())
 
@@ -206,11 +206,11 @@ class EnableTests(DisableCase):
         self.disable()
         self.world.fault("all checks fail")
         for machine in self.world.machines.values():
-            machine.check_faults.fails.add("ip")
+            machine.faults.checks.fails.add("ip")
         self.world.run(10)
         request = self.commit(False)
         assert_that(self.follow(request, limit=20), has_entries(state="moving"))
-        self.world["n0"].check_faults.fails.clear()
+        self.world["n0"].faults.checks.fails.clear()
         assert_that(self.follow(request), SERVED)
 
     def test_failed_start_is_followed_to_the_next_owner(self):

@@ -26,7 +26,9 @@ class ChangeTests(ReconfigurationCase):
     def observe(self):
         machines = self.world.machines.values()
         plan = self.result(self.node().parts.plan_command.plan({"scenarios": [[]]}))
-        return plan["outcomes"], [(set(machine.served), list(machine.runs)) for machine in machines]
+        return plan["outcomes"], [
+            (set(machine.resources.served), list(machine.hooks.runs)) for machine in machines
+        ]
 
     def assert_undisturbed(self, config, **settings):
         self.running(with_system(addresses(), config=config, **settings))

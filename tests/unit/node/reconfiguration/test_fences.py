@@ -49,7 +49,11 @@ class Owners(WorldObserver):
 
     def of(self, resource):
         machines = self.world.machines.values()
-        return [one.id for one in machines if any(one.has(point, resource) for point in one.served)]
+        return [
+            one.id
+            for one in machines
+            if any(one.resources.has(point, resource) for point in one.resources.served)
+        ]
 
     def stepped(self, now):
         self.twice += [(now, one) for one in RESOURCES if len(self.of(one)) > 1]
@@ -89,7 +93,7 @@ class FenceTests(ReconfigurationCase):
     def test_fence_is_lifted_as_soon_as_all_nodes_have_released(self, names):
         for name in names:
             world = self.prepare()
-            world["n2"].hook_time = Uniform(0.5, 0.6)
+            world["n2"].hooks.duration = Uniform(0.5, 0.6)
             for step in CHANGES[name]:
                 self.apply(step(self.file))
             assert_that(self.await_served(30), less_than(3), name)

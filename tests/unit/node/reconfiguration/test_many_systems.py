@@ -117,7 +117,7 @@ class UnchangedSystemTests(ReconfigurationCase):
         self.apply(with_systems(self.file, edited=EDITED, **added))
         self.world.run(3)
         commits = self.record(Writer, "_commit")
-        self.world["n2"].check_faults.fails |= set(added)
+        self.world["n2"].faults.checks.fails |= set(added)
         self.world.run(2)
         written = [commit for commit in commits if commit.changes]
         assert_that(len(written), equal_to(len(self.file["servers"])))
@@ -125,11 +125,13 @@ class UnchangedSystemTests(ReconfigurationCase):
     def test_a_handover_disturbs_no_other_system(self):
         self.apply(with_systems(self.file, edited=EDITED | {"order": ["n1"]}))
         self.assert_undisturbed()
-        assert_that(self.world["n1"].served, has_item(("edited", "192.0.2.20")))
+        assert_that(self.world["n1"].resources.served, has_item(("edited", "192.0.2.20")))
 
     def test_a_rename_and_its_barrier_disturb_no_other_system(self):
         self.apply(with_systems(self.file, renamed=EDITED))
-        self.world.run_until(lambda: ("renamed", "192.0.2.20") in self.world["n0"].served, 30)
+        self.world.run_until(
+            lambda: ("renamed", "192.0.2.20") in self.world["n0"].resources.served, 30
+        )
         self.assert_undisturbed()
 
     def test_a_node_local_setting_disturbs_no_system(self):
@@ -151,7 +153,9 @@ class UnchangedSystemTests(ReconfigurationCase):
     def test_a_priority_moves_the_systems_whose_settings_are_unchanged(self):
         self.apply(with_servers(self.file, n1={"priority": -1}))
         self.world.run(5)
-        assert_that({name for name, _ in self.world["n1"].served}, equal_to({*OTHERS, "edited"}))
+        assert_that(
+            {name for name, _ in self.world["n1"].resources.served}, equal_to({*OTHERS, "edited"})
+        )
 
     def test_an_override_of_a_server_reconfigures_only_its_system(self):
         self.apply(with_servers(self.file, n0={"system_config": {"job": {"mode": "fast"}}}))

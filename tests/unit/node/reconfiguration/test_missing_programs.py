@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from flip.monitoring.reports.status import status
 from flip.node.reconfiguration.restart_command import served_systems
 from flip.simulation.machine import Machine
+from flip.simulation.resources import ActiveResources
 from tests.simulated.scenarios.case import holdings, larger
 from tests.simulated.steps import await_end
 from tests.support.marks import slow
@@ -33,7 +34,7 @@ class MissingProgramTests(ReconfigurationCase):
             world[id].leave()
         world.run(5)
         for id in ids:
-            world[id].lacks.add("old")
+            world[id].faults.lacks.add("old")
             self.restart(id)
         world.run(5)
         return world
@@ -43,7 +44,7 @@ class MissingProgramTests(ReconfigurationCase):
             world = self.lacking(setting, "n2")
             assert_that(self.alarms("n2")["program-missing"], contains_string(f"ip.{setting}"))
             assert_that((holdings(world)["n2"], self.served()), equal_to((set(), DATA)))
-            world["n2"].lacks.clear()
+            world["n2"].faults.lacks.clear()
             world.run_until(lambda world=world: bool(holdings(world)["n2"]), 10)
             assert_that(self.alarms("n2"), is_not(has_key("program-missing")))
 
@@ -69,29 +70,29 @@ class MissingProgramTests(ReconfigurationCase):
             world = self.running(with_system(larger(3, 3), down="old"))
             for id in ids:
                 world[id].kill()
-                world[id].lacks.add("old")
+                world[id].faults.lacks.add("old")
                 world[id].start()
             world.run(5)
             changes = []
             for machine in world.machines.values():
-                self.patch(machine, "cease", partial(self.ceased, machine, changes))
+                self.patch(machine.resources, "cease", partial(self.ceased, machine, changes))
             if moved:
                 self.apply(with_system(self.file, down="new"))
             else:
-                world["n2"].lacks.clear()
+                world["n2"].faults.lacks.clear()
             world.run(5)
             assert_that((changes, [self.alarms(id) for id in IDS]), equal_to(([], [{}] * 3)))
 
     def ceased(self, machine, changes, point, *members):
-        if point in machine.served:
+        if point in machine.resources.served:
             changes.append((machine.id, point))
-        Machine.cease(machine, point, *members)
+        ActiveResources.cease(machine.resources, point, *members)
 
     def test_first_repaired_host_acquires_everything(self):
         """The failed attempts of its peers leave no claims."""
         for setting, exclusive in (("down", False), ("down", True), ("alive", False)):
             world = self.lacking(setting, *IDS, exclusive=exclusive)
-            world["n1"].lacks.clear()
+            world["n1"].faults.lacks.clear()
             world.run_until(lambda world=world: len(holdings(world)["n1"]) == 3, 15)
 
     def leftover(self, **settings):
@@ -99,19 +100,19 @@ class MissingProgramTests(ReconfigurationCase):
         world = self.running(with_system(larger(3, 3), down="old", **settings))
         world["n2"].reboot()
         world.run(10)
-        world["n2"].lacks.add("old")
+        world["n2"].faults.lacks.add("old")
         self.restart("n2")
         return world
 
     def test_shutdown_completes_once_the_down_program_appears(self):
         world = self.running(with_system(larger(3, 3), down="old", exclusive=True))
         world["n2"].reboot()
-        world["n2"].lacks.add("old")
+        world["n2"].faults.lacks.add("old")
         self.restart("n2")
         world["n2"].leave()
         world.run(15)
         assert_that(world["n2"].node, is_not(None))
-        world["n2"].lacks.clear()
+        world["n2"].faults.lacks.clear()
         await_end(world, world["n2"], 5)
 
     def test_leftover_is_reported_as_only_possibly_active(self):
@@ -125,7 +126,7 @@ class MissingProgramTests(ReconfigurationCase):
         world = self.running(with_system(larger(3, 3), exclusive=True))
         world["n2"].reboot()
         world.run(10)
-        world["n2"].failing.add(("down", "d2"))
+        world["n2"].faults.failing_hooks.add(("down", "d2"))
         self.restart("n2")
         node = self.node("n2")
         assert_that(served_systems(node.parts.reconciler.claims()), empty())
@@ -141,7 +142,7 @@ class MissingProgramTests(ReconfigurationCase):
             journal = self.node("n2").journal
             assert_that([one.datum for one in journal.held()], equal_to(["d2"]))
             self.result(self.node("n2").parts.reconciler.failback.drain())
-            world["n2"].lacks.clear()
+            world["n2"].faults.lacks.clear()
             world.run(5)
             assert_that(journal.held(), empty())
 
@@ -158,7 +159,7 @@ class MissingProgramTests(ReconfigurationCase):
     def test_first_revision_can_replace_a_missing_program(self):
         world = self.running(founded=False)
         for machine in world.machines.values():
-            machine.lacks.add(self.file["cluster"]["system"]["ip"]["alive"])
+            machine.faults.lacks.add(self.file["cluster"]["system"]["ip"]["alive"])
         assert_that(self.apply(with_system(self.file, alive="new"))["outcome"], equal_to("decided"))
         world.run(5)
         assert_that([self.served(), *map(self.alarms, IDS)], equal_to([DATA, {}, {}, {}]))
@@ -168,14 +169,14 @@ class MissingProgramTests(ReconfigurationCase):
         world = self.lacking("on_acquire", *IDS, keepalived_notify=scripts)
         assert_that(self.served(), equal_to(DATA))
         for id in IDS:
-            world[id].lacks.clear()
+            world[id].faults.lacks.clear()
         world.run(15)
         assert_that([self.alarms(id) for id in IDS], equal_to([{}] * 3))
 
     def test_change_to_a_missing_program_is_refused_unless_forced(self):
         """If it is forced, the node hands over."""
         world = self.running()
-        world["n2"].lacks.add("new")
+        world["n2"].faults.lacks.add("new")
         changed = with_system(self.file, alive="new", down="new")
         assert_that(self.refused(self.apply, changed), contains_string("n2: cluster.system.ip"))
         self.apply(changed, force=True)
@@ -197,7 +198,7 @@ class ReplacedProgramTests(ReconfigurationCase):
     def crash(self, how=Machine.kill):
         """Stop n2 without running `down`, and delete that program."""
         how(self.world["n2"])
-        self.world["n2"].lacks.add("old")
+        self.world["n2"].faults.lacks.add("old")
         self.world.run(4)
 
     def assert_recovered(self):
@@ -216,7 +217,7 @@ class ReplacedProgramTests(ReconfigurationCase):
 
     def test_running_node_releases_with_the_new_program(self):
         for file, changed in self.changes():
-            self.running(file)["n2"].lacks.add("old")
+            self.running(file)["n2"].faults.lacks.add("old")
             self.apply(changed, force=True)
             self.assert_recovered()
 
@@ -242,7 +243,7 @@ class ReplacedProgramTests(ReconfigurationCase):
         self.running(file)
         self.crash(Machine.reboot)
         self.restart("n2")
-        self.world["n2"].lacks.add("new")
+        self.world["n2"].faults.lacks.add("new")
         self.apply(changed, force=True)
         self.node("n2").parts.reconciler.force_release("ip", "d2")
         self.world.run(1)
@@ -261,6 +262,6 @@ class ReplacedProgramTests(ReconfigurationCase):
                 self.restart("n2")
             world.run(5)
             assert_that(self.node("n2").parts.reconciler.holds_outdated, is_(True))
-            world["n2"].lacks.clear()
+            world["n2"].faults.lacks.clear()
             self.assert_recovered()
             assert_that(self.served(), equal_to(["d0", "d1", "d3"]))

@@ -33,7 +33,7 @@ class OverrideTests(ReconfigurationCase):
     def test_review_checks_each_servers_own_interface(self):
         world = self.running(addresses(2))
         for machine in world.machines.values():
-            machine.lacks.add("ens3")
+            machine.faults.lacks.add("ens3")
         answer = self.apply(with_servers(self.file, n1=ENS3), dry=True)
         assert_that(answer["refusals"], empty())
         assert_that(answer["doubts"], has_item(contains_string('n1 cannot serve ip: interface "e')))
@@ -44,11 +44,11 @@ class OverrideTests(ReconfigurationCase):
         world = self.running(with_system(addresses(2), exclusive=True, **ENS3))
         detected = with_system(self.file, config={})
         for machine in world.machines.values():
-            machine.lacks.add("eth0")
+            machine.faults.lacks.add("eth0")
         assert_that(
             self.refused(self.apply, detected), contains_string("no interface has a subnet")
         )
-        world["n0"].lacks.clear()
+        world["n0"].faults.lacks.clear()
         self.apply(detected)
         world.run_until(lambda: len(holdings(world)["n0"]) == 2, 30)
         assert_that([*map(self.interfaces, ("n0", "n1"))], equal_to([{"eth0"}, set()]))

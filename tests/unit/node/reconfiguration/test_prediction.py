@@ -68,7 +68,7 @@ class PredictionCase(ReconfigurationCase):
     def without_typo(self, file):
         world = self.running(file)
         for machine in world.machines.values():
-            machine.lacks.add("eht0")
+            machine.faults.lacks.add("eht0")
         return world
 
     def without_ipv6(self, *ids):
@@ -156,7 +156,7 @@ class PlacementTests(PredictionCase):
 
     def test_new_check_is_tried_on_each_host_and_predicts_moves(self):
         world = self.running()
-        world["n1"].check_faults.fails.add("ip")
+        world["n1"].faults.checks.fails.add("ip")
         answer = self.preview(with_system(self.file, check=CHECK))
         assert_that(answer["doubts"], has_item(string_contains_in_order("n1", "ineligible", " ip")))
         for check in (CHECK, CHECK | {"penalty": 5}):
@@ -165,14 +165,14 @@ class PlacementTests(PredictionCase):
 
     def test_hanging_check_is_reported_before_the_review_times_out(self):
         world = self.running()
-        world["n1"].check_faults.hangs.add("ip")
+        world["n1"].faults.checks.hangs.add("ip")
         slow_check = with_system(self.file, check=CHECK | {"interval": 30_000, "timeout": 20_000})
         assert_that(
             self.preview(slow_check)["doubts"], has_item(contains_string("no result within 7"))
         )
 
     def test_timeout_penalty_decides_whether_a_hanging_check_moves_anything(self):
-        self.running()["n1"].check_faults.hangs.add("ip")
+        self.running()["n1"].faults.checks.hangs.add("ip")
         for penalty, releases in ((0, []), (5, [("d1", "n1", "moved")])):
             file = with_system(self.file, check=CHECK | {"timeout_penalty": penalty})
             assert_that(self.releases(file), equal_to(releases))
@@ -181,7 +181,7 @@ class PlacementTests(PredictionCase):
         """The nodes notice one after the other, so resources may move before they stay."""
         world = self.running()
         for machine in world.machines.values():
-            machine.check_faults.fails.add("ip")
+            machine.faults.checks.fails.add("ip")
         answer = self.preview(with_system(self.file, check=CHECK))
         assert_that(answer, has_entries(refusals=has_length(1), moves=[], uncertain=["ip"]))
         assert_that([one["certain"] for one in answer["releases"]], equal_to([False] * 3))
@@ -189,28 +189,28 @@ class PlacementTests(PredictionCase):
     def test_check_that_could_strand_a_resource_on_a_broken_node_is_refused(self):
         """The node that notices the failure last acquires everything, and keeps it."""
         world = self.running(with_system(larger(3, 1), type="replicate"))
-        world["n1"].failing.add(("alive", "d0"))
+        world["n1"].faults.failing_hooks.add(("alive", "d0"))
         self.restart("n1")
         for machine in world.machines.values():
-            machine.check_faults.fails.add("ip")
+            machine.faults.checks.fails.add("ip")
         self.assert_refused(with_system(self.file, check=CHECK), f"{phrases.MAY_BE_STRANDED} n1")
 
     def test_check_that_could_place_a_vacancy_on_a_broken_node_is_refused(self):
         """A resource released while nodes notice the failure in turn can go to any of them."""
         world = self.running(with_system(larger(3, 1), alive_attempts=1))
-        world["n1"].failing.add(("alive", "d0"))
+        world["n1"].faults.failing_hooks.add(("alive", "d0"))
         self.apply(file := with_system(self.file, order=["n1"]))
         world.run(3)
         for machine in world.machines.values():
-            machine.check_faults.fails.add("ip")
+            machine.faults.checks.fails.add("ip")
         self.assert_refused(with_system(file, check=CHECK), f"{phrases.MAY_BE_STRANDED} n1")
 
     def test_demoted_replica_without_a_replacement_is_not_released(self):
         minor = CHECK | {"name": "minor", "penalty": 10}
         world = self.running(with_system(larger(2, 1), type="replicate", check=[minor]))
-        world["n1"].failing.add(("alive", "d0"))
+        world["n1"].faults.failing_hooks.add(("alive", "d0"))
         self.restart("n1")
-        world["n0"].check_faults.fails.add("ip/minor")
+        world["n0"].faults.checks.fails.add("ip/minor")
         world.run(3)
         answer = self.preview(with_system(self.file, delay=0))
         assert_that(answer, has_entries(refusals=[], moves=[], releases=[]))
@@ -218,7 +218,7 @@ class PlacementTests(PredictionCase):
     def test_change_that_ends_a_quarantine_makes_the_preview_uncertain(self):
         """Only an attempt shows whether the hook has been repaired."""
         world = self.running(with_system(larger(3, 1), alive_attempts=1))
-        world["n1"].failing.add(("alive", "d0"))
+        world["n1"].faults.failing_hooks.add(("alive", "d0"))
         self.apply(file := with_system(self.file, order=["n1"]))
         world.run(3)
         assert_that(self.preview(with_system(file, delay=0))["uncertain"], empty())
@@ -229,23 +229,23 @@ class PlacementTests(PredictionCase):
         """An `alive` that was already running says nothing about the new configuration."""
         for change in ({"alive": "other"}, {"config": {"new": 1}}, {"hook_timeout": 20000}):
             world = self.running(with_system(larger(3, 1), alive_attempts=1))
-            world["n1"].hook_time = Uniform(9, 9)
-            world["n1"].failing.add(("alive", "d0"))
+            world["n1"].hooks.duration = Uniform(9, 9)
+            world["n1"].faults.failing_hooks.add(("alive", "d0"))
             self.apply(with_system(self.file, order=["n1"]))
             self.apply(with_system(self.file, order=["n1"], **change))
             hook = self.node("n1").parts.reconciler.systems["ip"].holdings["d0"].hook
             world.run_until(lambda hook=hook: hook.activity is Activity.ALIVE, 1)
-            world["n1"].hook_time = Uniform(1, 1)
+            world["n1"].hooks.duration = Uniform(1, 1)
             world.run_until(
                 lambda hook=hook: hook.error is not None or hook.activity is not Activity.ALIVE, 9
             )
-            world["n1"].failing.clear()
+            world["n1"].faults.failing_hooks.clear()
             world.run(4)
             self.await_holdings(world, {"n0": set(), "n1": {"d0"}, "n2": set()}, 1)
 
     def test_leaving_only_a_quarantined_node_is_refused(self):
         world = self.running(with_system(larger(3, 1), alive_attempts=1))
-        world["n1"].failing.add(("alive", "d0"))
+        world["n1"].faults.failing_hooks.add(("alive", "d0"))
         self.apply(with_system(self.file, order=["n1"]))
         world.run(3)
         self.assert_refused(
@@ -255,7 +255,7 @@ class PlacementTests(PredictionCase):
     def test_leaving_only_a_drained_failing_replica_is_refused(self):
         """Its failures still count after it has stopped trying."""
         world = self.running(with_system(larger(3, 1), type="replicate"))
-        world["n1"].failing.add(("alive", "d0"))
+        world["n1"].faults.failing_hooks.add(("alive", "d0"))
         self.restart("n1")
         self.result(self.node("n1").parts.reconciler.failback.drain())
         world.run(10)
@@ -293,7 +293,7 @@ class PlacementTests(PredictionCase):
 
     def test_replacing_the_failing_group_member_lifts_the_refusal(self):
         world = self.running(with_system(with_data(larger(3, 0), ["a", "b"]), alive_attempts=1))
-        world["n1"].failing.add(("alive", "b"))
+        world["n1"].faults.failing_hooks.add(("alive", "b"))
         self.apply(with_system(self.file, order=["n1"]))
         world.run(3)
         alone = with_servers(self.file, n0=IDLE, n2=IDLE)
@@ -381,7 +381,7 @@ class PlacementTests(PredictionCase):
 
     def test_node_that_lacks_a_program_is_no_target(self):
         world = self.running(with_system(larger(3, 3), verify="look"))
-        world["n2"].lacks.add("look")
+        world["n2"].faults.lacks.add("look")
         self.restart("n2")
         assert_that(self.preview(with_system(self.file, delay=60))["moves"], empty())
 
@@ -404,7 +404,7 @@ class PlacementTests(PredictionCase):
 
     def test_failing_replica_made_sole_owner_yields_without_backoff(self):
         world = self.running(with_system(larger(3, 1), type="replicate", alive_attempts=1))
-        world["n0"].failing.add(("alive", "d0"))
+        world["n0"].faults.failing_hooks.add(("alive", "d0"))
         self.restart("n0")
         world.run(12)
         self.apply(with_system(self.file, type="failover"))
@@ -455,12 +455,12 @@ class ReleaseTests(PredictionCase):
         provided = with_system(with_data(addresses(), ONE), exclusive=True)
         warning = has_item(contains_string(f"{phrases.DOWN_FAILING} on n0"))
         assert_that(self.preview(provided)["doubts"], not_(warning))
-        world["n0"].lacks.add(self.file["cluster"]["system"]["ip"]["down"])
+        world["n0"].faults.lacks.add(self.file["cluster"]["system"]["ip"]["down"])
         assert_that(self.preview(provided)["doubts"], warning)
 
     def test_failing_down_hook_causes_a_warning_only_if_it_must_run(self):
         world = self.running(with_system(larger(3, 2), type="failover"))
-        world["n0"].failing.add(("down", "d1"))
+        world["n0"].faults.failing_hooks.add(("down", "d1"))
         changed = with_system(with_data(self.file, "d0"), config={"x": 1})
         assert_that(self.preview(changed)["doubts"], empty())
         self.apply(with_data(self.file, "d0"))
@@ -531,7 +531,7 @@ class HookTimeoutTests(PredictionCase):
     def slow(self, file, seconds=2.0):
         world = self.cluster(file)
         for machine in world.machines.values():
-            machine.hook_time = Uniform(seconds, seconds)
+            machine.hooks.duration = Uniform(seconds, seconds)
         self.begin(world, file)
         return world
 

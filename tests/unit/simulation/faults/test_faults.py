@@ -310,7 +310,7 @@ class ScheduleTests(ClusterTestCase):
             "slow flip:20ms@1-9", "drift flip:+5%@1-9", "drift flip:-5%@2-4", "step flip:+60s@1-9"
         )
         machine = world["flip"]
-        normal = machine.slowness, 0.0, 0.0
+        normal = machine.processes.slowness, 0.0, 0.0
         for until, state in (
             (0.5, normal),
             (1.5, (0.02, 0.05, 60.0)),
@@ -319,7 +319,7 @@ class ScheduleTests(ClusterTestCase):
             (10, normal),
         ):
             world.run(until - world.now)
-            now = machine.slowness, machine.drift, machine.wall_offset
+            now = machine.processes.slowness, machine.drift, machine.faults.wall_offset
             assert_that((until, now), equal_to((until, state)))
 
     def test_slow_hook_succeeds_just_before_its_timeout(self) -> None:
@@ -341,8 +341,8 @@ class ScheduleTests(ClusterTestCase):
         both = {("alive", ONE), ("alive", TWO)}
         for until, expected in ((0.5, set()), (3, both), (5, both), (10, set())):
             world.run(until - world.now)
-            assert_that((until, world["flip"].failing), equal_to((until, expected)))
-        world.run_until(lambda: not world["flip1"].hanging, 1)
+            assert_that((until, world["flip"].faults.failing_hooks), equal_to((until, expected)))
+        world.run_until(lambda: not world["flip1"].faults.hanging_hooks, 1)
 
     def test_data_point_whose_hook_fails_moves_to_a_peer(self) -> None:
         world = self.faulty(f"fail-hook flip/alive/{ONE}@0")

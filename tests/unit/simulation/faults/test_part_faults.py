@@ -84,13 +84,13 @@ class LinkTests(FaultTestCase):
 
     def test_removed_address_is_restored(self) -> None:
         world = self.faulty(addresses(), f"vanish flip1/{TWO}@5")
-        world.run_until(lambda: not world["flip1"].served, 2)
+        world.run_until(lambda: not world["flip1"].resources.served, 2)
         world.run(1)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
     def test_removed_resource_with_a_verify_hook_is_restored(self) -> None:
         world = self.faulty(system(verify="look", check_interval=1000), "vanish flip1@5")
-        world.run_until(lambda: not world["flip1"].served, 2)
+        world.run_until(lambda: not world["flip1"].resources.served, 2)
         world.run(3)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
@@ -112,9 +112,9 @@ class LinkTests(FaultTestCase):
 
     def test_link_changes_are_noticed_despite_netlink_overruns(self) -> None:
         world = self.faulty(addresses(), "overrun flip1@4.5-9", "link flip1@5-8")
-        assert_that(world["flip1"].overruns, equal_to(0.0))
+        assert_that(world["flip1"].faults.overruns, equal_to(0.0))
         world.run(3)
-        assert_that(world["flip1"].overruns, equal_to(0.5))
+        assert_that(world["flip1"].faults.overruns, equal_to(0.5))
         assert_that(holdings(world), equal_to(FLIP1_DOWN))
         world.run(6)
         assert_that(holdings(world), equal_to(ALL_ACTIVE))

@@ -80,7 +80,7 @@ class AddressInvariantTests(ClusterTestCase):
     def test_address_of_a_killed_node_expires_without_a_violation(self) -> None:
         self.world["flip1"].kill()
         self.world.run(LEASE + LATEST + 1)
-        assert_that(self.world["flip1"].served, empty())
+        assert_that(self.world["flip1"].resources.served, empty())
 
     def test_only_the_refusals_of_a_kernel_excuse_an_expiry(self) -> None:
         def report_every_second(kind: str) -> None:
@@ -93,7 +93,7 @@ class AddressInvariantTests(ClusterTestCase):
         assert_that(caught.exception, violation_of("LeaseExpiry", "did not renew"))
 
     def test_slow_node_that_keeps_up_must_renew(self) -> None:
-        self.world["flip1"].slowness = 0.01
+        self.world["flip1"].processes.slowness = 0.01
         self.world.fault("flip1 is slow")
         with switched_off("A-renew"):
             self.assert_broken(2 * LEASE, violation_of("LeaseExpiry", "did not renew"))
@@ -115,7 +115,7 @@ class AddressInvariantTests(ClusterTestCase):
         machine = self.world["flip1"]
         machine.freeze()
         self.world.run(LEASE + LATEST)
-        assert_that(machine.served, empty())
+        assert_that(machine.resources.served, empty())
         with self.assertRaises(Violation) as caught:
             machine.stack.change(AddAddress(address(TWO)))
         assert_that(caught.exception, violation_of("RegainAfterStall", f"flip1 .*{TWO}"))
@@ -123,7 +123,7 @@ class AddressInvariantTests(ClusterTestCase):
     def test_removed_address_that_is_not_restored_is_a_violation(self) -> None:
         self.world = self.converged_cluster(kernel_lease=False)  # a renewal would restore it
         with patch.object(Repair, "vanished", lambda self, address: None):
-            self.world["flip1"].take_away(("ip", TWO))
+            self.world["flip1"].resources.take_away(("ip", TWO))
             self.assert_broken(
                 RESTORE_TIME + 0.1, violation_of("AddressRestored", f"flip1 .*{TWO}")
             )
@@ -132,7 +132,7 @@ class AddressInvariantTests(ClusterTestCase):
         self.world = self.converged_cluster(kernel_lease=False)
         with patch.object(AddressMaintainer, "_try_again", lambda self: None):
             self.refuse(3.2)
-            self.world["flip1"].take_away(("ip", TWO))
+            self.world["flip1"].resources.take_away(("ip", TWO))
             self.world.run(3.2 + RESTORE_TIME - 0.1)
             self.assert_broken(0.2, violation_of("AddressRestored", f"flip1 .*{TWO}"))
 
@@ -144,7 +144,7 @@ class AddressInvariantTests(ClusterTestCase):
             patch.object(Repair, "link_changed", nothing),
         )
         with off[0], off[1]:
-            machine.take_away(("ip", TWO))
+            machine.resources.take_away(("ip", TWO))
             machine.stack.set_link("eth0", up=False)
             machine.stack.set_link("eth0", up=True)
             self.assert_broken(
@@ -154,11 +154,13 @@ class AddressInvariantTests(ClusterTestCase):
     def test_missing_address_is_excused_while_the_kernel_refuses_it(self) -> None:
         self.world = self.converged_cluster(kernel_lease=False)
         self.refuse(RESTORE_TIME - 0.2)
-        self.world["flip1"].take_away(("ip", TWO))
+        self.world["flip1"].resources.take_away(("ip", TWO))
         self.world.run(RESTORE_TIME - 0.1)
-        assert_that(self.world["flip1"].served, empty())  # the retry follows the first check
+        assert_that(
+            self.world["flip1"].resources.served, empty()
+        )  # the retry follows the first check
         self.world.run(RESTORE_TIME)
-        assert_that(self.world["flip1"].served, equal_to({("ip", TWO)}))
+        assert_that(self.world["flip1"].resources.served, equal_to({("ip", TWO)}))
 
     def refuse(self, seconds: float) -> None:
         """Make flip1's kernel refuse to add addresses for this many seconds."""
@@ -167,8 +169,8 @@ class AddressInvariantTests(ClusterTestCase):
         self.world.run(0.001)
 
     def test_cluster_converges_after_a_removed_address_is_restored(self) -> None:
-        self.world["flip1"].take_away(("ip", TWO))
-        assert_that(self.world["flip1"].served, empty())
+        self.world["flip1"].resources.take_away(("ip", TWO))
+        assert_that(self.world["flip1"].resources.served, empty())
         self.world.run(RESTORE_TIME + 0.1)
         assert_that(list(Convergence(self.world, self.invariants.neighbours).missing()), empty())
 
@@ -233,7 +235,7 @@ class EligibilityInvariantTests(ClusterTestCase):
     def test_reporting_healthy_with_a_failing_check_is_a_violation(self) -> None:
         machine = self.world["flip1"]
         self.pretend(machine, EligibilityState.FIT)
-        machine.check_faults.fails.add("ip")
+        machine.faults.checks.fails.add("ip")
         self.world.fault("fail-check flip1")
         self.assert_broken(
             self.diagnosis + 0.1, violation_of("FailureDetected", "flip1 .* ip .* FIT")
@@ -252,7 +254,7 @@ class EligibilityInvariantTests(ClusterTestCase):
         self.world = world = self.cluster(vip_config(check=CHECK, config=config))
         world.start()
         machine = world["flip1"]
-        machine.check_faults.fails.add("ip")
+        machine.faults.checks.fails.add("ip")
         world.fault("fail-check flip1")
         world.run(self.diagnosis)
         assert_that(machine.eligibility_state("ip"), equal_to(EligibilityState.UNFIT))
@@ -270,11 +272,11 @@ class EligibilityInvariantTests(ClusterTestCase):
 
     def test_failing_check_causes_handover_and_failback_without_violation(self) -> None:
         machine = self.world["flip1"]
-        machine.check_faults.fails.add("ip")
+        machine.faults.checks.fails.add("ip")
         self.world.fault("fail-check flip1")
         self.world.run(self.diagnosis + self.moving)
         assert_that(holdings(self.world)["flip"], equal_to({ONE, TWO}))
-        machine.check_faults.fails.clear()
+        machine.faults.checks.fails.clear()
         self.world.fault("fail-check flip1", False)
         self.world.run(self.diagnosis + self.moving)
         assert_that(holdings(self.world), equal_to(ALL_ACTIVE))
@@ -296,7 +298,7 @@ class EligibilityInvariantTests(ClusterTestCase):
 
     def test_releasing_while_no_node_is_healthy_is_a_violation(self) -> None:
         for id in ("flip", "flip1"):
-            self.world[id].check_faults.fails.add("ip")
+            self.world[id].faults.checks.fails.add("ip")
         self.world.run(self.diagnosis)
         machine = self.world["flip1"]
         assert_that(machine.held(), equal_to({TWO}))
@@ -352,14 +354,14 @@ class EligibilityInvariantTests(ClusterTestCase):
 
     def test_guard_fault_on_the_owner_does_not_excuse_an_early_failback(self) -> None:
         machine = self.prepare_failback()
-        machine.kill_guard()
+        machine.processes.kill_guard()
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
         assert_that(caught.exception, violation_of("FailbackRespected", rf"{TWO} to flip\b"))
 
     def test_guard_fault_on_a_resumed_peer_does_not_excuse_an_early_failback(self) -> None:
         machine = self.prepare_failback(stop=Machine.freeze, resume=Machine.thaw)
-        self.world["flip"].kill_guard()
+        self.world["flip"].processes.kill_guard()
         with self.assertRaises(Violation) as caught:
             machine.hook_started(self.call("down", TWO))
         expected = violation_of("FailbackRespected", rf"{TWO} to flip\b.* 5\.0")

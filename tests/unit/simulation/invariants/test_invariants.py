@@ -23,13 +23,14 @@ from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_state import Activity, HookState
 from flip.reconciler.per_system.decision import Step
 from flip.simulation.distributions import Uniform
+from flip.simulation.hook_runs import HOOK_TIME
 from flip.simulation.invariants.bounds import queueing
 from flip.simulation.invariants.claims import BreakBeforeMake
 from flip.simulation.invariants.exclusive import Exclusive
 from flip.simulation.invariants.overlaps import SCHEDULING
 from flip.simulation.invariants.slow_machines import CALLS
 from flip.simulation.invariants.truth import PACE, GroundTruth
-from flip.simulation.machine import HOOK_TIME, Machine
+from flip.simulation.machine import Machine
 from flip.simulation.schedules import Schedule
 from flip.simulation.world import Violation, World
 from tests.simulated.mutations.rules_off import switched_off
@@ -89,7 +90,7 @@ class InvariantTests(ClusterTestCase):
     def test_overlap_beyond_the_limit_is_a_violation(self) -> None:
         overlaps = self.invariants.overlaps
         overlaps.limit = 0.1
-        self.world["flip"].serve(("ip", TWO))
+        self.world["flip"].resources.serve(("ip", TWO))
         overlaps.stepped(self.world.now)
         self.world.agenda.now += 0.2
         with self.assertRaises(Violation) as caught:
@@ -99,12 +100,12 @@ class InvariantTests(ClusterTestCase):
     def test_overlap_bound_allows_for_the_backlog_of_a_slow_machine(self) -> None:
         world, overlaps, slow = self.world, self.invariants.overlaps, self.world["flip"]
         self.patch(overlaps, "_known", lambda pair: True)
-        slow.slowness = 0.01
+        slow.processes.slowness = 0.01
         reactor = slow.reactor
         assert reactor is not None
         for _ in range(10):
             reactor.deliver(lambda: None)
-        slow.serve(("ip", TWO))
+        slow.resources.serve(("ip", TWO))
         overlaps.stepped(world.now)
         hooks = 2 * HOOK_TIME.longest + world.base.systems["ip"].delay
         assert_that(reactor.waiting, greater_than_or_equal_to(10))
@@ -123,7 +124,7 @@ class InvariantTests(ClusterTestCase):
         holding = Holding(hook=HookState(Activity.DOWN))
         parts.reconciler.systems["ip"]._resource_table.claim(TWO, holding, phase)
         parts.membership.own.amend(claims=parts.reconciler.claims())
-        machine.serve(("ip", TWO))
+        machine.resources.serve(("ip", TWO))
         return machine
 
     def test_serving_on_while_claiming_to_release_is_a_violation(self) -> None:
@@ -153,7 +154,7 @@ class InvariantTests(ClusterTestCase):
         assert_that(TWO in machine.held(), equal_to(True))
 
     def test_serving_without_a_claim_is_a_violation(self) -> None:
-        self.world["flip"].serve(("ip", TWO))
+        self.world["flip"].resources.serve(("ip", TWO))
         with self.assertRaises(Violation) as caught:
             self.world.run(1)
         assert_that(caught.exception, violation_of("ClaimsPersisted", f"{TWO} .* claim"))
@@ -228,7 +229,7 @@ class InvariantTests(ClusterTestCase):
         machine.start()
         cluster_view = machine.running_node.parts.reconciler.cluster_view
         world.run_until(lambda: cluster_view.claims("ip", TWO) == {"flip": Phase.HELD}, 1)
-        assert_that(machine.served, equal_to({("ip", TWO)}))
+        assert_that(machine.resources.served, equal_to({("ip", TWO)}))
         for settled, expected in (
             (False, violation_of("Minority", f"{TWO} .* ready")),
             (True, violation_of("BreakBeforeMake", f"{TWO}.* flip claims")),
@@ -256,7 +257,7 @@ class InvariantTests(ClusterTestCase):
         machine = self.world["flip1"]
         parts = machine.running_node.parts
         parts.membership.quorum_tracker.ready = False
-        machine.cease(("ip", TWO))
+        machine.resources.cease(("ip", TWO))
         parts.reconciler.systems["ip"].holdings[TWO].claim.phase = phase
         return machine
 
@@ -289,7 +290,7 @@ class PersistentOverlapTests(SynchronousTestCase):
         world.observe(Served(world, truth, FormerLeases(world, lambda: truth.calm)))
         world.start()
         world.run(5)
-        world["flip"].serve(("ip", TWO))
+        world["flip"].resources.serve(("ip", TWO))
         hooks = queueing(world.base.systems["ip"], world.machines.values())
         with self.assertRaises(Violation) as caught:
             world.run(truth.settling + hooks + 4 * PACE)
@@ -309,10 +310,10 @@ class UnguardedOverlapTests(SynchronousTestCase):
         world.start()
         world.run_until(lambda: holdings(world) == ALL_ACTIVE, 20)
         owner = world["flip1"]
-        owner.kill_guard()
+        owner.processes.kill_guard()
         owner.kill()
-        owner.kill_guard()
-        world["flip"].serve(("ip", TWO))
+        owner.processes.kill_guard()
+        world["flip"].resources.serve(("ip", TWO))
         world.run(1)
         assert_that(exclusive.unguarded, close_to(1.0, 0.1))
         self.patch(flip.reconciler.per_system.situations, "decide", lambda now: Step.REST)
