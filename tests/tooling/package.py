@@ -89,9 +89,9 @@ def run(*command):
 
 
 def files_of(package):
-    """Return the paths of the files in a Python package, without bytecode."""
+    """Return the paths of the files in a Python package, without bytecode and its README."""
     files = (path for path in package.rglob("*") if path.is_file() and path.suffix != ".pyc")
-    return {str(path.relative_to(package)) for path in files}
+    return {str(path.relative_to(package)) for path in files} - {"README.md"}
 
 
 class PolicyTests(SynchronousTestCase):
@@ -152,8 +152,7 @@ class WheelTests(SynchronousTestCase):
         assert_that(dead_links(manual, manual.rglob("*.md")), empty())
         assert_has_the_built_pages(manual / "docs")
         assert_has_the_built_pages(directory / "flip/docs")
-        sources = files_of(ROOT / "flip") - {"README.md"}  # which is part of the manual
-        assert_that(files_of(directory / "flip"), has_items(*sources))
+        assert_that(files_of(directory / "flip"), has_items(*files_of(ROOT / "flip")))
         shutil.rmtree(manual)
         program = "import flip.cli; print(flip.__file__); flip.cli.main(['explain', 'node-down'])"
         text = run("env", "-C", directory, sys.executable, "-c", program)
