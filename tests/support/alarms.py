@@ -4,7 +4,7 @@
 class Alarms(dict):
     """The messages of the active alarms, by code."""
 
-    def set(self, code, message, subject="", action=None):
+    def set(self, code, message, system=None, action=None, *, detail=""):
         if message is None:
             self.pop(code, None)
         else:
