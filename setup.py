@@ -39,6 +39,7 @@ TEST = [
     "hcloud==2.28.0",
     "hypothesis==6.187.2",
     "pyOpenSSL==26.5.1",
+    "rich==15.0.0",
     "setuptools>=64",  # tests run setup.py; not in a new venv since Python 3.12
 ]
 CHECKERS = [
@@ -117,7 +118,6 @@ setup(
         "prometheus_client>=0.27",
         "pyOpenSSL>=26.5",
         "requests>=2.34",
-        "rich>=15",
         "service-identity>=26.1",
         "urllib3>=2.8",
     ],

@@ -16,7 +16,8 @@ from flip.cli.help_text import add_command
 from flip.cli.page import Cell, Page
 from flip.errors import BadFault, BadSchedule, UnusableOption
 lazy from flip.cli.evaluation.simulation_input import SimulationInput, read_input
-lazy from flip.cli.evaluation.simulation_page import counting, following, show, show_spreads
+lazy from flip.cli.evaluation.simulation_page import show, show_spreads
+lazy from flip.cli.evaluation.simulation_progress import counting, following
 lazy from flip.simulation.faults import KINDS
 lazy from flip.simulation.picture import draw, page
 lazy from flip.simulation.playback import RecordedRun
@@ -152,7 +153,6 @@ def _run_often(args: argparse.Namespace, simulation: SimulationInput) -> int:
     answers: list[Answers] = []
     interrupted = False
     try:
-        # Start the worker processes first, because the progress bar starts a thread.
         with (
             repeated(simulation.play, simulation.schedule, args.repeat, args.workers) as runs,
             counting(args.repeat, silent=args.json) as advance,

@@ -1,4 +1,4 @@
-"""Human-readable output of ``flip simulate``: progress, one run, or statistics of many.
+"""Human-readable output of ``flip simulate``: one run, or statistics of many.
 
 `Answers` holds the results of one run, and `RepeatedRuns` their distributions over many seeds.
 
@@ -13,23 +13,15 @@ The results of a data point are intervals of these kinds:
 
 from __future__ import annotations
 
-import sys
-import time
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
-
-lazy from rich.console import Console
-lazy from rich.progress import BarColumn, MofNCompleteColumn, Progress, TimeRemainingColumn
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from flip.base.plurals import quantity
-from flip.cli.page import Cell, Page, Row, unescaped
-from flip.simulation.observer import WorldObserver
+from flip.cli.page import Cell, Page, Row
 from flip.simulation.playback import RecordedRun
 from flip.simulation.repetition import AnswerDistribution, RepeatedRuns
 from flip.simulation.report.answers import Answers, Ownership, Traffic
 from flip.simulation.report.series import Interval, total, union
 from flip.simulation.report.timeline import Tone, timeline
-lazy from flip.simulation.world import World
 
 STYLES = {Tone.FAULT: "bold yellow", Tone.BAD: "red", Tone.GOOD: "green", Tone.PLAIN: ""}
 MOST_POINTS = 12  # data points per table; the worst are shown
@@ -77,10 +69,6 @@ CLUSTER = {
     "false_downs": "live nodes falsely declared down",
 }
 IN_SECONDS = ("longest_gap", "longest_unanswered", "longest_together")
-
-BAR_DELAY = 1.0  # seconds before the bar appears
-PACE = 0.1  # seconds between updates of the bar
-STEPS = 64  # simulation steps between checks of the real clock
 
 
 def show(page: Page, run: RecordedRun) -> None:
@@ -331,62 +319,3 @@ def _seconds(value: float | None) -> str:
 
 def _count(value: float | None) -> str:
     return "-" if value is None else f"{value:.4g}"
-
-
-@contextmanager
-def following(duration: float, *, silent: bool) -> Iterator[Callable[[World], None]]:
-    """Show the progress of one long run; yield a callback that attaches to its world.
-
-    :param duration: length of the run in simulated seconds.
-    """
-    with _bar("simulated seconds", silent) as bar:
-
-        def attach(world: World) -> None:
-            if not bar.disable:
-                world.observe(_Follower(bar, duration))
-
-        yield attach
-
-
-@contextmanager
-def counting(total: int, *, silent: bool) -> Iterator[Callable[[], None]]:
-    """Show the number of completed runs; yield a callback to call after each run."""
-    with _bar("runs", silent) as bar:
-        bar.start()
-        task = bar.add_task("", total=total)
-        yield lambda: bar.advance(task)
-
-
-@contextmanager
-def _bar(unit: str, silent: bool) -> Iterator[Progress]:
-    """Yield a transient progress bar on stderr, which the caller must start."""
-    console = Console(file=unescaped(sys.stderr), stderr=True)
-    columns = BarColumn(), MofNCompleteColumn(), unit, TimeRemainingColumn()
-    silent = silent or not console.is_terminal
-    bar = Progress(*columns, console=console, transient=True, disable=silent)
-    try:
-        yield bar
-    finally:
-        if not silent:  # older versions of rich print an empty line even for a disabled bar
-            bar.stop()
-
-
-class _Follower(WorldObserver):
-    """An observer that advances a progress bar with the simulated clock."""
-
-    def __init__(self, bar: Progress, duration: float) -> None:
-        self._bar = bar
-        self._duration = duration
-        self._steps = 0
-        self._update_at = time.monotonic() + BAR_DELAY
-
-    def stepped(self, now: float) -> None:
-        """Update the bar, at most once per `PACE` seconds."""
-        self._steps += 1
-        if self._steps % STEPS != 0 or time.monotonic() < self._update_at:
-            return
-        self._update_at = time.monotonic() + PACE
-        if not self._bar.tasks:
-            self._bar.add_task("", total=round(self._duration))
-            self._bar.start()
-        self._bar.update(self._bar.task_ids[0], completed=min(int(now), int(self._duration)))
