@@ -83,7 +83,9 @@ def measure(seed: int) -> Outcome:
         working = {id for id in NODES if next(services[id])}
         running = {id for id in NODES if next(daemons[id])}
         for id, machine in world.machines.items():
-            machine.faults.checks.fails = set() if id in working else {"ip"}
+            # 0.5.0 has them directly on the machine.
+            checks = getattr(machine, "check_faults", None) or machine.faults.checks
+            checks.fails = set() if id in working else {"ip"}
             if id in running and not machine.running:
                 machine.thaw()
             elif id not in running and machine.running:
