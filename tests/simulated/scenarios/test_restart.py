@@ -125,7 +125,7 @@ class UndisturbedTests(RestartTestCase):
         self.check(check={"tcp": "127.0.0.1:80"}, failback="manual")
 
     def test_restart_skips_remove_on_start(self):
-        assert_that(self.check(remove_on_start=True)["flip1"].runs, empty())
+        assert_that(self.check(remove_on_start=True)["flip1"].hooks.runs, empty())
 
     def test_simultaneous_restarts_of_all_nodes_move_nothing(self):
         """The nodes take turns."""
