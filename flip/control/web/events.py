@@ -22,7 +22,6 @@ from flip.control.web.connection import CLIENT_TIMEOUT, Connection
 from flip.control.web.response import Response, in_json
 from flip.errors import BadRequest
 from flip.monitoring.history.events import LARGEST, PAGE, EventLog, plain
-from flip.monitoring.parts import NodeParts
 
 HEARTBEAT = 15.0  # seconds of silence before a heartbeat, because proxies close idle connections
 RETRY = 1000  # milliseconds before a browser reconnects
@@ -33,7 +32,7 @@ LONGEST_SHOWN = 40  # characters of an invalid value that an error message quote
 
 
 def events(
-    request: Request, node: NodeParts, clock: IReactorTime
+    request: Request, log: EventLog, clock: IReactorTime
 ) -> Deferred[Response] | EventStream:
     """Return the requested page of events, or a stream if the client accepts one.
 
@@ -50,8 +49,8 @@ def events(
         selection if last_event_id is None else {"after": _number("Last-Event-ID", last_event_id)}
     )
     if request.method == b"GET" and STREAM in (request.getHeader(b"Accept") or b""):
-        return EventStream(clock, node.events, _position(node.events, start))
-    return read_events(node.events, clock, selection or {"last": PAGE}).addCallback(in_json)
+        return EventStream(clock, log, _position(log, start))
+    return read_events(log, clock, selection or {"last": PAGE}).addCallback(in_json)
 
 
 def _position(log: EventLog, selection: Mapping[str, float]) -> int | None:

@@ -91,7 +91,7 @@ class Site:
             **_files(),
             b"/v1/status": _ignoring_request(TimedCache(clock, lambda: in_json(self._status()))),
             b"/v1/where": self._where,
-            b"/v1/events": lambda request: events(request, running.parts, clock),
+            b"/v1/events": lambda request: events(request, running.parts.events, clock),
             b"/v1/health": _ignoring_request(TimedCache(clock, self._health)),
             b"/v1/ready": _ignoring_request(self._ready),
             b"/v1/openapi.json": _ignoring_request(TimedCache(clock, lambda: in_json(document()))),

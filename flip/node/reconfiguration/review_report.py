@@ -14,12 +14,12 @@ from flip.cluster.consensus.revision import Revision
 from flip.cluster.consensus.service import ConsensusService, complaints
 from flip.cluster.consensus.voters import awaits_leases
 from flip.cluster.leases.lease import LeaseTerms
+from flip.cluster.membership.service import Membership
 from flip.cluster.wire.messages import ConsensusResponse
 from flip.config import Config
 from flip.config.changes.description import describe
 from flip.config.resources import exclusive_slots
 from flip.config.validation.insecure_keys import is_weak
-from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration import effects
 from flip.node.reconfiguration.peer_state import responsive_peers
 from flip.node.reconfiguration.prediction import PredictedRelease, Prediction
@@ -28,7 +28,7 @@ from flip.reconciler.local.acquisitions import appended_units
 
 
 def review_refusals(
-    parts: NodeParts,
+    membership: Membership,
     consensus: ConsensusService,
     change: effects.Proposal,
     current: Revision,
@@ -44,7 +44,7 @@ def review_refusals(
     own_reasons = [
         *outages,
         *effects.partitions(change),
-        *effects.stragglers(responsive_peers(parts.membership, staying), answers, voters),
+        *effects.stragglers(responsive_peers(membership, staying), answers, voters),
         *effects.unfenced(wanted, answers),
         *effects.lockouts(current, wanted, behind),
     ]
