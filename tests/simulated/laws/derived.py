@@ -66,7 +66,9 @@ def kind(cls):
 
 def snapshot(node):
     """Return every plain value that can be reached from a node, by its shortest path."""
-    values, seen, queue = {}, set(), deque([((), vars(node))])
+    # These lists have the parts by position, and `parts` has the same ones by name.
+    attributes = vars(node) | {"_ordered": (), "_started": ()}
+    values, seen, queue = {}, set(), deque([((), attributes)])
     while queue:
         path, value = queue.popleft()
         match kind(type(value)):

@@ -33,7 +33,7 @@ DRAINED, RETURNED = ExclusionCause.DRAINED, ExclusionCause.RETURNED
 QUARANTINED = ExclusionCause.ALIVE_FAILED
 # The history names these, or a simulated host cannot start with a different value.
 FIXED = ("servers", "cluster", "systems", "system", "check", "name", "ip", "bind")
-LINK_USERS = ("parts", "addresses", "_links", "_users")
+LINK_USERS = ("parts", "address_provider", "service", "_links", "_users")
 PRESUMED = {"_unproven", "condition"}  # what records that a check counts as failed at first
 # Quarantine ends early if one of these changes, because the next attempt may then succeed.
 ATTEMPT = (
@@ -154,7 +154,7 @@ def at_start(file, seed, id):
         values = derived.snapshot(world[id].node)
         world.run(1)  # it detects the interfaces that the file omits
         later = derived.snapshot(world[id].node)
-        return values | {path: later[path] for path in later if path[:4] == LINK_USERS}
+        return values | {path: later[path] for path in later if path[:5] == LINK_USERS}
 
 
 def end_waits(world, excluded):
