@@ -34,7 +34,7 @@ QUARANTINED = ExclusionCause.ALIVE_FAILED
 # The history names these, or a simulated host cannot start with a different value.
 FIXED = ("servers", "cluster", "systems", "system", "check", "name", "ip", "bind")
 LINK_USERS = ("parts", "address_provider", "service", "_links", "_users")
-PRESUMED = {"_unproven", "condition"}  # what records that a check counts as failed at first
+PRESUMED = {"_unproven", "_effect", "state"}  # what records that a check counts as failed at first
 # Quarantine ends early if one of these changes, because the next attempt may then succeed.
 ATTEMPT = (
     "alive",

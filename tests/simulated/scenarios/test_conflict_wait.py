@@ -128,7 +128,7 @@ class HandoverTests(PeerProbeCase):
             world.run(PERIOD / 2)
             for id in (id for id, machine in world.machines.items() if machine.node):
                 found = health(world[id].node.parts).problems
-                texts = [one.text for one in found if one.code == "unserved"]
+                texts = [one.message for one in found if one.code == "unserved"]
                 cause = f"n1 waits because a different host answers for {VIP}"
                 assert_that(texts, contains_exactly(contains_string(cause)), f"{fault} {id}")
 
