@@ -58,7 +58,9 @@ class WithoutTcpTests(ReconfigurationCase):
         """Make nodes gossip nothing about their files, as those that run a revision do."""
         publish = FileWatch._publish
         self.patch(
-            FileWatch, "_publish", lambda watch: watch._parts.config.id in ids or publish(watch)
+            FileWatch,
+            "_publish",
+            lambda watch: watch._membership.config.id in ids or publish(watch),
         )
 
     def test_all_nodes_activate_the_file_in_any_order(self):
