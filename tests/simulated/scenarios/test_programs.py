@@ -443,7 +443,7 @@ class PendingTests(ProgramTestCase):
 
 class StopTests(ProgramTestCase):
     def stop(self, programs):
-        stopped, began = Deferred.fromCoroutine(programs.stop()), self.world.now
+        stopped, began = Deferred.fromCoroutine(programs.finish()), self.world.now
         pending = programs.pending
         self.world.run_until(lambda: stopped.called, 100)
         self.successResultOf(stopped)
