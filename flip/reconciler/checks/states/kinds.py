@@ -25,7 +25,10 @@ def machine_for(check: Check) -> type[AnyCheckState]:
 
 
 def converted(state: AnyCheckState, check: Check) -> AnyCheckState:
-    """Return a state as one of the machine for `check`, without what has no meaning there."""
+    """Return a state as one of the machine for `check`.
+
+    A timeout stays one, or a change that is rolled back would turn a demotion into an exclusion.
+    """
     if isinstance(state, TcpState):
         state = state.with_reactions_for(check)
     machine = machine_for(check)
@@ -40,7 +43,7 @@ def converted(state: AnyCheckState, check: Check) -> AnyCheckState:
     )
     if isinstance(state, ProbeState) and isinstance(result, ProbeState):
         return replace(result, denials=state.denials)
-    if state.outcome in (CheckOutcome.TIMED_OUT, CheckOutcome.SILENT):
+    if state.outcome is CheckOutcome.SILENT:
         return replace(result, outcome=CheckOutcome.FAILING)
     return result
 

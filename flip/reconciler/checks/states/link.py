@@ -48,7 +48,8 @@ class LinkState(CheckState, frozen=True, kw_only=True):
             reason=problem or "",
             differs_since=None,
         )
-        if outcome is self.outcome:
+        # A check that was of a different kind may have timed out.
+        if outcome is self.outcome or (not is_up and self.outcome is CheckOutcome.TIMED_OUT):
             return CheckStep(state)
         is_first_result = self.outcome is CheckOutcome.UNKNOWN
         confirms_presumption = self.outcome is CheckOutcome.PRESUMED and not is_up

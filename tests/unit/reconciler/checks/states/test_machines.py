@@ -193,11 +193,16 @@ class SwitchTests(SynchronousTestCase):
         expected = TcpState(since=4, outcome=CheckOutcome.TIMED_OUT)
         assert_that(switched(state, PROGRAM, TCP), equal_to(expected))
 
-    def test_failure_that_the_new_kind_cannot_have_becomes_an_ordinary_one(self):
-        timed_out = ProbeState(since=0, outcome=CheckOutcome.TIMED_OUT)
+    def test_silence_of_a_role_check_becomes_an_ordinary_failure(self):
         silent = RoleCheckState(since=0, outcome=CheckOutcome.SILENT)
-        for state in (switched(timed_out, PROGRAM, LINK), switched(silent, ROLE, PROGRAM)):
-            assert_that(state.outcome, equal_to(CheckOutcome.FAILING))
+        assert_that(switched(silent, ROLE, PROGRAM).outcome, equal_to(CheckOutcome.FAILING))
+
+    def test_timeout_outlasts_a_change_of_kind_that_is_rolled_back(self):
+        timed_out = ProbeState(since=0, outcome=CheckOutcome.TIMED_OUT)
+        link = switched(timed_out, PROGRAM, LINK).step(LINK, "eth1 is down", 10).state
+        assert_that(link.changes_at(LINK), none())
+        assert_that(link.effect(LINK), equal_to(CheckEffect(ExclusionCause.LINK)))
+        assert_that(switched(link, LINK, PROGRAM).outcome, equal_to(CheckOutcome.TIMED_OUT))
 
     def test_role_is_kept_only_with_the_same_probe(self):
         primary = RoleCheckState(since=0, outcome=CheckOutcome.PASSING)
