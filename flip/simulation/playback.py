@@ -105,10 +105,10 @@ def record_run(
 
 
 def replay(schedule: Schedule, *, watch: Watch = _no_observers) -> RecordedRun:
-    """Play and record a schedule with the same steps as the tests that save such files.
+    """Play and record a schedule. Until the faults end, it is the run of the test that saved it.
 
-    After `schedule.duration`, all faults are cleared and the stopped nodes start. The run ends
-    `RECOVERY` seconds later, or at a safety violation.
+    After `schedule.duration`, all faults are cleared, and the stopped nodes start within a second.
+    The run ends `RECOVERY` seconds later, or at a safety violation.
     """
     world = schedule.world()
     check_safety(world)

@@ -1,4 +1,4 @@
-"""The steps that every playback of a schedule file takes, so that all produce the same run."""
+"""The steps that every playback of a schedule file takes, so that all inject the same faults."""
 
 from __future__ import annotations
 
