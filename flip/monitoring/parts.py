@@ -35,7 +35,9 @@ lazy from flip.cloud.service import CloudRouting
 
 
 class NodeParts(Protocol):
-    """The parts of one running node. Other code gets only those that it uses.
+    """The parts of one running node.
+
+    Only commands, the status, and the alarms and alerts that derive from it get all of them.
 
     :ivar started: the start time, on `clock`.
     :ivar moves: records move events in `events`.

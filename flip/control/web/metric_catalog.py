@@ -97,8 +97,8 @@ class Metric(enum.Enum):
         "Data points acquired by any node, as seen by this node.",
         ("system", "reason"),
     )
-    #: A planned move adds time only if it is overdue. Aggregate with `max`, as for the moves. The
-    #: time comes from the events, so it omits outages without a move or
+    #: An overdue planned move does count. Aggregate with `max`, as for the moves. The time
+    #: comes from the events, so it omits outages without a move or
     #: [a figure](events.md#the-length-of-an-outage); for availability, use `flip_unserved` and
     #: `flip_service_down`.
     UNSERVED_SECONDS = (
@@ -184,8 +184,7 @@ class Metric(enum.Enum):
         "VIPs whose earlier connections this node forwards.",
         ("system",),
     )
-    #: It is the most time until the node neither finishes nor forwards any. Only with
-    #: `connection_draining`.
+    #: It is an upper bound. Only with `connection_draining`.
     DRAINING_REMAINING_SECONDS = (
         GAUGE,
         "flip_draining_remaining_seconds",

@@ -5,7 +5,7 @@ from __future__ import annotations
 from constantly import NamedConstant
 from twisted.logger import LogLevel
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.event_kinds import EventKind
 from flip.cluster.journal.store import Event, EventDetails
 from flip.config import System
@@ -16,7 +16,6 @@ TAKEN: EventKind = "taken"
 RELEASED: EventKind = "released"
 UNSERVED: EventKind = "unserved"
 SHORTEST = 0.05  # seconds; a message omits a shorter time without service
-NAMED = 5  # data points that a message lists
 ROUTINE = PLANNED | {VACANT.reason, REANNOUNCED.reason}  # the reasons that show no failure
 
 

@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 from twisted.internet.interfaces import IReactorTime
 
-from flip.base.abbreviation import few
+from flip.base.abbreviation import NAMED, few
 from flip.base.log import Logger
 from flip.base.plurals import portion, quantity
 from flip.base.timers import Timers
@@ -25,7 +25,6 @@ QUORUM_WAIT = 5.0  # seconds for which a node without quorum delays the boot of 
 STARTUP_LIMIT = 60.0  # seconds for which any node does; below the units' TimeoutStartSec
 EXTENSION = 15.0  # seconds after its last report at which systemd kills a stopping node
 _REPORTS_PER_TIMEOUT = 4  # of systemd's watchdog, at least, so that a late one does no harm
-NAMED = 5  # nodes that a message lists
 
 _log = Logger()
 

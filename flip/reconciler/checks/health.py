@@ -47,7 +47,7 @@ class ChecksMemory(Memory, frozen=True):
 class HealthChecks(Part):
     """The health checks of all of this node's systems.
 
-    :param prober: runs the probes.
+    :param prober: returns the prober of the active configuration.
     :param note: records an event; see `Journal.note_event`.
     :param paused: see `Pauses.overlaps`.
     :param role_checked: see `HealthCheck`.
@@ -56,7 +56,6 @@ class HealthChecks(Part):
     :param ranking: receives the state of the plain TCP checks.
     :param run_file: keeps their reactions for later runs.
     :param dead_ports: is called when the first check with a `watched_port` starts.
-    :param prober: returns the prober of the active configuration.
     :param healthy: the systems that were healthy before a graceful restart, and stay so.
     :param penalized: by system, the checks that demoted this node then, and continue to.
     """

@@ -17,7 +17,7 @@ occupies the lane of "new", so their scripts never overlap. If "new" has already
 FAULT may have stopped their service, and MASTER is repeated.
 
 A shutdown has two steps. While the node releases its resources (`_leaving`), only STOP is reported,
-for each system that is done. `stop` then reports the rest, and waits for the queue (`_stopped`).
+for each system that is done. `finish` then reports the rest, and waits for the queue (`_stopped`).
 """
 
 from __future__ import annotations
@@ -436,7 +436,7 @@ class NotifyScriptRunner(Part):
 
     @property
     def _stopped(self) -> bool:
-        """True once `stop` or `abort` has been called."""
+        """True once `finish` or `stop` has been called."""
         return self._timers.stopped
 
     @property

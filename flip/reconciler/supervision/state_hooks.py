@@ -53,11 +53,7 @@ _log = Logger()
 
 
 class StateHooksMemory(Memory, frozen=True):
-    """The system, member, due time and failure count of each call that has yet to succeed.
-
-    :param adopted: the previous run ended in a graceful restart, and this one holds its resources.
-    :param complete: besides that, the previous run has missed no call.
-    """
+    """The system, member, due time and failure count of each call that has yet to succeed."""
 
     calls: tuple[tuple[str, str, float, int], ...] = ()
 
@@ -67,6 +63,9 @@ class StateHooks(Part):
 
     This is the `ProgramKind` of its queue, which calls `shared_lanes`, `begin`, `ended`, `describe`
     and `explain`.
+
+    :param adopted: the previous run ended in a graceful restart, and this one holds its resources.
+    :param complete: besides that, the previous run has missed no call.
     """
 
     def __init__(

@@ -56,7 +56,6 @@ class TroubleshootingTests(SynchronousTestCase):
         readers = {*(ROOT / "flip/monitoring/alerts").glob("*.py")} - {
             ROOT / "flip/monitoring/alerts/service.py"
         }
-        readers.add(ROOT / "flip/simulation/invariants/critical_problems.py")
         modules = {*(ROOT / "flip").rglob("*.py")} - VERDICT - readers
         source = "".join(module.read_text() for module in modules)
         raised = {*re.findall(r"AlarmCode\.(\w+)", source)}
