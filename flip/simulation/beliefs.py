@@ -31,6 +31,7 @@ from flip.cluster.wire.eligibility import (
 from flip.cluster.wire.messages import Record
 from flip.cluster.wire.roles import RoleReport, Term, role_report
 from flip.monitoring.assessment.status_queries import unknown_routes
+from flip.monitoring.reports.availability import data_status
 from flip.monitoring.reports.status import status
 from flip.node.node import Node
 from flip.reconciler.local.holding import Holding
@@ -370,7 +371,7 @@ class Beliefs:
         to serve.
         """
         system, datum = point
-        state = status(self._parts)["data"][system]
+        state = data_status(self._parts)[system]
         for verdict in ("unserved", "moving"):
             if datum in state[verdict]:
                 return verdict
