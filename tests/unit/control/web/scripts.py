@@ -9,6 +9,7 @@ from tests.support.required import require
 from tests.unit.control.web.sites import FOLDER
 
 SCRIPTS = ("elements", "status", "summary", "history", "outages")
+HANG = 1800  # seconds; in CI, the slow suite can wait for a CPU during all other stages
 
 
 def view_of(machine, skipped=0):
@@ -29,4 +30,4 @@ def evaluate(body, views):
           truncated = view.truncated;
           return (() => {body})();
         }})));"""
-    return json.loads(subprocess.check_output(["node"], input=program, text=True, timeout=120))
+    return json.loads(subprocess.check_output(["node"], input=program, text=True, timeout=HANG))
