@@ -171,6 +171,8 @@ class AddressesTests(KernelTestCase):
             assert_that(one.ask("probe", address), equal_to(None))
             two.ask("add", [address])
             before = self.learned(self.two)
+            # Linux joins the multicast group of an IPv6 address a moment after it has added it.
+            wait_until(partial(one.ask, "probe", address), "the owner answers")
             assert_that(one.ask("probe", address), equal_to(self.two.mac()))
             assert_that(self.learned(self.two), equal_to(before))
             one.ask("add", [address])  # both hosts have it now

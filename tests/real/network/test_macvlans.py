@@ -137,6 +137,7 @@ class MacvlanTests(KernelTestCase):
         assert_that([self.owner.ask("probe", one) for one in probes], equal_to([None, None]))
         self.add(FOUR, SIX, by=self.agent(self.two))
         self.owner.ask("capture", "eth0")
+        wait_until(lambda: self.owner.ask("probe", probes[1]), "the IPv6 address answers")
         assert_that([self.owner.ask("probe", one) for one in probes], equal_to([MAC, MAC]))
         refresh = reverse_request(MACVLAN.mac).hex()
         assert_that([frame for frame in self.owner.ask("captured") if refresh in frame], empty())
