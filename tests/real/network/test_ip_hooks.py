@@ -328,10 +328,10 @@ class IpHooksTests(SynchronousTestCase):
 
     def test_net_admin_is_required_and_net_raw_only_for_announcements(self) -> None:
         nobody = ["setpriv", "--reuid", "65534", "--clear-groups"]
-        python = "/usr/bin/python3"  # an interpreter that the user nobody can run
+        python = os.path.realpath(sys.executable)  # the links to it may be private
         args = [python, "-IS", str(OWN / "ip_up"), ADDRESS, CONFIG]
         if self.one.run(*nobody, *args[:-2], check=False).returncode != 2:
-            self.skipTest("running the hooks as nobody needs setpriv and /usr/bin/python3")
+            self.skipTest("running the hooks as nobody needs setpriv, and access to Python")
         done = self.one.run(*nobody, *args, check=False)
         assert_that(done.returncode, equal_to(1))
         assert_that(done.stderr, contains_string("CAP_NET_ADMIN is missing"))
