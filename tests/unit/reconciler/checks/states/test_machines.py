@@ -204,6 +204,12 @@ class SwitchTests(SynchronousTestCase):
         assert_that(link.effect(LINK), equal_to(CheckEffect(ExclusionCause.LINK)))
         assert_that(switched(link, LINK, PROGRAM).outcome, equal_to(CheckOutcome.TIMED_OUT))
 
+    def test_link_that_is_up_ends_the_timeout_of_an_earlier_kind(self):
+        timed_out = ProbeState(since=0, outcome=CheckOutcome.TIMED_OUT)
+        rising = switched(timed_out, PROGRAM, LINK).step(LINK, None, 10).state
+        risen = rising.step(LINK, None, 10 + LINK.rise_after).state
+        assert_that(risen.outcome, equal_to(CheckOutcome.PASSING))
+
     def test_role_is_kept_only_with_the_same_probe(self):
         primary = RoleCheckState(since=0, outcome=CheckOutcome.PASSING)
         passing = ProbeState(since=0, outcome=CheckOutcome.PASSING)
