@@ -33,7 +33,7 @@ lazy from flip.cloud.environment import WithheldCredentials
 lazy from flip.cluster.consensus.active_config import ActiveConfig
 lazy from flip.cluster.consensus.host import LocalHost
 lazy from flip.cluster.journal.disk import StateDirectory
-lazy from flip.config.loading import OWNERS_ONLY, from_document
+lazy from flip.config.loading import from_document
 lazy from flip.config.parsing.document import Document
 lazy from flip.node import host_parts
 lazy from flip.node.environment import NodeEnvironment
@@ -83,7 +83,7 @@ def _node(reactor: Any, state_dir: Path, id: str) -> Node:
         "servers": {id: {"ip": "127.0.0.1", "port": 1}},
         "cluster": {"system": {}},
     }
-    config = from_document("/unused", Document(settings, (), OWNERS_ONLY), id)
+    config = from_document("/unused", Document(settings, ()), id)
     config = replace(config, state_dir=state_dir, servers={id: replace(config.me, port=0)})
     runner = HookRunner(reactor, os.environ, running_hooks=RunningHooks(state_dir / "hooks"))
     # Nothing else runs in this process, so the node may block on the disk.

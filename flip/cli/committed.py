@@ -30,7 +30,7 @@ from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.disabled import with_kept_flags
 from flip.config.changes.merge import merge
-from flip.config.loading import OWNERS_ONLY, assemble, read_document, refuse_join_file
+from flip.config.loading import assemble, read_document, refuse_join_file
 from flip.config.parsing.document import Document
 from flip.config.unvalidated import locate, servers_of
 from flip.config.values import Problem
@@ -317,7 +317,7 @@ def _node_files(
 
     Running nodes come first, because they have the latest revision.
     """
-    given = Document(dict(file), faults=(), mode=OWNERS_ONLY)
+    given = Document(dict(file), faults=())
     files = [(id, path, given) for id in file["servers"]]
     for id, node in running.items():
         with suppress(ConfigError):

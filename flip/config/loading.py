@@ -54,7 +54,6 @@ from flip.errors import ConfigError, InvalidDocument
 
 INTERFACES = "/proc/sys/net/ipv4/conf"
 MOUNTS = "/proc/self/mounts"
-OWNERS_ONLY = 0o600  # the file mode assumed for a configuration that was not read from a file
 MIB = 1024 * 1024
 
 
@@ -132,7 +131,7 @@ def assemble(
     :param needs_socket: see `Paths`.
     :raises ConfigError: as with `load`.
     """
-    document = Document(dict(value), (), OWNERS_ONLY)
+    document = Document(dict(value), ())
     return from_document(path, document, id, environ, needs_socket=needs_socket)
 
 
@@ -233,18 +232,17 @@ def for_servers(
 def with_warnings(config: Config, document: Document, host: Host | None = None) -> Config:
     """Return a valid document's configuration with a host's warnings and its unsafe set-ups."""
     parts = PartialDocument(document.value)
-    found = warnings(config, host or _this_host(document), parts)
+    found = warnings(config, host or _this_host(), parts)
     return dataclasses.replace(config, warnings=found, unsafe=unsafe_setups(config, parts))
 
 
-def _this_host(document: Document) -> Host:
+def _this_host() -> Host:
     interfaces = [name for _, name in socket.if_nameindex()]
     return Host(
         interfaces=interfaces,
         encoding=sys.getfilesystemencoding(),
         mounts=_mounts(),
         promoting=_promoting(interfaces),
-        settings_mode=document.mode,
     )
 
 

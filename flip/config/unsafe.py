@@ -1,9 +1,10 @@
 """Unsafe set-ups: valid configurations that can lose data, or give a resource two owners.
 
-A key that others can guess or read counts too. flip refuses to create a set-up, but never stops a
-cluster that already has it. To add a kind, declare it in `UnsafeKind`, and yield an `UnsafeSetup`
-from a rule: in `flip.config.validation.unsafe_rules`, or in `flip.units.unsafe_rules` if it needs
-systemd. Commands, reviews and nodes then treat it like all others.
+A key that others can guess, or a secret that they can read, counts too. flip refuses to create a
+set-up, but never stops a node that has run with it and has kept its state. To add a kind, declare
+it in `UnsafeKind`, and yield an `UnsafeSetup` from a rule: in
+`flip.config.validation.unsafe_rules`, or in `flip.units.unsafe_rules` if it needs systemd.
+Commands, reviews and nodes then treat it like all others.
 """
 
 from __future__ import annotations
@@ -32,6 +33,14 @@ class UnsafeKind(enum.StrEnum):
         member.is_per_host = is_per_host
         return member
 
+    @property
+    def blocks_new_node(self) -> bool:
+        """Whether a node without state refuses to serve with it; see `flip.monitoring.admission`.
+
+        The kinds that 0.5.0 allowed do not, because a working cluster may keep no state.
+        """
+        return self not in (UnsafeKind.MINORITY_QUORUM, UnsafeKind.READABLE_SECRET)
+
     ROLE_WITHOUT_STANDBY = "role-without-standby", "the primary has no data that could be stale"
     UNFENCED_DISK = "unfenced-disk", "each host has a disk of its own"
     UNLISTED_MOUNT = "unlisted-mount", "each host has a disk of its own"
@@ -46,12 +55,20 @@ class UnsafeKind(enum.StrEnum):
     SAFEGUARD_IN_CONFIG = "safeguard-in-config", "it is a parameter of your programs"
     CHECK_OF_ONE_SERVER = "check-of-one-server", "every node depends on that one service"
     WITNESS_FOR_BOTH_HALVES = "witness-for-both-halves", "two owners of a resource do no harm"
+    MINORITY_QUORUM = "minority-quorum", "two owners of a resource do no harm"
     WEAK_KEY = "weak-key"
     READABLE_KEY = "readable-key", "every user and service of each host may control flip", True
+    READABLE_SECRET = "readable-secret", "every user and service of each host may know it", True
 
 
 # The kinds that belong to no system.
-_OF_CLUSTER = (UnsafeKind.WITNESS_FOR_BOTH_HALVES, UnsafeKind.WEAK_KEY, UnsafeKind.READABLE_KEY)
+_OF_CLUSTER = (
+    UnsafeKind.WITNESS_FOR_BOTH_HALVES,
+    UnsafeKind.MINORITY_QUORUM,
+    UnsafeKind.WEAK_KEY,
+    UnsafeKind.READABLE_KEY,
+    UnsafeKind.READABLE_SECRET,
+)
 # What `accept_unsafe` may list: that of a system, and that of the cluster.
 ACCEPTABLE = tuple(
     kind.value for kind in UnsafeKind if kind.legitimate_use and kind not in _OF_CLUSTER

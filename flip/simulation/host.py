@@ -13,11 +13,12 @@ from typing import Any
 from flip.cluster.consensus.host import Programs
 from flip.config import Config, Problem, System
 from flip.config.build import seen_by
-from flip.config.loading import OWNERS_ONLY, assemble
+from flip.config.loading import assemble
 from flip.config.parsing.document import Document
 from flip.config.sections.keepalived_notify import programs_of
 from flip.config.unsafe import UnsafeSetup
 from flip.config.validation.insecure_keys import unsafe_keys
+from flip.config.validation.readable_secrets import readable_secret
 from flip.config.values import UNITS_HOOK, Program, SecretFile
 from flip.errors import ConfigError, DeliveryFailed
 from flip.guard.fence import evident_problems, short_leases
@@ -50,7 +51,7 @@ class SimulatedHost:
         self._named: set[str] = set()  # the interfaces that any configuration has named
 
     def read(self) -> Document:
-        return Document(self._machine.file, (), OWNERS_ONLY)
+        return Document(self._machine.file, ())
 
     def configure(self, document: Document, id: str | None) -> Config:
         config = validated(document.value)
@@ -165,6 +166,11 @@ class SimulatedHost:
             return []
         chmod = f"chmod o-r {PATH}" if self._machine.faults.has_readable_key else None
         return [*unsafe_keys(config, chmod)]
+
+    def readable_secrets(self, config: Config, content: object = None) -> list[UnsafeSetup]:
+        if not self._machine.faults.has_readable_secret:
+            return []
+        return [readable_secret(config, ("alert", "webhook"), Path(PATH), f"chmod o-r {PATH}")]
 
     def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
         kinds = self._machine.faults.unsafe_units

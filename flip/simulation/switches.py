@@ -53,6 +53,7 @@ class FaultSwitches:
     unsafe_units: dict[str, UnsafeKind] = field(default_factory=dict)
     guards_key: bool = False
     has_readable_key: bool = False
+    has_readable_secret: bool = False
     overruns: float = 0.0
     blind: bool = False
     cannot_switch: bool = False

@@ -11,7 +11,7 @@ from flip.cluster.consensus.active_config import configure, stored
 from flip.cluster.consensus.base import base_of
 from flip.cluster.consensus.host import LocalHost
 from flip.cluster.consensus.revision import Values, decode
-from flip.cluster.consensus.unsafe_setups import evident_setups, exposed_keys, introduced
+from flip.cluster.consensus.unsafe_setups import evident_setups, exposed_secrets, introduced
 from flip.config import Config, Problem
 from flip.config.unsafe import UnsafeKind, UnsafeSetup, without_repeats
 from flip.config.validation.unsafe_rules import issue_of
@@ -73,24 +73,28 @@ def _review(config: Config, setups: Sequence[UnsafeSetup]) -> tuple[Problem, ...
         state = stored(str(config.path), config.state_dir, fresh=str)
     except ConfigError:
         return ()  # the node has run here, but this user cannot tell with what
-    founding = ConfigError(str(config.path), (*_problems(setups), RESTORE))
+    blocks_start = any(setup.kind.blocks_new_node for setup in setups)
+    advice = (RESTORE,) if blocks_start else ()
+    founding = ConfigError(str(config.path), (*_problems(setups), *advice))
     if state.unadmitted:
         raise founding
     former = _committed(state.document) if state.number else base_of(state) or _running(config)
     if former is None:
         if _has_running_peer(config):
-            return (UNDECIDED,)  # only the node can ask its peers what they run
+            # Only the node can ask its peers what they run.
+            return (UNDECIDED,) if blocks_start else ()
         raise founding
     host = LocalHost(str(config.path))
     # `former` has no node-local settings. Assume the file's, unless the state says otherwise.
     if config.witness is not None and not state.lacks_witness:
         former = {**former, "witness": {"ping": [*config.witness.addresses]}}
     try:
-        before = replace(configure(host, former, config.id), key_file=config.key_file)
+        before = configure(host, former, config.id)
+        before = replace(before, key_file=config.key_file, http=config.http)
         new = introduced(host, before, config, setups)
     except ConfigError, SystemdUnavailable:
         new = []  # the node reviews the file itself before it uses it
-    if new := [*dict.fromkeys((*new, *exposed_keys(state, setups)))]:
+    if new := [*dict.fromkeys((*new, *exposed_secrets(state, setups)))]:
         raise ConfigError(str(config.path), _problems(new))
     return ()
 

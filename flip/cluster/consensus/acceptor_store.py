@@ -59,6 +59,7 @@ class AcceptorState(msgspec.Struct, frozen=True):
         because the setting is node-local.
     :ivar had_private_key: whether the node is known to have run without the set-up `readable-key`
         since its last start. That set-up is then new, even if it has its alarm already.
+    :ivar had_private_secrets: the same for `readable-secret`.
     """
 
     disk: str
@@ -79,6 +80,7 @@ class AcceptorState(msgspec.Struct, frozen=True):
     unadmitted: bool = False
     lacks_witness: bool = False
     had_private_key: bool = False
+    had_private_secrets: bool = False
 
 
 class AcceptorStore:

@@ -30,7 +30,6 @@ from flip.cluster.wire.seal import stretch
 from flip.config import Config, Problem
 from flip.config.build import layout, with_revision
 from flip.config.changes.canonical import equivalent
-from flip.config.loading import OWNERS_ONLY
 from flip.config.parsing.document import Document
 from flip.config.sections import key_file
 from flip.config.unvalidated import locate
@@ -77,8 +76,8 @@ def configure(host: HostAccess, settings: Values, id: str | None = None) -> Conf
     servers = settings.get("servers")
     if isinstance(servers, dict) and id not in servers:
         id = next(iter(servers), id)
-    # The settings come from no file, so there are no syntax errors or permissions to complain of.
-    document = Document(dict(settings), faults=(), mode=OWNERS_ONLY)
+    # The settings come from no file, so there are no syntax errors to complain of.
+    document = Document(dict(settings), faults=())
     return host.configure(document, id)
 
 

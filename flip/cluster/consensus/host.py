@@ -17,6 +17,7 @@ from flip.config.sections.secret_files import read_secret
 from flip.config.unsafe import UnsafeSetup
 from flip.config.unvalidated import stated_id
 from flip.config.validation.insecure_keys import chmod_for_key, unsafe_keys
+from flip.config.validation.readable_secrets import readable_secrets
 from flip.config.values import SecretFile
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
@@ -147,6 +148,12 @@ class HostAccess(Protocol):
 
     def unsafe_keys(self, config: Config) -> list[UnsafeSetup]:
         """Return the unsafe set-ups of the keys and their file, even if they are accepted."""
+
+    def readable_secrets(self, config: Config, content: object = None) -> list[UnsafeSetup]:
+        """Return the unsafe set-ups of the other secrets, even if they are accepted.
+
+        :param content: the JSON value that the configuration file is about to get.
+        """
 
     def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
         """Return the unsafe set-ups of some systems' units, whether or not they are accepted.
@@ -286,6 +293,9 @@ class LocalHost:
 
     def unsafe_keys(self, config: Config) -> list[UnsafeSetup]:
         return [*unsafe_keys(config, chmod_for_key(config))]
+
+    def readable_secrets(self, config: Config, content: object = None) -> list[UnsafeSetup]:
+        return [*readable_secrets(config, content)]
 
     def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
         return unsafe_units(Systemd(SYSTEMD_TIMEOUT), systems)

@@ -20,7 +20,7 @@ from flip.errors import SystemdUnavailable
 def unsafe_setups(
     host: HostAccess, config: Config, systems: Iterable[str] | None = None
 ) -> tuple[UnsafeSetup, ...]:
-    """Return the set-ups of the file, and of this host's key and units.
+    """Return the set-ups of the file, and of this host's secrets and units.
 
     :param systems: those whose units are examined; by default, this node's.
     """
@@ -32,8 +32,9 @@ def unsafe_setups(
 
 
 def file_setups(host: HostAccess, config: Config) -> tuple[UnsafeSetup, ...]:
-    """Return the set-ups of the file and its key, which show without systemd."""
-    return (*config.unsafe, *unaccepted(host.unsafe_keys(config), config))
+    """Return the set-ups of the file and its secrets, which show without systemd."""
+    of_secrets = (*host.unsafe_keys(config), *host.readable_secrets(config))
+    return (*config.unsafe, *unaccepted(of_secrets, config))
 
 
 def evident_setups(host: HostAccess, config: Config) -> tuple[UnsafeSetup, ...]:
@@ -53,13 +54,16 @@ def _is_unshared_disk(setup: UnsafeSetup, config: Config) -> bool:
     return setup.kind is UnsafeKind.UNFENCED_DISK and not is_shared(setup.system, config)
 
 
-def exposed_keys(state: AcceptorState, setups: Iterable[UnsafeSetup]) -> list[UnsafeSetup]:
-    """Return the set-up of a key that has become readable since the node's last start.
+def exposed_secrets(state: AcceptorState, setups: Iterable[UnsafeSetup]) -> list[UnsafeSetup]:
+    """Return the set-ups of the key and secrets that have become readable since the last start.
 
-    `introduced` cannot find it, because a file has the same mode for both configurations.
+    `introduced` cannot find them, because a file has the same mode for both configurations.
     """
-    readable = [setup for setup in setups if setup.kind is UnsafeKind.READABLE_KEY]
-    return readable if state.had_private_key else []
+    was_private = {
+        UnsafeKind.READABLE_KEY: state.had_private_key,
+        UnsafeKind.READABLE_SECRET: state.had_private_secrets,
+    }
+    return [setup for setup in setups if was_private.get(setup.kind)]
 
 
 def introduced(

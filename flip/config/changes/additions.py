@@ -10,7 +10,10 @@ from flip.config.locations import JsonPath
 # Each is the path of a setting, or that path and a fixed value. "*" stands for any name, and a list
 # for each of its items: "cluster.system.*.type.shard". `READS_ADDITIONS` is the feature bit of this
 # list. The list that follows a release needs a new bit.
-ADDITIONS: tuple[str, ...] = ()
+ADDITIONS: tuple[str, ...] = (
+    "cluster.accept_unsafe.minority-quorum",
+    "cluster.accept_unsafe.readable-secret",
+)
 
 
 def additions_in(file: Mapping[str, Any]) -> Iterator[JsonPath]:

@@ -37,14 +37,10 @@ class UnparsableDocument(Exception):
 
 
 class Document(NamedTuple):
-    """A parsed JSON value and the errors found while parsing it.
-
-    :ivar mode: the permission bits of the file.
-    """
+    """A parsed JSON value and the errors found while parsing it."""
 
     value: Any
     faults: tuple[ValidationIssue, ...]
-    mode: int
 
 
 def read(path: str | int) -> Document:
@@ -74,7 +70,7 @@ def read(path: str | int) -> Document:
     if parsed is None:
         _fail("has too many values for the available memory; is this the right file?")
     value, faults = parsed
-    return Document(value, faults, status.st_mode)
+    return Document(value, faults)
 
 
 def parse(content: bytes) -> tuple[Any, tuple[ValidationIssue, ...]]:

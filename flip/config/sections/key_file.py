@@ -50,7 +50,7 @@ def with_key(document: Document, directory: Path) -> Document:
     except ValueError as error:
         return _failed(document, f"{name}: {error}")
     value = {**document.value, "key": keys[0] if len(keys) == 1 else keys}
-    return Document(value, document.faults, document.mode)
+    return Document(value, document.faults)
 
 
 def is_misplaced_key(setting: str, path: Path, known_keys: Sequence[str] = ()) -> bool:
@@ -113,4 +113,4 @@ def listed(key: str | Sequence[str]) -> list[str]:
 
 def _failed(document: Document, message: str) -> Document:
     fault = ValidationIssue((SETTING,), message, usable=True)
-    return Document(document.value, (*document.faults, fault), document.mode)
+    return Document(document.value, (*document.faults, fault))

@@ -7,9 +7,7 @@ from __future__ import annotations
 
 import os
 import re
-import stat
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from pathlib import Path
 
 from flip.config.locations import JsonPath, ValidationIssue
@@ -71,17 +69,12 @@ def secret_files(alert: Alert) -> dict[JsonPath, SecretFile]:
 
 
 def secret_file_warnings(alert: Alert, id: str) -> Iterator[ValidationIssue]:
-    """Yield a warning for each file that this process cannot use, or that everyone can read."""
+    """Yield a warning for each file that this process cannot use."""
     for path, file in secret_files(alert).items():
         try:
             read_secret(file)
         except DeliveryFailed as error:
             yield ValidationIssue(path, f"{id} cannot deliver these alerts: {error.details}")
-            continue
-        with suppress(OSError):
-            if file.path.stat().st_mode & stat.S_IROTH:
-                message = "this secret is readable by every user of this host; run chmod o-r"
-                yield ValidationIssue(path, f"{message} {file.path}")
 
 
 def is_quotable(file: SecretFile) -> bool:

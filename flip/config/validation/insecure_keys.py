@@ -77,7 +77,11 @@ def unsafe_keys(config: Config, chmod: str | None) -> Iterator[UnsafeSetup]:
 
 def chmod_for_key(config: Config) -> str | None:
     """Return the command that hides the key's file, if every user of this host can read it."""
-    file = config.key_file or config.path
+    return chmod_for(config.key_file or config.path)
+
+
+def chmod_for(file: Path) -> str | None:
+    """Return the command that hides a file, if every user of this host can read it."""
     real = Path(os.path.realpath(file))
     try:
         status = real.stat()
@@ -87,10 +91,10 @@ def chmod_for_key(config: Config) -> str | None:
     is_readable = stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IROTH
     if not (is_readable and is_reachable) or is_secret_mount(real):
         return None
-    return hiding_command(file, status)
+    return _hiding_command(file, status)
 
 
-def hiding_command(file: Path, status: os.stat_result) -> str:
+def _hiding_command(file: Path, status: os.stat_result) -> str:
     """Return the command that hides a world-readable file from all but the service."""
     name = shlex.quote(str(file))
     with suppress(KeyError):  # there is no service

@@ -60,9 +60,16 @@ def roles(config: Config) -> Iterator[UnsafeSetup]:
 
 
 def shared_vips(config: Config) -> Iterator[UnsafeSetup]:
-    """Yield each system that has a VIP in common with others. One that accepts this has no VIPs."""
+    """Yield each system that has a VIP in common with others.
+
+    One that accepts this has no VIPs. Nor has a replicated one, which chooses no owner.
+    """
     kind = UnsafeKind.VIP_IN_TWO_SYSTEMS
-    systems = [system for system in config.systems.values() if kind not in system.accept_unsafe]
+    systems = [
+        system
+        for system in config.systems.values()
+        if system.type != "replicate" and kind not in system.accept_unsafe
+    ]
     if len(systems) < 2:
         return
     vips = {system.name: _vips(system) for system in systems}
@@ -155,4 +162,15 @@ def witness(config: Config) -> Iterator[UnsafeSetup]:
         yield UnsafeSetup(UnsafeKind.WITNESS_FOR_BOTH_HALVES, ("witness",), message)
 
 
-RULES = (roles, shared_vips, vips_of_servers, checks_of_one_server, witness)
+def minority_quorum(config: Config) -> Iterator[UnsafeSetup]:
+    """Yield a quorum below a majority of more than two servers. A pair may have no other choice."""
+    count = len(config.servers)
+    if count > 2 and 2 * config.quorum <= count and not config.joining:
+        message = (
+            f"{config.quorum} of {count} is not a majority, so both sides of a partition can take"
+            f' over all resources (split brain); remove "quorum", or use {count // 2 + 1}'
+        )
+        yield UnsafeSetup(UnsafeKind.MINORITY_QUORUM, ("quorum",), message)
+
+
+RULES = (roles, shared_vips, vips_of_servers, checks_of_one_server, witness, minority_quorum)

@@ -10,10 +10,8 @@ from __future__ import annotations
 import math
 import os
 import re
-import stat
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
 from ipaddress import ip_address
@@ -31,7 +29,7 @@ from flip.config.hosts import INVALID_HOST, is_address, is_host_name
 from flip.config.locations import JsonPath, ValidationIssue, shown
 from flip.config.packet_size import needed_packet_size
 from flip.config.sections.address_settings import sweep
-from flip.config.sections.alert import inline_secrets, lacks_tls, relay_mailboxes
+from flip.config.sections.alert import lacks_tls, relay_mailboxes
 from flip.config.sections.checks import host_of
 from flip.config.sections.exclusive import hook_timeout_advice
 from flip.config.sections.keepalived_notify import programs_of
@@ -45,7 +43,6 @@ from flip.config.validation import (
     effect_warnings,
     parameter_warnings,
 )
-from flip.config.validation.insecure_keys import hiding_command
 from flip.config.validation.partial import PartialDocument
 from flip.config.values import Check, Config, Problem, Program, System
 
@@ -73,7 +70,6 @@ class Host:
     :ivar encoding: the locale's encoding for file names and program arguments.
     :ivar mounts: the file system type by mount point.
     :ivar promoting: the interfaces with `promote_secondaries` on; "all" applies to every interface.
-    :ivar settings_mode: the permission bits of the configuration file.
     :ivar is_known: False if the file is meant for some other host.
     """
 
@@ -81,7 +77,6 @@ class Host:
     encoding: str
     mounts: Mapping[str, str]
     promoting: Collection[str] = ()
-    settings_mode: int = 0
     is_known: bool = True
 
     def lacks(self, interface: str) -> bool:
@@ -132,7 +127,7 @@ def quorum(config: Config, host: Host) -> Iterator[ValidationIssue]:
             remedy += " or a witness that both can ping"
         message = f"{needed} of {count} cannot be reached when one node is down"
         yield ValidationIssue(("quorum",), f"{message}, so no failover is possible; {remedy}")
-    elif 2 * needed <= count:
+    elif (needed, count) == (1, 2):  # with more servers, a minority is an unsafe set-up
         message = (
             f"{needed} of {count} is not a majority, so both sides of a partition could take over"
             f" all resources (split brain); use {count // 2 + 1}"
@@ -178,27 +173,6 @@ def exclusive_count(config: Config, host: Host) -> Iterator[ValidationIssue]:
             " put data points with the same settings into one system, or split the cluster"
         )
         yield ValidationIssue(("cluster", "system"), message)
-
-
-def webhook(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn of the secret URLs of `alert` in a world-readable file."""
-    if config.alert and host.settings_mode & stat.S_IROTH:
-        message = f"this secret is readable by every user of this host; run chmod o-r {config.path}"
-        for path in inline_secrets(config.alert):
-            yield ValidationIssue(path, message)
-
-
-def cloud_credentials(config: Config, host: Host) -> Iterator[ValidationIssue]:
-    """Warn if the file with the credentials for a cloud is world-readable."""
-    names = [name for name, system in config.systems.items() if system.cloud]
-    file = config.path.parent / "cloud.env"
-    if names and host.is_known:
-        with suppress(OSError):
-            status = file.stat()
-            if status.st_mode & stat.S_IROTH:
-                message = "its credentials are readable by every user of this host; run"
-                path = ("cluster", "system", names[0], "cloud")
-                yield ValidationIssue(path, f"{message} {hiding_command(file, status)}")
 
 
 def local_recipients(config: Config, host: Host) -> Iterator[ValidationIssue]:
@@ -579,8 +553,6 @@ RULES: tuple[WarningRule, ...] = (
     witness,
     voters,
     exclusive_count,
-    webhook,
-    cloud_credentials,
     local_recipients,
     mail_port,
     interfaces,

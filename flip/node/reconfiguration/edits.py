@@ -38,7 +38,7 @@ from flip.cluster.consensus.proposer import Outcome
 from flip.cluster.consensus.replaced_files import was_replaced
 from flip.cluster.consensus.revision import Values, decode, file_digest, shared
 from flip.cluster.consensus.service import ConsensusService
-from flip.cluster.consensus.unsafe_setups import exposed_keys, file_setups
+from flip.cluster.consensus.unsafe_setups import exposed_secrets, file_setups
 from flip.config import Config
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.disabled import describe_kept, kept_disabled, with_kept_flags
@@ -103,7 +103,7 @@ class FileEdits:
         with reloader.staging(file):  # the edits may need the file's node-local settings
             config = await reloader.parse(file)
             problems = [*own_obstacles(reloader.loaded.config, config)]
-            problems += map(issue_of, await self._exposed_keys(config))
+            problems += map(issue_of, await self._exposed_secrets(config))
             if problems:
                 raise ConfigError(reloader.host.path, tuple(issue.problem for issue in problems))
             try:
@@ -121,12 +121,12 @@ class FileEdits:
             await consensus.accept(wanted)
         return [*report, *(change for change in local_changes if change not in report)]
 
-    async def _exposed_keys(self, config: Config) -> list[UnsafeSetup]:
-        """Return the set-up of a file whose key has become readable, unless that is accepted."""
+    async def _exposed_secrets(self, config: Config) -> list[UnsafeSetup]:
+        """Return the set-ups of the secrets that have become readable, unless that is accepted."""
         reloader = self._reloader
         setups = await reloader.in_thread(file_setups, reloader.host, config)
         # The file may be behind the cluster, and lack its `accept_unsafe`.
-        return [*unaccepted(exposed_keys(self._consensus.state, setups), reloader.loaded.config)]
+        return [*unaccepted(exposed_secrets(self._consensus.state, setups), reloader.loaded.config)]
 
     async def _uncover_undone(self, loaded: Values, wanted: Values) -> None:
         """Deal with the edits since the last reload that the cluster has undone.

@@ -38,6 +38,7 @@ from flip.config.changes.disabled import flags_of, with_flags
 from flip.config.changes.rules import differences
 from flip.config.hosts import host
 from flip.config.sections.key_file import listed
+from flip.config.validation.unsafe_rules import unaccepted
 from flip.errors import BadRequest, CannotAgree, ConfigError, EditConflict, NotAccepted, NotWritten
 from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration.config_commands import Answer, ConfigCommands
@@ -153,6 +154,7 @@ class SaveCommand:
             reason := unreachable_bind(after, access.has_address)
         ):
             raise NotWritten(f"With the committed address, {reason}. Correct or delete 'bind'.")
+        self._require_private_secrets(after, saved.value)
         warnings = [str(warning) for warning in after.warnings]
         try:
             before = access.configure(document, loaded.config.id)
@@ -183,6 +185,14 @@ class SaveCommand:
             "key_outdated": listed(file.get("key", [])) != listed(committed["key"]),
         }
         return fields, replaced if state.number else ()
+
+    def _require_private_secrets(self, config: Config, content: Values) -> None:
+        """Refuse to write the first secret into a file that every user can read; may block."""
+        access = self._reloader.host
+        exposed_files = {setup.subject for setup in access.readable_secrets(config)}
+        for setup in unaccepted(access.readable_secrets(config, content), config):
+            if setup.subject not in exposed_files:
+                raise NotWritten(f"Afterwards, {setup.message} first.")
 
     def accept(self, request: Mapping[str, Any]) -> Deferred[None]:
         """Accept the file, given the `revision`, `seen` and `fingerprint` from `prepare`.

@@ -190,6 +190,32 @@ class ExposedKeyTests(KeyCase):
         assert_that(self.reload_file(self.edited), equal_to(0), self.printed())
 
 
+class NewerKindTests(UnsafeCase):
+    """The kinds that 0.5.0 allowed."""
+
+    def test_nodes_without_state_serve_and_warn(self):
+        self.launch(larger(3, 1, quorum=1))
+        for machine in self.world.machines.values():
+            machine.faults.has_readable_secret = True
+        self.restart("n0", "n1", "n2", stateless=True)
+        alarms = self.world["n0"].running_node.parts.alarms.active()
+        kinds = [alarm.detail.partition("/")[0] for alarm in alarms]
+        assert_that(kinds, equal_to(["minority-quorum", "readable-secret"]))
+        assert_that((len(self.owners()), [*self.problems("n0")]), equal_to((1, ["unsafe-setup"])))
+
+    def test_reload_is_refused_once_a_secret_has_become_readable(self):
+        self.launch(STRONG)
+        self.world["n0"].faults.has_readable_secret = True
+        assert_that(self.reload_file(with_system(STRONG, retry_after=7000)), is_not(0))
+        assert_that(self.printed(), contains_string("chmod o-r"))
+
+    def test_review_refuses_a_minority_quorum_unless_it_is_accepted(self):
+        self.launch(larger(4, 1))
+        minority = larger(4, 1, quorum=2)
+        self.expect_refused(minority, "quorum: unsafe: 2 of 4")
+        self.expect_changed(accepting(minority, "minority-quorum"))
+
+
 def with_vips(**data):
     description = larger(3, 1)
     systems = {name: ADDRESSES | {"data": vips} for name, vips in data.items()}

@@ -70,7 +70,7 @@ def load_copy(path: Path, committed: Values) -> Values:
         issues.append(ValidationIssue(("cluster",), "missing; it must list the systems"))
     settings = shared(typed)
     with_key = settings | {"key": committed["key"]}
-    complete = Document(with_key, (*issues, *document.faults), document.mode)
+    complete = Document(with_key, (*issues, *document.faults))
     from_document(path, complete, next(iter(servers_of(typed)), None), {}, needs_socket=False)
     if switches := tuple(issue.problem for issue in _switches(settings, committed)):
         raise ConfigError(str(path), switches)

@@ -177,7 +177,7 @@ class CheckTests(CommandCase):
         assert_that(self.out.getvalue(), contains_string("for node flip2: 0 of 1 system,"))
 
     def test_warnings_come_first_and_do_not_fail_the_check(self) -> None:
-        self.description |= {"ping_timeout": 30, "quorum": 1}
+        self.description |= {"ping_timeout": 30, "quorum": 3}
         assert_that(self.check(), equal_to(0))
         lines = self.out.getvalue().splitlines()
         assert_that(

@@ -13,6 +13,7 @@ from flip.cloud.worker.messages import CloudReply
 from flip.cluster.consensus.host import LocalHost
 from flip.config import load
 from flip.config.loading import read_document
+from flip.config.validation import readable_secrets
 from flip.kernel.interface import Assigned
 from flip.kernel.subnets import Subnets
 from flip.node.cloud_trial import CloudTrial
@@ -192,12 +193,15 @@ class ScriptedTests(CloudCase):
         config = load(self.file)
         assert_that((config.me.systems, config.witness, self.calls), equal_to(((), None, [])))
 
-    def test_credentials_that_everyone_can_read_draw_a_warning(self):
+    def test_credentials_that_everyone_can_read_are_refused(self):
+        def chmod_for(file):  # whatever the modes of the test's directories
+            return "chmod o-r" if file.stat().st_mode & 0o004 else None
+
+        self.patch(readable_secrets, "chmod_for", chmod_for)
         self.give_credentials(0o644, HCLOUD_TOKEN="secret")
-        warning = having("readable by every user", "chmod")
-        assert_that(self.succeed(THREE), warning)
-        assert_that(self.check(), warning)
+        self.assert_refused(THREE, "cloud.env; run chmod o-r")
         self.give_credentials(0o640, HCLOUD_TOKEN="secret")
+        self.succeed(THREE)
         assert_that(self.check(), empty())
 
 

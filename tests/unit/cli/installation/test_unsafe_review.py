@@ -9,6 +9,7 @@ from flip.cluster.consensus.acceptor_store import AGREEMENT, AcceptorState, seri
 from flip.cluster.consensus.host import LocalHost
 from flip.cluster.consensus.revision import encode, shared
 from flip.config import load
+from flip.config.validation import readable_secrets
 from tests.unit.units.case import UnitsCase
 
 WRAPPER = {"Type": "oneshot", "RemainAfterExit": "yes"}
@@ -97,6 +98,26 @@ class CheckTests(UnitsCase):
             output = self.check(exit_status)
             assert_that(output, contains_string("chmod o-r flip.json"))
             assert_that(output, is_not(contains_string("--file-only")))
+
+    def test_readable_secret_is_refused_if_it_is_new_or_has_been_private(self):
+        self.spread()
+        self.store()
+        self.patch(readable_secrets, "chmod_for", lambda file: "chmod o-r flip.json")
+        self.description["alert"] = {"webhook": "https://chat.example.org/hooks/Xq7"}
+        self.write()
+        self.check(2)
+        for had_private_secrets, exit_status in ((False, 0), (True, 2)):
+            self.store(had_private_secrets=had_private_secrets)
+            assert_that(self.check(exit_status), contains_string("alert.webhook: unsafe:"))
+
+    def test_minority_quorum_is_refused_without_the_advice_to_force_a_start(self):
+        self.configure("a.service", verify={"tcp": "127.0.0.1:80"}, exclusive=False)
+        self.description["servers"]["web3"] = {"ip": "127.0.0.3"}
+        self.description["quorum"] = 1
+        self.write()
+        output = self.check(2)
+        assert_that(output, contains_string("quorum: unsafe: 1 of 3"))
+        assert_that(output, is_not(contains_string("force-start")))
 
     def test_state_of_a_refused_start_excuses_nothing(self):
         self.configure("a.service")

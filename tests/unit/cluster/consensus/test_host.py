@@ -7,7 +7,7 @@ from hamcrest import assert_that, equal_to, is_not, same_instance
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.cluster.consensus.host import RECENT, LocalHost
-from flip.config.loading import OWNERS_ONLY, from_document
+from flip.config.loading import from_document
 from flip.config.locations import ValidationIssue
 from flip.config.parsing.document import Document
 from flip.errors import ConfigError
@@ -18,7 +18,7 @@ PATH = "/etc/flip/flip.json"
 
 def document(faults=(), **settings):
     file = with_system(addresses(), **settings) | {"control": "/run/flip.sock"}
-    return Document(file, faults, OWNERS_ONLY)
+    return Document(file, faults)
 
 
 class RepeatedValidationTests(SynchronousTestCase):

@@ -104,13 +104,6 @@ class ReadTests(SynchronousTestCase):
         Path(path).write_text("[" + "[]," * MAX_CONTAINERS + "0]")
         self.assertIn("2,000,000 lists and objects", self.problem(path))
 
-    def test_document_includes_the_file_mode(self) -> None:
-        path = Path(self.mktemp())
-        path.write_text("[1]")
-        path.chmod(0o640)
-        document = read(str(path))
-        assert_that((document.value, document.mode & 0o777), equal_to(([1], 0o640)))
-
 
 class ParseTests(SynchronousTestCase):
     """Parsing bytes into a JSON value."""

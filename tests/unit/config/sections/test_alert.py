@@ -258,22 +258,6 @@ class ProxyTests(AlertCase):
 
 
 class WarningTests(AlertCase):
-    def test_webhook_in_a_world_readable_file_beside_a_private_key_file(self):
-        key_file = self.path.with_name("cluster.key")
-        key_file.write_text(self.description.pop("key"))
-        key_file.chmod(0o600)
-        self.description["key_file"] = key_file.name
-        for mode, given, places in (
-            (0o644, {"webhook": URL}, ["alert.webhook"]),
-            (0o640, {"webhook": URL}, []),
-            (0o644, {"webhook": "file:a", "proxy": "http://proxy:1"}, []),
-            (0o644, {"webhook": "file:a", "proxy": "http://a:b@proxy:1"}, ["alert.proxy"]),
-            (0o644, {"mail": MAIL}, []),
-        ):
-            self.mode = mode
-            self.description["alert"] = given
-            assert_that([warning.place for warning in self.load().warnings], equal_to(places))
-
     def test_local_recipient_with_a_remote_server(self):
         for mail, server, places in (
             ("root", "relay", ["alert.mail"]),
@@ -294,7 +278,7 @@ class WarningTests(AlertCase):
             self.alert(mail=MAIL, smtp="relay:465", **given)
             assert_that([warning.place for warning in self.load().warnings], equal_to(places))
 
-    def test_node_only_warns_of_a_missing_or_public_secret(self):
+    def test_node_only_warns_of_a_missing_secret(self):
         self.alert(**LOGIN)
         host = LocalHost(str(self.path))
 
@@ -304,9 +288,6 @@ class WarningTests(AlertCase):
         assert_that(warnings(), contains_exactly(contains_string("No such file")))
         file = self.path.with_name("smtp.password")
         file.write_text("Xq7")
-        file.chmod(0o644)
-        assert_that(warnings(), contains_exactly(contains_string("chmod o-r")))
-        file.chmod(0o640)
         assert_that(warnings(), equal_to([]))
 
     def test_receiver_behind_a_vip(self):

@@ -55,6 +55,9 @@ class SharedVipTests(RuleCase):
             assert_that(self.share(first, second), equal_to(self.both), second)
             assert_that(self.warnings(), empty())
 
+    def test_replicated_system_may_share_a_vip(self):
+        assert_that(self.share("192.0.2.10", "192.0.2.10", type="replicate"), empty())
+
     def test_names_and_link_local_addresses_of_different_links_may_repeat(self):
         assert_that(self.share("job", "job"), empty())
         for vip in ("fe80::1", "169.254.0.1"):
@@ -119,6 +122,23 @@ class CheckTests(RuleCase):
         for settings in ({"verify": check}, {"check": check, "type": "replicate"}):
             self.systems["ip"] = self.system | settings
             assert_that(self.found(), empty())
+
+
+class QuorumTests(RuleCase):
+    def resize(self, count, quorum):
+        arbiters = {f"a{n}": {"ip": "127.0.0.1", "port": 2300 + n} for n in range(count - 2)}
+        pair = {id: self.servers[id] for id in ("flip", "flip1")}
+        self.description |= {"servers": pair | arbiters, "quorum": quorum}
+        return self.found()
+
+    def test_minority_counts_from_three_servers_on(self):
+        sizes = [(count, quorum) for count in range(2, 6) for quorum in range(1, count + 1)]
+        unsafe = [size for size in sizes if self.resize(*size) == ["/minority-quorum"]]
+        assert_that(unsafe, equal_to([(3, 1), (4, 1), (4, 2), (5, 1), (5, 2)]))
+
+    def test_accepted_minority_draws_no_warning_either(self):
+        self.description["cluster"]["accept_unsafe"] = ["minority-quorum"]
+        assert_that((self.resize(5, 2), self.warnings()), equal_to(([], [])))
 
 
 class WitnessTests(RuleCase):

@@ -117,7 +117,7 @@ class EffectTests(WarningCase):
     def test_release_on_isolation_requires_a_quorum_that_can_be_lost(self):
         self.expect("", HOOKS, on_isolation="release")
         self.description["quorum"] = 1
-        self.expect("quorum on_isolation", HOOKS, on_isolation="release")
+        self.expect("on_isolation", HOOKS, on_isolation="release")
 
     def test_exclusive_system_always_removes_on_start(self):
         self.expect("", HOOKS, remove_on_start=False)

@@ -176,17 +176,14 @@ class QuorumTests(ConfigurationCase):
         )
         assert_that(self.warnings(), equal_to([expected]))
 
-    def test_quorum_below_a_majority_warns_of_split_brain(self) -> None:
-        self.servers["flip3"] = {"ip": "127.0.0.1", "port": 2203}
+    def test_quorum_of_one_in_a_pair_warns_of_split_brain(self) -> None:
+        del self.servers["flip2"]
+        self.description["quorum"] = 1
         expected = (
-            "quorum: 2 of 4 is not a majority, so both sides of a partition could take over all"
-            " resources (split brain); use 3"
+            "quorum: 1 of 2 is not a majority, so both sides of a partition could take over all"
+            " resources (split brain); use 2"
         )
         assert_that(self.warnings(), equal_to([expected]))
-        self.description["quorum"] = 1
-        assert_that(self.warnings(), equal_to([expected.replace("2 of 4", "1 of 4")]))
-        del self.description["quorum"]
-        assert_that(self.warnings(), empty())
 
     def test_single_server_warns_only_that_it_cannot_fail_over(self) -> None:
         self.description["servers"] = {"flip": self.servers["flip"]}
@@ -494,6 +491,6 @@ class SizeTests(ConfigurationCase):
         assert_that(reported[-1], equal_to("cluster.system.ip.data: 980 similar warnings omitted"))
 
     def test_independent_warnings_are_reported_together(self) -> None:
-        self.description |= {"ping_timeout": 30, "quorum": 1}
+        self.description |= {"ping_timeout": 30, "quorum": 3}
         places = [warning.partition(":")[0] for warning in self.warnings()]
         assert_that(places, contains_inanyorder("ping_timeout", "quorum"))

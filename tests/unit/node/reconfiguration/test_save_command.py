@@ -12,9 +12,10 @@ from hamcrest import (
 )
 
 from flip.cluster.consensus.revision import file_digest
+from flip.config.validation.readable_secrets import readable_secret
 from flip.simulation.host import SimulatedHost
 from tests.simulated.steps import await_end
-from tests.support.marks import slow
+from tests.support.marks import first_tier, slow
 from tests.unit.node.reconfiguration.case import data_of, with_data, with_servers
 from tests.unit.node.reconfiguration.disable_case import DisableCase
 
@@ -36,6 +37,16 @@ class SaveTests(DisableCase):
         assert_that(consensus.file_note, contains_string("flip config --save"))
         self.save("n1")
         assert_that(consensus.file_note, none())
+
+    @first_tier
+    def test_first_secret_is_not_saved_in_a_readable_file(self):
+        def in_new_content(host, config, content=None):
+            setup = readable_secret(config, ("alert",), config.path, "chmod o-r flip.json")
+            return [setup] if content else []
+
+        self.behind()
+        self.patch(SimulatedHost, "readable_secrets", in_new_content)
+        assert_that(self.refused(self.save, "n1"), contains_string("chmod o-r flip.json"))
 
     def test_saved_change_is_no_edit_after_the_cluster_has_undone_it(self):
         self.behind()
