@@ -241,7 +241,7 @@ def _this_host() -> Host:
     return Host(
         interfaces=interfaces,
         encoding=sys.getfilesystemencoding(),
-        mounts=_mounts(),
+        mounts=host_mounts(),
         promoting=_promoting(interfaces),
     )
 
@@ -256,7 +256,7 @@ def _promoting(interfaces: Iterable[str]) -> list[str]:
     return names
 
 
-def _mounts() -> dict[str, str]:
+def host_mounts() -> dict[str, str]:
     """Return the file system type by mount point; empty if there is no Linux-style /proc."""
     try:
         lines = Path(MOUNTS).read_text(errors="replace").splitlines()

@@ -70,6 +70,7 @@ def in_order(parts: Assembly) -> list[Part]:
         parts.missing_programs,
         parts.former_lists,
         parts.file_watch,
+        parts.start_watch,
     ]
     return [part for part in listed if part is not None]
 

@@ -53,6 +53,15 @@ class SimulatedHost:
     def read(self) -> Document:
         return Document(self._machine.file, ())
 
+    def stamp(self, key_file: Path | None) -> object:
+        return self._machine.file
+
+    def starting_id(self, document: Document) -> str:
+        return self._machine.id
+
+    def keeps_state(self, config: Config) -> bool:
+        return not self._machine.faults.has_volatile_state
+
     def configure(self, document: Document, id: str | None) -> Config:
         config = validated(document.value)
         if id is None or id not in config.servers:

@@ -39,6 +39,7 @@ class FaultSwitches:
     :ivar unsafe_units: by unit, what is unsafe about it.
     :ivar guards_key: whether the node judges its key. Nobody can reach a simulated network, so by
         default any key will do.
+    :ivar has_volatile_state: the node finds its state directory on an in-memory file system.
     :ivar overruns: the probability that a kernel notification overruns its socket.
     :ivar blind: the running node ignores its peers.
     :ivar cannot_switch: a running node fails to activate any other configuration.
@@ -54,6 +55,7 @@ class FaultSwitches:
     guards_key: bool = False
     has_readable_key: bool = False
     has_readable_secret: bool = False
+    has_volatile_state: bool = False
     overruns: float = 0.0
     blind: bool = False
     cannot_switch: bool = False

@@ -43,9 +43,9 @@ def add(subparsers: Any) -> None:
         help="rotate, save, revoke or show the cluster key",
         description="Rotate the cluster key without a restart. Traffic is encrypted with the new"
         " key once all online nodes have it. Nodes that were offline can rejoin with the previous"
-        " key until you revoke it with --drop. If the previous key has leaked, revoke it"
-        " immediately. Run --save on every host: a node that loses its state starts with the key"
-        " in its files.",
+        " key. Run --save on every host: a node that loses its state starts with the key in its"
+        " files. flip revokes the previous key once no server needs it. If it has leaked, revoke it"
+        " immediately with --drop.",
         examples=[
             "flip key --rotate",
             "flip key --save",
@@ -169,7 +169,7 @@ def _rotate(args: argparse.Namespace) -> int:
         answer = latest
     if status == 0 and not (args.dry_run or args.json):
         print("Run 'flip key --save' on every host: a node that loses its state needs the new key.")
-        print("'flip key --drop' then revokes the old one.")
+        print("flip then revokes the old one by itself; 'flip key --drop' does that at once.")
     return status
 
 
@@ -204,7 +204,7 @@ def _drop(args: argparse.Namespace) -> int:
     if not args.dry_run and answer["outcome"] == "not asked":
         answer = client.request(path, "drop-key", **request)
     if answer["outcome"] == "in force" and not args.json:
-        print("Nothing was revoked: there is no previous key, and the current key stays valid.")
+        print("Nothing is left to revoke: no previous key is accepted, and the current one stays.")
         print("To replace the current key, run 'flip key --rotate' first.")
         return 0
     return report_outcome(args, answer)

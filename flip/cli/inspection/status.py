@@ -83,22 +83,21 @@ def _ask(path: Path, what: str | None) -> Any:
     return client.request(path, "where", what=what)
 
 
-def _with_unsafe_setups_apart(status: Any) -> Any:
-    """Leave the alarm `unsafe-setup` only in `active_alarms`.
+def _with_hazards_apart(status: Any) -> Any:
+    """Leave the alarms `unsafe-setup` and `previous-key-accepted` only in `active_alarms`.
 
     Deployment tools stop at any entry of `troubles`, and could then not even deploy the remedy.
     """
+    hazards = ("unsafe-setup", "previous-key-accepted")
     troubles = status.get("troubles", ())
-    return status | {
-        "troubles": [entry for entry in troubles if entry.get("code") != "unsafe-setup"]
-    }
+    return status | {"troubles": [entry for entry in troubles if entry.get("code") not in hazards]}
 
 
 def _print_response(answer: Any, args: argparse.Namespace, page: Page) -> int:
     """Print the answer to `_ask` in the requested form, and return the exit status."""
     if args.json:
         if args.what is None:
-            answer = _with_unsafe_setups_apart(answer)
+            answer = _with_hazards_apart(answer)
         print(json.dumps(answer, indent=None if args.watch else 2))  # --watch: one object per line
     elif args.what is None:
         show(read(answer), page, verbose=args.verbose)

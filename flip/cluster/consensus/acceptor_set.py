@@ -17,6 +17,7 @@ from flip.cluster.consensus.proposer import Members
 from flip.cluster.consensus.revision import Revision, decode, encode
 from flip.cluster.consensus.successors import forced_revision
 from flip.cluster.membership.roster import Roster
+from flip.cluster.wire.files import KeyReport, key_report
 from flip.cluster.wire.messages import active_revision
 
 
@@ -69,6 +70,10 @@ class AcceptorSet:
             return self.active >= number
         active = self._gossiped_number(id)
         return active is not None and active >= number
+
+    def key_report(self, id: str) -> KeyReport | None:
+        """Return what a member has last said about its need for a previous key."""
+        return key_report(self._roster[id].record)
 
     def _gossiped_number(self, id: str) -> int | None:
         """Return the number of a peer's active revision, or None if that is unknown."""

@@ -26,6 +26,7 @@ from flip.cluster.consensus.revision import (
 from flip.config.changes.canonical import equivalent
 from flip.config.changes.rules import differences
 from flip.config.changes.withdrawn import given_up
+from flip.config.sections.key_file import listed
 
 LISTED = 10  # changes in a report
 
@@ -60,6 +61,28 @@ def describe_divergence(replaced: bytes, document: bytes) -> str:
 def base_of(state: AcceptorState) -> Values | None:
     """Return the stored base, or None if it is unknown."""
     return msgspec.json.decode(state.base, type=dict) if state.base else None
+
+
+def with_saved_key(earlier: Values, file: Values, state: AcceptorState) -> Values:
+    """Return an earlier version of a file, with the file's key if that change is no edit.
+
+    It is none if the file has only followed a rotation, and the cluster has rotated again since.
+    The file is then behind the cluster. A return to an older key does remain an edit.
+    """
+    if not state.number or "key" not in earlier:
+        return earlier
+    revision = decode(state.document)
+    former_keys = [*revision.revoked, revision.old_key]  # oldest first
+    before = listed(earlier["key"])[0]
+    now = listed(file["key"])[0]
+    has_followed = before in former_keys and now in former_keys[former_keys.index(before) + 1 :]
+    return {**earlier, "key": file["key"]} if has_followed else earlier
+
+
+def base_for(file: Values, state: AcceptorState) -> Values | None:
+    """Return the settings from which the edits of a file count; None if the base is unknown."""
+    base = base_of(state)
+    return None if base is None else with_saved_key(base, file, state)
 
 
 def reflected(state: AcceptorState, file: Values) -> int:

@@ -7,17 +7,20 @@ import os
 import socket
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import replace
+from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from flip.base.container import lacks_volume
 from flip.config import Config, Problem, System
 from flip.config.identity import DISCARD, is_host_name, is_local
-from flip.config.loading import from_document, read_document, with_warnings
+from flip.config.loading import from_document, host_mounts, read_document, with_warnings
 from flip.config.parsing.document import Document
 from flip.config.sections.secret_files import read_secret
 from flip.config.unsafe import UnsafeSetup
-from flip.config.unvalidated import stated_id
+from flip.config.unvalidated import locate, stated_id
 from flip.config.validation.insecure_keys import chmod_for_key, unsafe_keys
 from flip.config.validation.readable_secrets import readable_secrets
+from flip.config.validation.warnings import is_in_memory
 from flip.config.values import SecretFile
 from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address
@@ -63,6 +66,18 @@ class HostAccess(Protocol):
 
         :raises ConfigError: it cannot be read, or is not a JSON object.
         """
+
+    def stamp(self, key_file: Path | None) -> object:
+        """Return a value that changes with the file and the key file, without reading them."""
+
+    def starting_id(self, document: Document) -> str:
+        """Return the ID that the node would have if it started with a document.
+
+        :raises ConfigError: it would find none.
+        """
+
+    def keeps_state(self, config: Config) -> bool:
+        """Return False if the state directory is known not to outlast a reboot or the container."""
 
     def configure(self, document: Document, id: str | None) -> Config:
         """Validate a document for the node `id`.
@@ -175,6 +190,19 @@ class LocalHost:
 
     def read(self) -> Document:
         return read_document(self.path)
+
+    def stamp(self, key_file: Path | None) -> object:
+        return _stamp(Path(self.path)), key_file and _stamp(key_file)
+
+    def starting_id(self, document: Document) -> str:
+        located = locate(self.path, document, self._given_id)
+        if located is None:
+            return self.configure(document, self._given_id).id  # raises the detailed report
+        id, _ = located
+        return id
+
+    def keeps_state(self, config: Config) -> bool:
+        return not (is_in_memory(config.state_dir, host_mounts()) or lacks_volume(config.state_dir))
 
     def configure(self, document: Document, id: str | None) -> Config:
         """Validate a document, unless it is a recent one; always renew the warnings.
@@ -299,6 +327,15 @@ class LocalHost:
 
     def unsafe_units(self, systems: Sequence[System]) -> list[UnsafeSetup]:
         return unsafe_units(Systemd(SYSTEMD_TIMEOUT), systems)
+
+
+def _stamp(file: Path) -> tuple[int, ...] | None:
+    """Return what changes with a file's content, owner or mode; None if it is out of reach."""
+    try:
+        status = file.stat()
+    except OSError:
+        return None
+    return status.st_ino, status.st_size, status.st_ctime_ns
 
 
 def _socket(ip: str, kind: int) -> socket.socket:

@@ -20,6 +20,8 @@ A key rotation has these phases:
     the file gets a new key    the old     False       the old    the new
     all present nodes know it  the old     True        the new    the old
     the old key is dropped     none        True        the new
+
+`flip.cluster.consensus.previous_key` decides when the last phase begins by itself.
 """
 
 from __future__ import annotations

@@ -266,6 +266,13 @@ class ConsensusService(Part):
             own_file="",
         )
 
+    def flush(self) -> Deferred[None]:
+        """Store the state again; fires when it is durable.
+
+        :raises OSError: it is not.
+        """
+        return self._acceptor_store.write()
+
     @property
     def without_vote(self) -> list[str]:
         """The members that have lost the storage that holds their vote."""

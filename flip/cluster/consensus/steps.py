@@ -10,7 +10,7 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from flip.cluster.consensus import stopping
+from flip.cluster.consensus import previous_key, stopping
 from flip.cluster.consensus.acceptor_set import AcceptorSet
 from flip.cluster.consensus.barriers import is_awaited
 from flip.cluster.consensus.revision import (
@@ -22,6 +22,7 @@ from flip.cluster.consensus.successors import (
     with_new_seal,
     with_shares,
     without,
+    without_previous_key,
 )
 
 Step = Callable[[], Revision]  # may be slow with many data points
@@ -36,6 +37,7 @@ def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step
         record new disks, if lost ones have left no majority      any remaining acceptor
         add a server that has made contact, or record its disk    the node that it contacted
         give newcomers a share, or else encrypt with the new key  the coordinator
+        revoke the previous key, if no server needs it            the coordinator
         remove a leaving member that is absent or holds nothing   the coordinator
 
     A server neither joins nor leaves if that would disturb the stop of a fenced resource (E15). A
@@ -57,6 +59,13 @@ def next_step(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step
     awaits_all_nodes = now.newcomers or not now.sealing  # to know a new member, or a new key
     if awaits_all_nodes and acceptor_set.all_follow(now.wanted):
         return partial(with_shares if now.newcomers else with_new_seal, now, document)
+    if previous_key.is_revocable(now, acceptor_set):
+        return partial(without_previous_key, now, document)
+    return _removal(now, document, acceptor_set)
+
+
+def _removal(now: Revision, document: bytes, acceptor_set: AcceptorSet) -> Step | None:
+    """Return the step that removes a leaving member, if one may leave."""
     if not _members_may_leave(now, acceptor_set):
         return None
     for id in filter(acceptor_set.empty, now.leaving):

@@ -291,6 +291,11 @@ def with_new_seal(before: Revision, document: bytes) -> Revision:
     return after(before, document, sealing=True)
 
 
+def without_previous_key(before: Revision, document: bytes) -> Revision:
+    """End a rotation: revoke `old_key`, and keep the keys that the file lists."""
+    return after(before, document, old_key="")
+
+
 def without_old_key(before: Revision, document: bytes) -> Revision:
     """Revoke every key except the one that encrypts."""
     file = before.file if len(before.keys) == 1 else before.file | {"key": before.keys[0]}

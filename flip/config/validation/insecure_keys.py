@@ -52,7 +52,7 @@ def unsafe_keys(config: Config, chmod: str | None) -> Iterator[UnsafeSetup]:
     if all(ip_address(server.ip).is_loopback for server in config.servers.values()):
         return
     if any(map(is_weak, config.keys)):
-        steps = "'flip key --save' on every host, and then 'flip key --drop'"
+        steps = "'flip key --save' on every host and, if this alarm stays, 'flip key --drop'"
         if is_weak(config.keys[0]):
             remedy = (
                 "use the output of 'flip keygen'. If the nodes have been started, run"

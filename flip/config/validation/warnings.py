@@ -535,11 +535,16 @@ def record_size(config: Config, host: Host) -> Iterator[ValidationIssue]:
     yield ValidationIssue(("cluster", "system"), message)
 
 
+def is_in_memory(directory: Path, mounts: Mapping[str, str]) -> bool:
+    """Return whether a directory is on an in-memory file system, given `Host.mounts`."""
+    real = Path(os.path.realpath(directory))
+    enclosing = [mount for mount in mounts if real.is_relative_to(mount)]
+    return bool(enclosing) and mounts[max(enclosing, key=len)] in IN_MEMORY
+
+
 def memory(config: Config, host: Host) -> Iterator[ValidationIssue]:
     """Warn if the state directory would not survive a reboot or a power failure."""
-    state = Path(os.path.realpath(config.state_dir))
-    enclosing = [mount for mount in host.mounts if state.is_relative_to(mount)]
-    if enclosing and host.mounts[max(enclosing, key=len)] in IN_MEMORY:
+    if is_in_memory(config.state_dir, host.mounts):
         message = (
             f"{config.state_dir} is on an in-memory file system and is lost on reboot. If all hosts"
             " reboot at once, the nodes revert to their files and lose the changes made with"

@@ -32,7 +32,13 @@ from flip.base.log import Logger
 from flip.base.missing_votes import missing_votes
 from flip.cluster.consensus.acceptor_store import AcceptorState
 from flip.cluster.consensus.active_config import configure
-from flip.cluster.consensus.base import base_of, undone_by_commands, withdrawn_since_base
+from flip.cluster.consensus.base import (
+    base_for,
+    base_of,
+    undone_by_commands,
+    with_saved_key,
+    withdrawn_since_base,
+)
 from flip.cluster.consensus.host import HostAccess
 from flip.cluster.consensus.proposer import Outcome
 from flip.cluster.consensus.replaced_files import was_replaced
@@ -194,7 +200,7 @@ class FileEdits:
             # The base is looked up late, because learning a revision can invalidate it.
             state = self._consensus.state
             withdrawn = undone_by_commands(state)
-            result = edited(base_of(state), wanted, committed, win_conflicts, withdrawn)
+            result = edited(base_for(wanted, state), wanted, committed, win_conflicts, withdrawn)
             refuse_replaced(state, wanted, committed, result)
             is_mixture = result is not wanted and result is not committed  # those two are valid
             if is_mixture:
@@ -260,7 +266,8 @@ def compare(file: Values, state: AcceptorState) -> Comparison:
     base = base_of(state)
     revision = decode(state.document)
     try:
-        merged = edited(base, file, revision.file, withdrawn=undone_by_commands(state))
+        withdrawn = undone_by_commands(state)
+        merged = edited(base_for(file, state), file, revision.file, withdrawn=withdrawn)
         outstanding = differences(revision.file, merged)
     except EditConflict as conflict:
         outstanding = [*conflict.places]
@@ -343,6 +350,7 @@ def _undone(loaded: Values, wanted: Values, state: AcceptorState) -> tuple[Merge
         return ()
     if equivalent(loaded, base):
         return ()
+    loaded = with_saved_key(loaded, wanted, state)
     committed = decode(state.document).file
     wanted = with_kept_flags(wanted, committed)
     return tuple(restored(merge(loaded, wanted, committed).file, committed, withdrawn))

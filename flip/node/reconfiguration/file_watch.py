@@ -23,7 +23,7 @@ also pending     `start`     also tries to commit the file, once all nodes have 
                              with it; before the first revision, may apply it locally
 ===============  ==========  ===========================================================
 
-The check of the key (`_check_key`) is independent of these states.
+The checks of the key (`_check_key`, `_check_key_need`) are independent of these states.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ from flip.cluster.consensus.revision import Values, encode, fingerprint, local, 
 from flip.cluster.consensus.service import ConsensusService
 from flip.cluster.leases.lease import majority
 from flip.cluster.membership.service import Membership
-from flip.cluster.wire.files import FileReport, encode_files
+from flip.cluster.wire.files import FileReport, encode_files, encode_key_report
 from flip.config.hosts import host
 from flip.config.sections import key_file
 from flip.errors import (
@@ -64,6 +64,7 @@ from flip.errors import (
 )
 from flip.node.reconfiguration.config_commands import ConfigCommands
 from flip.node.reconfiguration.edits import RESOLVE, Comparison, FileEdits, compare
+from flip.node.reconfiguration.key_need import KeyNeedCheck
 from flip.node.reconfiguration.peer_files import not_restarted
 from flip.node.reconfiguration.reload import Reload
 from flip.process.part import Part
@@ -84,7 +85,7 @@ _log = Logger()
 class FileWatch(Part):
     """The entry point for reloads, and the source of alarms and notes about the file.
 
-    It is idle while the file matches the committed configuration, unless a key has been revoked. It
+    It is idle while the file matches the committed configuration, unless a key has been rotated. It
     never submits an edit on its own unless every member that the file keeps was restarted with it.
     """
 
@@ -107,6 +108,7 @@ class FileWatch(Part):
         self._reloader = reloader
         self._config_commands = config_commands
         self._edits = FileEdits(reloader, config_commands)
+        self._key_need = KeyNeedCheck(reloader)
         self._lock = DeferredLock()
         self._timers = Timers(clock)
         self._requested = False  # a start or reload has asked for a file that is not in effect
@@ -248,6 +250,7 @@ class FileWatch(Part):
                 check_again = await self._compare_with_peers()
         except ConfigError as error:
             check_again = True
+            await self._check_key_need(None)
             if self._requested:
                 self._alarm(f"cannot be used: {_in_brief(error)}")
             for problem in error.problems:
@@ -256,7 +259,7 @@ class FileWatch(Part):
         self._logged_error = None
         revision = self._consensus.revision
         # Unlike `_schedule`, `ensure` keeps a check that was scheduled during this one.
-        if check_again or self._locked_out:
+        if check_again or self._locked_out or self._key_need.report is not None:
             self._timers.ensure(PAUSE if self._requested else SLOW_PAUSE, self._start_check)
         elif revision is not None and revision.revoked:
             self._timers.ensure(KEY_PAUSE, self._start_check)
@@ -277,6 +280,12 @@ class FileWatch(Part):
             self._report_key(alarm=f"the cluster does not accept the key in {place}")
         else:
             self._report_key(note=f"the cluster does not accept the key in {path}")
+
+    async def _check_key_need(self, file: Values | None) -> None:
+        """Tell the peers whether this node needs the previous key; see `KeyNeedCheck.update`."""
+        await self._key_need.update(self._consensus, file)
+        if not self._timers.stopped:
+            self._publish()
 
     def _report_key(self, *, alarm: str | None = None, note: str | None = None) -> None:
         """Report a rejected key as an alarm or as a note; with neither, clear both."""
@@ -300,6 +309,7 @@ class FileWatch(Part):
         await self._accept_invitation(loaded)
         file = await self._reloader.read()
         self._check_key(file)
+        await self._check_key_need(file)
         comparison = await self._compare(file)
         is_loaded = file == loaded.file  # it has not changed since the last start or reload
         base_lags = not comparison.outstanding and not comparison.is_base
@@ -446,11 +456,13 @@ class FileWatch(Part):
         return not_restarted(self._membership, reloader.fingerprint, reloader.pending)
 
     def _publish(self) -> None:
-        """Gossip this node's files until it runs a revision."""
+        """Gossip this node's files until it runs a revision, then its need for a previous key."""
         reloader = self._reloader
         files = b""
         if not reloader.loaded.config.revision:
             files = encode_files(FileReport(reloader.fingerprint, reloader.pending, self._approved))
+        elif self._key_need.report is not None:
+            files = encode_key_report(self._key_need.report)
         self._membership.own.amend(files=files)
 
     def _is_due(self) -> bool:

@@ -82,9 +82,9 @@ class KeyCommand:
             raise refusal([*map(Objection, effects.lockouts(reviewed, successor, away))])
 
         def amend(now: Revision, document: bytes) -> Revision | None:
-            if now.keys == reviewed.keys[:1]:  # a concurrent command has revoked the others
+            if now.keys == reviewed.keys[:1]:  # a concurrent command or step has revoked the others
                 return None
-            if now.keys != reviewed.keys:
+            if now.keys != reviewed.keys[: len(now.keys)]:  # a step revokes only the last one
                 raise CannotAgree("The key was changed again in the meantime.")
             return without_old_key(now, document)
 

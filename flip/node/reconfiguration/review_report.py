@@ -86,7 +86,8 @@ def key_warnings(current: Revision, wanted: Revision) -> list[str]:
         return ["key: this is the previous key, so the last rotation is undone"]
     if wanted.old_key not in ("", current.old_key) and is_weak(wanted.old_key):
         return [
-            "key: the weak key stays accepted, which is unsafe, until you run 'flip key --drop'"
+            "key: the weak key stays accepted, which is unsafe, until no server needs it or you run"
+            " 'flip key --drop'"
         ]
     return []
 

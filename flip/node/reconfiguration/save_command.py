@@ -20,7 +20,7 @@ from twisted.internet.task import deferLater
 
 from flip.base.abbreviation import few
 from flip.cluster.consensus.acceptor_store import AcceptorState
-from flip.cluster.consensus.base import base_of
+from flip.cluster.consensus.base import base_for, base_of
 from flip.cluster.consensus.proposer import Outcome
 from flip.cluster.consensus.replaced_files import Marks, marks_for_save, was_replaced
 from flip.cluster.consensus.revision import (
@@ -246,7 +246,7 @@ def _uncommitted_edits(
     """
     if not state.number:
         return differences(committed, file)
-    base = base_of(state)
+    base = base_for(file, state)
     if base is None and file_digest(loaded) in decode(state.document).files:
         base = loaded  # the node has lost its state, and started from an earlier revision's file
     try:

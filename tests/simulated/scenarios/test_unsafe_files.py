@@ -69,6 +69,25 @@ class WeakKeyTests(KeyCase):
         self.restart("n0", "n1", "n2")
         self.expect_serving()
 
+    def test_new_key_in_every_file_and_a_reload_start_the_cluster(self):
+        self.launch(WEAK)
+        self.world.agree(STRONG)
+        assert_that(self.on("n0", "reload"), equal_to(0), self.printed())
+        self.world.run(SETTLING)
+        self.expect_serving()
+        self.drop()
+
+    def test_previous_key_fails_health_but_does_not_stop_a_deployment(self):
+        self.existing(WEAK)
+        self.rotate()
+        self.printed()
+        self.on("n0", "status --json")
+        report = json.loads(self.printed())
+        assert_that(report["troubles"], empty())
+        assert_that(json.dumps(report["active_alarms"]), contains_string("previous-key-accepted"))
+        assert_that(self.on("n0", "health"), equal_to(1))
+        assert_that(self.printed(), contains_string("n0, n1, n2"))
+
     def rotate(self):
         assert_that(self.on("n0", "key --rotate --yes"), equal_to(0), self.printed())
         self.world.run(SETTLING)

@@ -2,10 +2,13 @@
 
 import os
 import socket
+from pathlib import Path
+from types import SimpleNamespace
 
 from hamcrest import assert_that, equal_to, is_not, same_instance
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.cluster.consensus import host
 from flip.cluster.consensus.host import RECENT, LocalHost
 from flip.config.loading import from_document
 from flip.config.locations import ValidationIssue
@@ -19,6 +22,15 @@ PATH = "/etc/flip/flip.json"
 def document(faults=(), **settings):
     file = with_system(addresses(), **settings) | {"control": "/run/flip.sock"}
     return Document(file, faults)
+
+
+class LastingStateTests(SynchronousTestCase):
+    def test_state_in_memory_or_in_a_container_without_a_volume_does_not_last(self):
+        self.patch(host, "host_mounts", lambda: {"/": "ext4", "/memory": "tmpfs"})
+        self.patch(host, "lacks_volume", lambda path: path.is_relative_to("/container"))
+        for directory, lasts in (("/disk", True), ("/memory", False), ("/container", False)):
+            config = SimpleNamespace(state_dir=Path(directory, "flip"))
+            assert_that(LocalHost(PATH).keeps_state(config), equal_to(lasts), directory)
 
 
 class RepeatedValidationTests(SynchronousTestCase):

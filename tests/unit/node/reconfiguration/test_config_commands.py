@@ -246,7 +246,7 @@ class KeyTests(ReconfigurationCase):
         world = self.running()
         self.rotate()
         world.run(5)
-        assert_that(self.alarms("n1"), equal_to({}))  # the previous key is still accepted
+        assert_that([*self.alarms("n1")], equal_to(["previous-key-accepted"]))
         self.drop_key()
         for file, seconds in ((self.file, 1), (self.committed(), 5), (self.file, 35)):
             world["n1"].file = file | {"key_file": "flip.key"}
