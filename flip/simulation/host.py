@@ -138,6 +138,11 @@ class SimulatedHost:
         device = WatchdogHandle(self._machine.watchdog)
         return short_leases(config.watchdog_device or DEVICE, config.fenced_leases, device.inspect)
 
+    def responders(self, addresses: Collection[Address]) -> Mapping[Address, str]:
+        """Return only the hosts outside the cluster, because all others count as servers."""
+        foreign = self._machine.world.foreign_hosts
+        return {address: foreign[address.ip] for address in addresses if address.ip in foreign}
+
     def address_error(self) -> str | None:
         return None
 

@@ -65,7 +65,7 @@ def add(parser: argparse.ArgumentParser) -> None:
     option(
         "--take-over",
         action="store_true",
-        help="with --cloud, accept a VIP that a host outside the cluster has",
+        help="accept a VIP that a host outside the cluster has",
     )
     option(
         "--check",

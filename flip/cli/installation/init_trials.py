@@ -11,7 +11,9 @@ from typing import NamedTuple
 from flip.addresses.vips.view import data_of
 from flip.base.escaping import escape_line
 from flip.cli.installation import cloud_review
+from flip.cluster.consensus.host import LocalHost
 from flip.config import Config, Problem, System
+from flip.config.build import seen_by
 from flip.config.changes.effective import endpoint_text
 from flip.config.hosts import is_address
 from flip.config.sections.addresses import normal
@@ -24,9 +26,11 @@ from flip.errors import DeliveryFailed, SystemdUnavailable, UnusableOption
 from flip.monitoring.alerts.destinations.attempt import LONGEST_REASON, short_line
 from flip.monitoring.alerts.destinations.courier.smtp import submit
 from flip.monitoring.alerts.destinations.mail import mail_job
+from flip.node.reconfiguration.used_vips import used_vips
 from flip.units.service_trial import testable_service, try_service
 
 MAIL_TIMEOUT = 10.0  # seconds for the whole trial of a mail server
+TAKE_OVER = "If the cluster is to replace that host, add --take-over."
 WITHOUT_WITNESS = (
     "Repeat the first 'flip init' with --arbiter ID=IP, or with --witness IP. If it has written"
     " flip.json and flip.key on a different host, move them away there."
@@ -110,6 +114,22 @@ def _about_system(system: System) -> Iterator[str]:
         )
 
 
+def probe_vips(config: Config, *, may_take_over: bool) -> list[str]:
+    """Probe the VIPs of a new cluster on the LAN, and return the warnings about them. Blocks.
+
+    :param may_take_over: whether a VIP may belong to a host outside the cluster.
+    :raises UnusableOption: one does.
+    """
+    # The further hosts do not probe, so an arbiter does that in the place of a node.
+    servers = (config.me, *config.servers.values())
+    id = next((server.id for server in servers if server.systems), config.id)
+    used = used_vips(LocalHost(str(config.path)), None, seen_by(config, id))
+    messages = [issue.message for issue in used.issues]
+    if messages and not may_take_over:
+        raise UnusableOption(f"--vip: {'; '.join(messages)}. Correct the address. {TAKE_OVER}")
+    return [*messages, *used.warnings.values()]
+
+
 def try_cloud(config: Config, *, may_take_over: bool) -> list[str]:
     """Try the node's cloud, if it has one, and return the lines about it. Blocks.
 
@@ -127,7 +147,7 @@ def try_cloud(config: Config, *, may_take_over: bool) -> list[str]:
         if any(problem.place == "witness.ping" for problem in mistakes):
             lines.append(WITHOUT_WITNESS)
         if takeovers and not may_take_over:
-            lines.append("If the cluster is to replace that host, add --take-over.")
+            lines.append(TAKE_OVER)
         raise UnusableOption("\n".join(lines))
     effect = "flip takes it from that host once the cluster has started"
     lines = [escape_line(f"warning: {takeover.message}. {effect}") for takeover in takeovers]

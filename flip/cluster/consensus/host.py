@@ -31,6 +31,7 @@ from flip.units.findings import Survey
 lazy from flip.guard.device import device_path, host_problems, inspect
 lazy from flip.guard.fence import short_leases
 lazy from flip.kernel import capabilities
+lazy from flip.kernel.arp_ndp.lookup import responders
 lazy from flip.kernel.blocking import listed, outgoing
 lazy from flip.kernel.draining_snapshot import DrainingSnapshot, LinuxSnapshot
 lazy from flip.kernel.fib.table_names import table_number
@@ -125,6 +126,12 @@ class HostAccess(Protocol):
         """Return the subnets that the host has besides those of `vips`; None if unknown.
 
         :param routed: see `flip.kernel.subnets.subnets_of`.
+        """
+
+    def responders(self, addresses: Collection[Address]) -> Mapping[Address, str]:
+        """Probe addresses, and return the MAC address of the neighbour that has each, if any.
+
+        :raises AddressError: this host cannot probe.
         """
 
     def address_error(self) -> str | None:
@@ -292,6 +299,9 @@ class LocalHost:
     def short_leases(self, config: Config) -> Mapping[str, str]:
         path = device_path(config.watchdog_device, os.environ)
         return short_leases(path, config.fenced_leases, inspect)
+
+    def responders(self, addresses: Collection[Address]) -> Mapping[Address, str]:
+        return responders(HostSockets(), listed(), addresses)
 
     def address_error(self) -> str | None:
         return capabilities.problem(capabilities.missing())

@@ -20,6 +20,7 @@ class ObjectionCode(enum.StrEnum):
     LEASES_PENDING = "leases-pending"  # it ends by itself, when earlier leases have ended
     UNSAFE = "unsafe"  # an unsafe set-up, which the node would run if the change were forced
     ALERT = "alert"  # the node would serve, but could not deliver some alerts
+    VIP_IN_USE = "vip-in-use"  # a host outside the cluster answers for a new VIP
 
 
 class PendingLease(ValidationIssue):
@@ -60,8 +61,18 @@ def with_objections(answer: ConsensusResponse, reasons: Iterable[str]) -> Consen
 
 def prevents_serving(reason: str) -> bool:
     """Return False for an objection despite which the node can serve, at once or after a wait."""
-    harmless = ObjectionCode.LEASES_PENDING, ObjectionCode.UNSAFE, ObjectionCode.ALERT
+    harmless = (
+        ObjectionCode.LEASES_PENDING,
+        ObjectionCode.UNSAFE,
+        ObjectionCode.ALERT,
+        ObjectionCode.VIP_IN_USE,
+    )
     return not (isinstance(reason, Objection) and reason.code in harmless)
+
+
+def is_vip_in_use(reason: str) -> bool:
+    """Return whether an objection concerns a new VIP that a host outside the cluster has."""
+    return isinstance(reason, Objection) and reason.code == ObjectionCode.VIP_IN_USE
 
 
 def objections_in(answer: ConsensusResponse, prefix: str = "") -> list[str]:

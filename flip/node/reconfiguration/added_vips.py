@@ -5,14 +5,12 @@ from __future__ import annotations
 from collections.abc import Mapping, Set
 from contextlib import closing
 
-from msgspec import structs
 from twisted.internet import defer
 
 from flip.base.abbreviation import few
 from flip.cloud.access import CloudLink, CloudLinkFactory, systems_by_cloud, vips_of
 from flip.cloud.examination import examine, trial_access
 from flip.cloud.worker.messages import Access
-from flip.cluster.wire.forecast import Forecast
 from flip.config import Config, System
 from flip.monitoring.parts import NodeParts
 from flip.node.reconfiguration.forecast import PROBE_LIMIT
@@ -55,17 +53,16 @@ class AddedVipsTrial:
                 trials.append(defer.ensureDeferred(trial))
         await defer.gatherResults(trials)
 
-    def with_warnings(self, forecast: Forecast) -> Forecast:
-        """Return a forecast that names the new VIPs about which the API has not answered."""
-        outlooks = dict(forecast.outlooks)
-        for name, outlook in forecast.outlooks.items():
-            if vips := [vip for vip, system in self._untried.items() if system.name == name]:
-                warning = (
-                    f"the cloud's API has given no result for {few(vips)}; make sure that no other"
-                    " host uses that, because flip would take it away"
-                )
-                outlooks[name] = structs.replace(outlook, warnings=(*outlook.warnings, warning))
-        return structs.replace(forecast, outlooks=outlooks)
+    def warnings(self) -> dict[str, str]:
+        """Return a warning for each system with new VIPs about which the API has not answered."""
+        untried: dict[str, list[str]] = {}
+        for vip, system in self._untried.items():
+            untried.setdefault(system.name, []).append(vip)
+        return {
+            name: f"the cloud's API has given no result for {few(vips)}; make sure that no other"
+            " host uses that, because flip would take it away"
+            for name, vips in untried.items()
+        }
 
     async def _try_in_time(
         self, access: Access, added: Mapping[str, System], new: Set[str]

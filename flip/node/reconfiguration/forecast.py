@@ -24,6 +24,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any, NamedTuple
 
+from msgspec import structs
 from twisted.internet.defer import Deferred
 
 from flip.cluster.consensus.active_config import ActiveConfig
@@ -134,6 +135,15 @@ async def foresee(
     failed = await failing_checks(parts, after, findings.links, prober, PROBE_LIMIT)
     unservable = tuple(_unservable(before, after, findings, failed))
     return unservable, _Forecaster(parts, loaded, findings, failed).forecast()
+
+
+def with_warnings(forecast: Forecast, warnings: Mapping[str, str]) -> Forecast:
+    """Return a forecast with one more warning in some of its systems."""
+    outlooks = dict(forecast.outlooks)
+    for name in warnings.keys() & outlooks.keys():
+        outlook = outlooks[name]
+        outlooks[name] = structs.replace(outlook, warnings=(*outlook.warnings, warnings[name]))
+    return structs.replace(forecast, outlooks=outlooks)
 
 
 def _unservable(

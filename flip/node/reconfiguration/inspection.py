@@ -270,9 +270,9 @@ def vips_outside_subnets(
     if subnets is None:
         return
     for name in changed:
-        former = [addition.address for _, addition in _additions(old[name])]
+        former = [addition.address for _, addition in additions_of(old[name])]
         links = {(vip.interface, vip.version) for vip in former}
-        vips = {addition.address for _, addition in _additions(new[name])}.difference(former)
+        vips = {addition.address for _, addition in additions_of(new[name])}.difference(former)
         ips = sorted(vip.ip for vip in vips if (vip.interface, vip.version) in links)
         outside = [ip for ip in ips if not subnets.around(ip)]
         if outside and all(subnets.around(vip.ip) for vip in former):
@@ -342,13 +342,13 @@ def rejections(
     additions = [
         (system.name, datum, addition)
         for system in systems
-        for datum, addition in _additions(system)
+        for datum, addition in additions_of(system)
     ]
     if not additions:
         return
     former = (before.systems[name] for name in before.me.systems)
     # The addresses that flip may have added itself under the active configuration.
-    own_ips = {addition.address.ip for system in former for _, addition in _additions(system)}
+    own_ips = {addition.address.ip for system in former for _, addition in additions_of(system)}
     reasons = host.obstacles([addition for _, _, addition in additions], own_ips)
     grouped: dict[tuple[str, str, str], dict[str, None]] = {}  # ordered sets of data points
     for name, datum, addition in additions:
@@ -359,7 +359,7 @@ def rejections(
         yield InterfaceFault(name, interface, reason, tuple(data), fails=True)
 
 
-def _additions(system: System) -> Iterator[tuple[str, AddAddress]]:
+def additions_of(system: System) -> Iterator[tuple[str, AddAddress]]:
     """Yield the addresses that a system adds, each with its data point."""
     if not sets_addresses(system):
         return

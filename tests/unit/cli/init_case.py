@@ -10,6 +10,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, starts_with
 
 from flip.addresses.diagnosis import witness_routes
 from flip.cli.installation import address_warnings, init_settings, subnet_warnings
+from flip.cluster.consensus.host import LocalHost
 from flip.config import identity, paths
 from flip.kernel import dhcp
 from tests.support.patching import replaced
@@ -40,8 +41,14 @@ class InitCase(CommandCase):
         self.patch(init_settings, "marks", lambda: True)
         self.leased = set()  # the IPs that a DHCP client has added without a lifetime
         self.patch(dhcp, "is_leased", lambda number, ip: ip in self.leased)
+        self.neighbours = {}  # MAC addresses, by the IP for which they answer
+        self.patch(LocalHost, "responders", self.responders)
         self.enterContext(replaced(identity.is_local, lambda ip: ip == self.address))
         self.move_to("192.0.2.1")
+
+    def responders(self, addresses):
+        answered = (address for address in addresses if address.ip in self.neighbours)
+        return {address: self.neighbours[address.ip] for address in answered}
 
     def move_to(self, address):
         """Continue on a fresh host."""
