@@ -14,6 +14,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.dispatcher import HookDispatcher
 from flip.addresses.vips.managed import with_addresses
+from flip.base.boot_records import BootRecord
 from flip.base.raised_alarm import ReportAlarm
 from flip.cluster.journal.journal import Journal
 from flip.cluster.membership.service import Membership
@@ -91,6 +92,7 @@ class OnDemandAddresses(Part):
 
     It switches in two steps: `prepare` before the reconciler, and `switched` after it.
 
+    :param held_vips: tells the next run which VIPs it may restore without quorum.
     :param conflicts_changed: called shortly after a probe has found an address conflict.
     :ivar service: None until a configuration has needed the provider.
     """
@@ -105,6 +107,7 @@ class OnDemandAddresses(Part):
         membership: Membership,
         ticket: RestartTicket,
         *,
+        held_vips: BootRecord | None,
         events: DrainingLog,
         alarm: ReportAlarm,
         conflicts_changed: Callable[[], None],
@@ -117,6 +120,7 @@ class OnDemandAddresses(Part):
         self._reconciler = reconciler
         self._membership = membership
         self._ticket = ticket
+        self._held_vips = held_vips
         self._events = events
         self._alarm = alarm
         self._conflicts_changed = conflicts_changed
@@ -166,6 +170,7 @@ class OnDemandAddresses(Part):
             events=self._events,
             alarm=self._alarm,
             configs=self._loader.left_configs,
+            held_vips=self._held_vips,
             keys=membership.keys,
             ask_witness=membership.ask_witness,
             has_own_address=membership.own_address.is_present,

@@ -21,6 +21,7 @@ from twisted.python.failure import Failure
 
 from flip.addresses.assignment.provider import AddressDryRun
 from flip.addresses.assignment.repair import OrderRepair, Repair
+from flip.addresses.assignment.restoration import Restoration
 from flip.addresses.assignment.routes import Routes
 from flip.addresses.diagnosis.host_subnets import HostSubnets
 from flip.addresses.diagnosis.links import LinkMonitor, SharedLeaseCheck
@@ -40,9 +41,10 @@ from flip.addresses.peers.peer_probes import PeerProbes
 from flip.addresses.peers.probe_paths import ProbePath
 from flip.addresses.peers.yielding import Yielding
 from flip.addresses.vips.detection import DetectionReport, InterfaceDetector
-from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
+from flip.addresses.vips.managed import Assignment, ManagedAddresses, ManagedPoint, assignment
 from flip.addresses.vips.view import ViewHolder
 from flip.base.alarms import AlarmCode
+from flip.base.boot_records import BootRecord, MemoryRecord
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.observers import isolated
@@ -77,6 +79,7 @@ class AddressService:
         during a stall, and of data points that must not be acquired yet.
     :param protocol: carries the peer probes.
     :param configs: the JSON configs of the data points that the previous run held.
+    :param held_vips: tells the next run which VIPs it may restore without quorum.
     :param keys: returns the cluster keys; without any, R12 does not apply.
     :param ask_witness: returns whether a witness has answered a ping that was sent since the given
         time; if not, it pings again.
@@ -101,6 +104,7 @@ class AddressService:
         events: ConditionLog,
         alarm: ReportAlarm,
         configs: Iterable[str] = (),
+        held_vips: BootRecord | None = None,
         keys: Callable[[], Sequence[bytes]] = tuple,
         ask_witness: Callable[[float], bool] = lambda since: True,
         publish_subnets: Callable[[bytes, bytes], None] = lambda subnets, others: None,
@@ -149,6 +153,16 @@ class AddressService:
         self._order = OrderRepair(clock, kernel, managed, host.maintainer)
         self._repair = Repair(
             clock, kernel, managed, host.maintainer, observer=self, note=events.warn
+        )
+        self._restoration = Restoration(
+            clock,
+            held_vips or MemoryRecord(),
+            managed,
+            host.lifetimes.exemptions,
+            reconciler.systems,
+            has_quorum=has_quorum,
+            assignment_of=wanted.assignment,
+            look_for=gate.look_for,
         )
         route_failed = partial(self._set_alarm, AlarmCode.ROUTE_FAILED)
         self._routes = Routes(clock, kernel, systems, configs, note=events.warn, alarm=route_failed)
@@ -241,6 +255,8 @@ class AddressService:
             self._roster.subscribe(part.learn)
             cluster_view.add_obstacle(part.obstacle, part.concerns)
         self._reconciler.readiness.on_quorum(self.gate.evaluate)
+        self._reconciler.readiness.on_quorum(self._restoration.quorum_changed)
+        self.gate.observe(self._restoration)
         kernel.supervise_order(self._order.schedule)  # keeps VIPs behind the host's own addresses
         for observer in (
             self.gate,
@@ -312,6 +328,7 @@ class AddressService:
         self._timers.stop()
         self._host.stop()
         self._repair.stop()
+        self._restoration.stop()
         self._order.stop()
         self._announcer.stop()
         self.gate.stop()
@@ -399,15 +416,18 @@ class AddressService:
         self._virtual_macs.acquired(points)
         self._conflicts.acquired(filter(self._has_one_owner, points))
         self._duplicates.sweep_soon()
+        self._restoration.held_changed()
 
     def released(self, point: Point) -> None:
         """Stop reporting another host that answers for a data point."""
         self._conflicts.discard_findings(point)
+        self._restoration.held_changed()
 
     def lost(self, points: Sequence[Point]) -> None:
-        """Report expired data points; the reconciler decides whether to acquire them again."""
+        """Report expired data points; with quorum, the reconciler decides what becomes of them."""
         self._repair.note_expiry(points)
         self._reconciler.lose(points)
+        self._restoration.expired(points)
 
     def vanished(self, point: Point) -> None:
         """Count the loss of an address against this node's eligibility."""
@@ -447,6 +467,7 @@ class AddressService:
         self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, None)
         self._host.renewals.start()
         self._reminders.start(self._host.systems)
+        self._restoration.start()
         self.provider.open()  # last, so that the queued calls find everything else running
 
     def _kernel_refused(self, failure: Failure) -> None:
@@ -538,6 +559,9 @@ class _WantedPoints(NamedTuple):
     def configured(self, system: str, datum: str) -> tuple[tuple[str, ...], str]:
         members, config = self.reconciler.systems[system].configured(datum)
         return self.detector.completed((system, datum), members, config)
+
+    def assignment(self, point: Point) -> Assignment:
+        return assignment(*self.configured(*point))
 
     def mark(self, system: str, datum: str) -> None:
         self.reconciler.systems[system].mark((datum,))

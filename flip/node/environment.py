@@ -47,6 +47,7 @@ class NodeEnvironment:
     :ivar dead_ports: makes the watch for ports whose service has crashed.
     :ivar unit_query: asks systemd which units are active.
     :ivar primary_exemptions: tells the next run whether this one has just served as a primary.
+    :ivar held_vips: tells the next run which VIPs it may restore without quorum.
     :ivar guard: makes the lease watchdog, given the configuration and its longest hook timeout.
     :ivar left_armed: returns whether an earlier run has left the watchdog device armed.
     :ivar history: keeps the committed revisions, if they are kept.
@@ -83,6 +84,7 @@ class NodeEnvironment:
     dead_ports: DeadPortSourceFactory | None = None
     unit_query: UnitQuery | None = None
     primary_exemptions: BootRecord | None = None
+    held_vips: BootRecord | None = None
     before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None
     write: Callable[..., Deferred[Any]] = maybeDeferred
     route_lookup: RouteLookup | None = None

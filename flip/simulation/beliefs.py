@@ -236,8 +236,8 @@ class Beliefs:
         reconciler = self._parts.reconciler.systems.get(system)
         return None if reconciler is None else reconciler.holdings.get(datum)
 
-    # Its own resources. `is_held`, `is_retry` and `is_adopted` require a holding, which a data
-    # point has while its hook starts.
+    # Its own resources. `is_held`, `is_retry`, `is_adopted` and `is_restoring` require a holding,
+    # which a data point has while its hook starts.
 
     def _holding(self, point: Point) -> Holding:
         system, datum = point
@@ -254,6 +254,10 @@ class Beliefs:
     def is_adopted(self, point: Point) -> bool:
         """Return whether this run has held a data point ever since a graceful restart."""
         return self._holding(point).claim.inherited
+
+    def is_restoring(self, point: Point) -> bool:
+        """Return whether the node is bringing an expired data point back without quorum."""
+        return self._holding(point).claim.restoring
 
     def is_outdated(self, point: Point) -> bool:
         """Return whether a change requires the release of a data point."""

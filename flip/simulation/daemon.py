@@ -100,6 +100,7 @@ class SimulatedNode(Node):
             dead_ports=partial(SimulatedDeadPorts, machine, reactor),
             unit_query=lambda names: succeed(machine.services.active(names)),
             primary_exemptions=machine.primary_exemptions,
+            held_vips=machine.held_vips,
             destinations=lambda config, addresses: [
                 SimulatedDestination(name, world.inbox, reactor, lambda: world.now)
                 for name in destination_names(config)

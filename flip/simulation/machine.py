@@ -58,6 +58,7 @@ class Machine:
         self.file: Mapping[str, Any] | None = None
         self.disk = disk
         self.disks_lost = 0
+        self.reboots = 0
         self.world = world
         self.clock = Clock(world.agenda)
         self.rng = random.Random(f"{world.seed} {self.id}")
@@ -77,6 +78,7 @@ class Machine:
         self.retired = False  # the machine is outside the cluster, so `start` does nothing
         self.ticket: RestartTicket | None = None  # for the next run, after a graceful restart
         self.primary_exemptions = MemoryRecord()  # for the next run in the same boot
+        self.held_vips = MemoryRecord()  # likewise
         self._starts = 0  # how often a daemon has started
         self._eligibility: dict[str, EligibilityState] = {}  # by system, as observers were told
 
@@ -250,8 +252,10 @@ class Machine:
         self.hooks.guarded.clear()  # before the guards end, so that their hooks report no result
         # A new object, so that state hooks that still run update only the old one.
         self.hooks.state_calls = {}
+        self.reboots += 1
         self.ticket = None
         self.primary_exemptions = MemoryRecord()
+        self.held_vips = MemoryRecord()
         for name in list(self.processes.reactors):
             self.processes.end(name, silently=True)
         self.watchdog.lose_power()

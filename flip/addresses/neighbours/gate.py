@@ -17,7 +17,7 @@ from typing import NamedTuple, Protocol
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
-from flip.addresses.neighbours.passive_link import NeighbourCheck, PassiveLink
+from flip.addresses.neighbours.passive_link import NeighbourCheck, OwnerObserver, PassiveLink
 from flip.addresses.neighbours.unmanaged import listed_as
 from flip.addresses.vips.view import ViewHolder
 from flip.base.log import Logger
@@ -88,9 +88,26 @@ class AnnouncementGate:
         self._has_quorum = has_quorum
         self._passive_links: dict[str, PassiveLink] = {}  # empty while this node has quorum
         self._view = view
+        self._observers: list[OwnerObserver] = []
         self._timers = Timers(clock)
         self._muted = _Muting([], [])  # what the kernel currently mutes
         self._refusal: str | None = None  # why the last attempt to mute has failed
+
+    def observe(self, observer: OwnerObserver) -> None:
+        """Pass the findings of all later checks to an observer."""
+        self._observers.append(observer)
+
+    def look_for(self, expired: Iterable[Address]) -> None:
+        """Check these VIPs too, present or not, instead of those of the previous call (R13)."""
+        by_link: dict[PassiveLink, list[Address]] = {
+            link: [] for link in self._passive_links.values()
+        }
+        if not self._has_quorum():
+            for address in expired:
+                if link := self._link_of(address):
+                    by_link.setdefault(link, []).append(address)
+        for link, addresses in by_link.items():
+            link.look_for(addresses)
 
     def evaluate(self) -> None:
         """Start or stop checking links, after a change of quorum or configuration."""
@@ -261,7 +278,14 @@ class AnnouncementGate:
             vips = partial(self._present, name)
             neighbours = NeighbourCheck(kernel, name, self._view)
             self._passive_links[name] = PassiveLink(
-                self._clock, kernel, self._rng, name, neighbours, vips=vips, changed=self._mute_soon
+                self._clock,
+                kernel,
+                self._rng,
+                name,
+                neighbours,
+                vips=vips,
+                changed=self._mute_soon,
+                observers=self._observers,
             )
         return self._passive_links.get(name)
 

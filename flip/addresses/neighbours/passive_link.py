@@ -3,7 +3,8 @@
 A check probes a batch of addresses `ROUNDS` times. Each round ends with a request to a neighbour,
 so a link that has lost the probes or their replies is likely to lose that answer too. Whatever is
 waiting for an address is sent right after a check in which every neighbour request was answered
-and no probe was. No result is kept for a later announcement.
+and no probe was. No result is kept for a later announcement. Expired VIPs, which this host may no
+longer have, wait for the same result (R13).
 
 Urgent addresses are checked before the others. An address counts as contested from another host's
 answer until that host has missed `SILENT` checks. `flip.addresses.neighbours.gate` has one
@@ -12,9 +13,10 @@ answer until that host has missed `SILENT` checks. `flip.addresses.neighbours.ga
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import islice
 from random import Random
+from typing import Protocol
 
 from twisted.internet.defer import Deferred, FirstError, gatherResults
 from twisted.internet.interfaces import IReactorTime
@@ -41,6 +43,16 @@ DEAF = 2  # consecutive checks without a neighbour's answer before the kernel's 
 LOG_INTERVAL = 60.0  # minimum seconds between two logged failures
 
 _log = Logger()
+
+
+class OwnerObserver(Protocol):
+    """Receives what the checks find out about other owners."""
+
+    def answered(self, address: Address) -> None:
+        """Handle an address that another host has."""
+
+    def unanswered(self, addresses: Sequence[Address]) -> None:
+        """Handle addresses that no other host has, on a link where a neighbour has answered."""
 
 
 class NeighbourCheck:
@@ -113,6 +125,7 @@ class PassiveLink:
 
     :param vips: returns the single-owner VIPs that are present on the link or its macvlans.
     :param changed: called when `contested` or `deaf` has changed.
+    :param observers: receive the findings for each address.
     :ivar contested: the addresses that another host has, and the checks that it has missed since.
     :ivar deaf: whether no neighbour answers, so that another owner would go unnoticed.
     """
@@ -126,6 +139,7 @@ class PassiveLink:
         neighbours: NeighbourCheck,
         vips: Callable[[], Collection[Address]],
         changed: Callable[[], None],
+        observers: Sequence[OwnerObserver],
     ) -> None:
         self.contested: dict[Address, int] = {}
         self.deaf = False
@@ -136,9 +150,11 @@ class PassiveLink:
         self._neighbours = neighbours
         self._vips = vips
         self._changed = changed
+        self._observers = observers
         # What waits for a check to allow it.
         self._announcements: dict[Address, set[AnnouncementKind]] = {}
         self._refreshes: dict[Address, Macvlan] = {}
+        self._expired: dict[Address, None] = {}
         # The addresses to check, in order.
         self._urgent: dict[Address, None] = {}
         self._routine: dict[Address, None] = {}  # the rest of the current pass over all addresses
@@ -162,13 +178,24 @@ class PassiveLink:
         self._refreshes[address] = macvlan
         self.hasten((address,))
 
+    def look_for(self, expired: Collection[Address]) -> None:
+        """Check these addresses too, present or not, instead of those of the previous call."""
+        added = [address for address in expired if address not in self._expired]
+        self._expired = dict.fromkeys(expired)
+        self.hasten(added)
+
     def contest(self, address: Address) -> None:
         """Record that another host has answered for an address, or has announced it."""
         if self._timers.stopped:
             return
+        self._answered.add(address)
+        for observer in self._observers:
+            observer.answered(address)
+        if address in self._expired and address not in self._kernel.addresses():
+            del self._expired[address]
+            return  # there is nothing to mute
         first = not self.contested
         new = address not in self.contested
-        self._answered.add(address)
         self.contested[address] = 0
         self._checks_without_owner = 0
         if first:  # a host that took over one address has probably taken over the others
@@ -223,7 +250,9 @@ class PassiveLink:
         self._set_checks_without_neighbour(0 if heard else self._checks_without_neighbour + 1)
         silent = self._unanswered(batch)
         self._count_misses(silent)  # even without a neighbour's answer, unlike the sending
-        self._send(silent if heard else ())
+        if heard:
+            self._send(silent)
+            self._report_unanswered(silent)
         for address in batch:  # sent or not, because the next refresh soon follows
             self._refreshes.pop(address, None)
 
@@ -232,27 +261,31 @@ class PassiveLink:
 
     def _forget_absent(self, present: Collection[Address]) -> None:
         """Drop all state of the addresses that are no longer on this host."""
-        for waiting in (self._announcements, self._refreshes, self._urgent):
+        for waiting in (self._announcements, self._refreshes):
             for address in [address for address in waiting if address not in present]:
                 del waiting[address]
+        self._urgent = dict.fromkeys(filter(self._needs_check, self._urgent))
         gone = [address for address in self.contested if address not in present]
         for address in gone:
             del self.contested[address]
         if gone:
             self._changed()
 
+    def _needs_check(self, address: Address) -> bool:
+        return address in self._expired or address in self._kernel.addresses()
+
     def _next_batch(self) -> list[Address]:
         """Take the addresses for one check off the queues, the urgent ones first."""
-        present = self._kernel.addresses()
-        self._forget_absent(present)
+        self._forget_absent(self._kernel.addresses())
         if not self._routine:
-            self._routine = dict.fromkeys([*self.contested, *self._announcements, *self._vips()])
+            waiting = [*self.contested, *self._announcements, *self._expired]
+            self._routine = dict.fromkeys([*waiting, *self._vips()])
         batch = dict.fromkeys(islice(self._urgent, AT_ONCE - ROUTINE))
         batch |= dict.fromkeys(islice(self._routine, AT_ONCE - len(batch)))
         for address in batch:
             self._urgent.pop(address, None)
             self._routine.pop(address, None)
-        return [address for address in batch if address in present]
+        return [address for address in batch if self._needs_check(address)]
 
     async def _round(self, addresses: Iterable[Address]) -> bool:
         """Probe addresses once; return whether the lack of an answer can be trusted.
@@ -279,7 +312,7 @@ class PassiveLink:
     def _set_checks_without_neighbour(self, checks: int) -> None:
         """Set the number of consecutive checks without a neighbour's answer, and update `deaf`."""
         if self._checks_without_neighbour and not checks:  # the link works again
-            self.hasten(self._announcements)
+            self.hasten([*self._announcements, *self._expired])
         self._checks_without_neighbour = checks
         if self.deaf != (checks >= DEAF):
             self.deaf = not self.deaf
@@ -354,6 +387,13 @@ class PassiveLink:
         for address in free:
             if address in self._refreshes:
                 self._kernel.refresh(self._refreshes[address]).addErrback(self._failed)
+
+    def _report_unanswered(self, silent: Iterable[Address]) -> None:
+        uncontested = [address for address in silent if address not in self.contested]
+        for address in uncontested:
+            self._expired.pop(address, None)
+        for observer in self._observers:
+            observer.unanswered(uncontested)
 
     def _failed(self, failure: Failure) -> bool:
         """Log a failure to send, at a limited rate; return False as the result of the request."""

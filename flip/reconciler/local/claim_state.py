@@ -37,6 +37,8 @@ class ClaimState:
     :ivar again: `alive` must run again although the data point is held (R6).
     :ivar kept: a previous run held the resource, and this run keeps it, so `verify` may replace
         `alive` once.
+    :ivar restoring: the VIPs of the held data point have expired, and `alive` must add them again,
+        even without quorum (R13).
     """
 
     phase: Phase | None = None
@@ -45,6 +47,7 @@ class ClaimState:
     taken: float | None = None
     again: bool = False
     kept: bool = False
+    restoring: bool = False
 
     @property
     def started(self) -> bool:
@@ -82,6 +85,7 @@ class ClaimState:
         # without running `down`.
         self.progress = Progress.UNTOUCHED if before is None else Progress.CARRIED_OVER
         self.inheritance = Inheritance.NONE
+        self.restoring = False
         self.kept = recorded and before is Phase.UNSURE and phase is Phase.TAKING
         if phase is not Phase.TAKING:
             self.again = False
@@ -93,6 +97,13 @@ class ClaimState:
     def hold(self) -> None:
         """Enter the held phase, which continues the taking one."""
         self.phase = Phase.HELD
+
+    def hold_again(self) -> None:
+        """Go from the unsure phase back to the held one, with `alive` due."""
+        self.phase = Phase.HELD
+        self.progress = Progress.CARRIED_OVER
+        self.again = True
+        self.restoring = True
 
     def give_up(self) -> None:
         """End the claim, whatever has become of the resource."""
@@ -112,7 +123,8 @@ class ClaimState:
         self.again = False
 
     def announced(self) -> None:
-        """Record that `alive` has left nothing to adopt."""
+        """Record that `alive` has left nothing to adopt or to restore."""
+        self.restoring = False
         if self.inheritance is Inheritance.ADOPTING:
             self.inheritance = Inheritance.COMPLETE
 

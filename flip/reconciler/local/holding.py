@@ -24,8 +24,9 @@ Between two events, these rules hold (`broken_rules`), and the simulator checks 
   hook runs under an unsure claim, or while a retry is awaited.
 - A running `alive` has begun.
 - Only a claim that is taking or held is kept, is announced again, or has a loss or misses. Only a
-  held one is inherited.
-- A held data point that is being adopted, is missing or has an error has an `alive` due or running.
+  held one is inherited or being restored.
+- A held data point that is being adopted or restored, is missing or has an error has an `alive` due
+  or running.
 - A superseded data point has no claim.
 """
 
@@ -143,6 +144,12 @@ class Holding:
         """Enter the held phase, because the resource is live."""
         self.claim.hold()
         self.evidence.held()
+
+    def hold_again(self) -> None:
+        """Return from the unsure phase to the held one, because only an expiry has ended that."""
+        self.claim.hold_again()
+        self.evidence = LiveEvidence(Recorded.CLAIM)
+        self.cleanup = Cleanup.NONE
 
     def announced(self) -> None:
         """Record that `alive` has left nothing to adopt or to repair."""
@@ -288,7 +295,8 @@ def broken_rules(holding: Holding) -> list[str]:
     alive_runs = hook.activity is Activity.ALIVE
     in_doubt = holding.evidence.never_seen_live or holding.cleaning
     has_findings = verification.loss is not None or verification.misses > 0
-    needs_alive = held and (claim.adopting or verification.missing or hook.failures is not None)
+    is_incomplete = claim.adopting or claim.restoring or verification.missing
+    needs_alive = held and (is_incomplete or hook.failures is not None)
     # Each rule has a condition, and what must be true if it applies.
     rules = (
         ("taking or held, but not recorded", serving, holding.evidence.recorded),
@@ -303,6 +311,7 @@ def broken_rules(holding: Holding) -> list[str]:
         ("alive is due again, but not taking or held", claim.again, serving),
         ("verified, but not taking or held", has_findings, serving),
         ("inherited, but not held", claim.inherited, held),
+        ("being restored, but not held", claim.restoring, held),
         ("alive is needed, but not due", needs_alive, claim.again or alive_runs),
         ("superseded, but claimed", holding.superseded, claim.phase is None),
     )

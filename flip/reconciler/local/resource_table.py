@@ -376,6 +376,11 @@ class ResourceTable:
         self._record(datum, Phase.HELD)
         self.announced(datum)
 
+    def hold_again(self, datum: str) -> None:
+        """Claim an expired data point as held; it counts as acquired once `alive` has succeeded."""
+        self.holdings[datum].hold_again()
+        self._record(datum, Phase.HELD)
+
     def announced(self, datum: str) -> None:
         """Record that `alive` succeeded for a data point that is held."""
         holding = self.holdings[datum]

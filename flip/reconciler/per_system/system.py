@@ -43,7 +43,6 @@ from flip.process.programs.runner import Runner
 from flip.reconciler.candidacy.quarantine import Quarantine
 from flip.reconciler.candidacy.readiness import Readiness
 from flip.reconciler.cluster.cluster_view import ClusterView
-from flip.reconciler.cluster.cohosts import ADDRESS_HOOK
 from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.hook_queue import (
     HookPriority,
@@ -62,11 +61,13 @@ from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.per_system.attempts import Attempts
 from flip.reconciler.per_system.claim_conflicts import ClaimConflictCheck
 from flip.reconciler.per_system.decision import Step
+from flip.reconciler.per_system.expired import ExpiredClaims
 from flip.reconciler.per_system.hook_dispatch import QueuedHooks
 from flip.reconciler.per_system.hook_outcomes import HookOutcomes
 from flip.reconciler.per_system.placement import SystemPlacement
 from flip.reconciler.per_system.planned_stops import PlannedStops
 from flip.reconciler.per_system.release_pacing import ReleasePacing
+from flip.reconciler.per_system.repeated_alive import RepeatedAlive
 from flip.reconciler.per_system.run_times import RunTimes
 from flip.reconciler.per_system.situations import Situations, checks_conflicts
 from flip.reconciler.per_system.system_gates import GivingWay, SystemGates
@@ -87,6 +88,7 @@ class SystemReconciler:
     :param verify_runner: runs the `verify` hook; differs from `runner` in exclusive systems.
     :param is_healthy: returns whether no fault makes this node ineligible for the system.
     :ivar gates: what this node may and must do with all of the system's data points.
+    :ivar expired: the claims whose VIPs have expired, and may return without quorum.
     :ivar dropped: the data points whose claims were dropped; `Reconciler` clears it in each pass.
     :ivar overlapped: the data points that wait for this node's release of a former one (`Overlap`).
     """
@@ -138,6 +140,8 @@ class SystemReconciler:
             resource_table, clock, runner, permit, self._hook_queue, quarantine, journal, vip_first
         )
         self._vip_first = vip_first
+        self._repeats = RepeatedAlive(resource_table, self.gates, self._attempts.has_expired)
+        self.expired = ExpiredClaims(resource_table, self.gates, cluster_view, self.mark)
         self._verifier = Verification(
             resource_table,
             clock,
@@ -562,7 +566,7 @@ class SystemReconciler:
         elif step is Step.WITHDRAW:
             self._drop(datum, holding)
             self.mark((datum,))
-        elif self._announcing(datum, holding, situations) and holding.hook.may_start:
+        elif self._repeats.is_due(datum, holding, situations) and holding.hook.may_start:
             self._hook_queue.add(datum, HookPriority.ALIVE)
         elif runnable and situations.cleanable(datum, holding, table) and holding.hook.may_start:
             self._hook_queue.add(datum, HookPriority.CLEANING)
@@ -610,23 +614,6 @@ class SystemReconciler:
             voter_poll=self._voter_poll,
         )
 
-    def _announcing(self, datum: str, holding: Holding, situations: Situations) -> bool:
-        """Return whether `alive` is due again for a held data point, and may run now."""
-        if not holding.claim.again or holding.phase is not Phase.HELD:
-            return False
-        if self._attempts.has_expired(datum):
-            return False  # `alive` would restore it, although a peer may have it by now (R2)
-        starts_all_units = holding.shorter_down is not None  # because some were appended
-        if self._resource_table.paused and (starts_all_units or starts_service(self.system)):
-            return False
-        if situations.awaits_appended_units(datum, holding):
-            return False
-        # Retries and re-announcements do not change ownership, so R1 allows them. Waiting until
-        # this node is ready would leave the resource unreachable.
-        stays_here = self.gates.has_quorum and datum in self.wanted
-        is_retry = holding.hook.error is not None
-        return self.gates.acting or holding.claim.adopting or stays_here or is_retry
-
     def _release(self, datum: str, holding: Holding) -> None:
         """Claim a data point as releasing, and queue its `down`."""
         if holding.phase is not Phase.RELEASING:
@@ -672,7 +659,7 @@ class SystemReconciler:
             return None
         step = situations.step(datum, holding)
         acquires = step is Step.TAKE and holding.phase is Phase.TAKING
-        if acquires or (step is Step.REST and self._announcing(datum, holding, situations)):
+        if acquires or (step is Step.REST and self._repeats.is_due(datum, holding, situations)):
             return "alive"
         releases = step is Step.RELEASE and holding.phase is Phase.RELEASING
         if releases or situations.cleanable(datum, holding, self._resource_table):
@@ -686,11 +673,3 @@ class SystemReconciler:
     def _resume(self, datum: str, holding: Holding) -> None:
         holding.hook.waited()
         self.mark((datum,))
-
-
-def starts_service(system: System) -> bool:
-    """Return whether announcing a held data point again may start a service that was stopped.
-
-    It does not with the provider, with units, or with the bundled address hooks.
-    """
-    return not (system.provider or system.units or system.down == ADDRESS_HOOK)

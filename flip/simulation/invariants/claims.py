@@ -25,7 +25,7 @@ class Minority(Invariant):
     """Invariant 4, R1: a node in a minority never acquires a data point.
 
     A node that starts `alive` for a data point it does not already serve must have quorum and be
-    ready. There are three exceptions:
+    ready. There are four exceptions:
 
     - The hook is a retry.
     - A stalled guard has resumed less than `LATE` seconds ago, and starts a hook requested earlier.
@@ -34,6 +34,7 @@ class Minority(Invariant):
       node, and R6 then runs `alive` again: an interface was unplugged, or the node stalled and the
       kernel, which counts whole seconds, expired an exclusive address up to a second before its
       grants. An expired address of a non-exclusive system is no longer held.
+    - The node restores an expired address (R13), which `RestoresOnlyItsOwn` checks.
 
     The node must also be right about having quorum. It must not have reached the same minority
     (itself included, directly or by indirect probe) for longer than it needs to notice: one
@@ -64,7 +65,7 @@ class Minority(Invariant):
         beliefs = machine.beliefs
         held = self._is_held_by_this_run(machine, point)
         self._served[machine.id, point] = machine.node  # an earlier run may have left it active
-        if beliefs.is_retry(point) or held:
+        if beliefs.is_retry(point) or held or beliefs.is_restoring(point):
             return
         if self.world.now - machine.processes.guards_thawed < LATE:
             return  # the hook was requested before the stall, and its grants are still valid
@@ -97,7 +98,8 @@ class BreakBeforeMake(Invariant):
     left, or started to acquire it at the same moment, and if they serve it under a former name.
 
     The first `alive` after a graceful restart (R9) may restore a data point that has vanished
-    meanwhile, before the peers' claims are known, but only if no machine serves it.
+    meanwhile, before the peers' claims are known, but only if no machine serves it. A node that
+    restores an expired address without quorum (R13) may ignore claims that are unknown or unsure.
     """
 
     def __init__(self, world: World, truth: GroundTruth) -> None:
@@ -139,6 +141,8 @@ class BreakBeforeMake(Invariant):
             if phase is Phase.TAKING:
                 continue
             if phase is None and restores:  # None: the peer's claims are not known yet
+                continue
+            if phase in (None, Phase.UNSURE) and taker.beliefs.is_restoring(point):
                 continue
             name = phase.name if phase is not None else "unknown"
             raise self.violated(f"{taker.id} acquires {point[1]}, which {id} claims ({name})")

@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from flip.simulation.invariants.addresses import LeaseExpiry, RegainAfterStall, WaitForLease
+from flip.simulation.invariants.addresses import (
+    LeaseExpiry,
+    RegainAfterStall,
+    RestoresOnlyItsOwn,
+    WaitForLease,
+)
 from flip.simulation.invariants.claims import BreakBeforeMake, ClaimsPersisted, Minority
 from flip.simulation.invariants.cloud import AssignsRightly, LingersBriefly
 from flip.simulation.invariants.cloud_truth import CloudTruth
@@ -38,6 +43,7 @@ def check_safety(world: World) -> None:
         LeaseExpiry(world, truth),
         WaitForLease(world, truth),
         RegainAfterStall(world, truth),
+        RestoresOnlyItsOwn(world, truth),
         DisableHonoured(world, truth),
         FollowsPrimary(world, truth),
         AssignsRightly(world, truth, cloud),

@@ -5,7 +5,12 @@ Invariant 3 holds only some time after the last fault; see `tests.simulated.orac
 
 from __future__ import annotations
 
-from flip.simulation.invariants.addresses import LeaseExpiry, RegainAfterStall, WaitForLease
+from flip.simulation.invariants.addresses import (
+    LeaseExpiry,
+    RegainAfterStall,
+    RestoresOnlyItsOwn,
+    WaitForLease,
+)
 from flip.simulation.invariants.claims import BreakBeforeMake, ClaimsPersisted, Minority
 from flip.simulation.invariants.cloud import AssignsRightly, LingersBriefly
 from flip.simulation.invariants.cloud_truth import CloudTruth
@@ -99,6 +104,7 @@ class Invariants:
             WaitForLease(world, truth),
             AddressRestored(world, truth),
             RegainAfterStall(world, truth),
+            RestoresOnlyItsOwn(world, truth),
             FailureDetected(world, truth),
             DrainHonoured(world, truth),
             PauseHonoured(world, truth),
