@@ -25,7 +25,12 @@ FASTEST = (20, 40)
 BASELINE = "FLIP_BASELINE"  # the environment variable that names the tree of an earlier release
 # Names a directory with the unpacked packages "flip" and "baseline", to run instead of trees.
 PACKAGES = "FLIP_PACKAGES"
-HOOKS = {"alive": "ip_up", "down": "ip_down", "config": {"interface": INTERFACE}}
+# A setting of the provider keeps it from acting for these hooks.
+HOOKS = {
+    "alive": "ip_up",
+    "down": "ip_down",
+    "config": {"interface": INTERFACE, "kernel_lease": False},
+}
 
 
 def provider_system(**settings: Any) -> dict[str, Any]:

@@ -27,7 +27,7 @@ from flip.base.points import Point
 from flip.base.raised_alarm import ReportAlarm
 from flip.config import System
 from flip.guard.interface import CommonDeadline, Deadline, ForcedRelease, GuardHealth
-from flip.kernel.interface import Kernel
+from flip.kernel.interface import Kernel, can_probe
 from flip.process.programs.call import HookCall, HookResult
 
 
@@ -169,7 +169,9 @@ class HostAddresses:
         self._observers = observers = _Observers()
         self.managed = managed = ManagedAddresses()
         self.detector = InterfaceDetector(clock, kernel, systems, managed, observers.detected)
-        self.lifetimes = lifetimes = Lifetimes(systems, rng, kernel.has_own_ipv4)
+        self.lifetimes = lifetimes = Lifetimes(
+            systems, rng, kernel.has_own_ipv4, lambda name: can_probe(kernel.links().get(name))
+        )
         self.provider = AddressProvider(
             clock,
             kernel,

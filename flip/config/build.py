@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 
 from flip.base.names import Names
 from flip.config.declarations import TYPES, program, value_of
-from flip.config.default_lease import default_leases
+from flip.config.default_lease import with_default_leases
 from flip.config.paths import Paths
 from flip.config.quorum import can_be_replaced
 from flip.config.sections import (
@@ -46,7 +46,7 @@ ABOVE_FILES = 1 << 40  # higher than the `config_version` of any ordinary file
 def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
     """Build the `Config` of node `id` from a validated document, with no warnings attached."""
     servers = _servers(parts)
-    systems = _systems(parts, id)
+    systems = _systems(parts, servers, id)
     quorum = _quorum(parts)
     bind = parts.top.get("bind")
     key = parts.top["key"]
@@ -94,7 +94,8 @@ class Layout(NamedTuple):
 def layout(file: Section) -> Layout:
     """Interpret the servers and systems of a valid configuration."""
     parts = PartialDocument(file)
-    return Layout(_servers(parts), _systems(parts))
+    servers = _servers(parts)
+    return Layout(servers, _systems(parts, servers))
 
 
 def _quorum(parts: PartialDocument) -> int:
@@ -127,18 +128,23 @@ def _order(server: Server) -> tuple[bool, float, str]:
     return server.priority is None, server.priority or 0.0, server.id
 
 
-def _systems(parts: PartialDocument, id: str | None = None) -> dict[str, System]:
+def _systems(
+    parts: PartialDocument, servers: Mapping[str, Server], id: str | None = None
+) -> dict[str, System]:
     """Return the systems, sorted by name, with the overrides of server `id` applied."""
-    leases = default_leases(parts, _quorum(parts))
-    return {
-        name: _system(name, system, parts, id, leases.get(name, 0))
-        for name, system in sorted(parts.systems.items())
+    systems = {
+        name: _system(name, system, parts, id) for name, system in sorted(parts.systems.items())
     }
+    return with_default_leases(
+        systems,
+        servers,
+        quorum=_quorum(parts),
+        has_witness="witness" in parts.top,
+        ping_timeout=value_of(TOP, parts.top, "ping_timeout") / 1000,
+    )
 
 
-def _system(
-    name: str, system: Section, parts: PartialDocument, id: str | None, default_lease: int
-) -> System:
+def _system(name: str, system: Section, parts: PartialDocument, id: str | None) -> System:
     value = partial(value_of, SYSTEM, system)
     is_exclusive = value("exclusive")
     config = per_server.merged(parts, name, id).values
@@ -171,7 +177,7 @@ def _system(
         check_interval=checks.check_interval(system) / 1000,
         special=points.special(system["data"], config),
         provider=system.get("provider"),
-        addressing=address_provider.addressing(system, config, default_lease),
+        addressing=address_provider.addressing(system, config),
         common_config=per_server.merged(parts, name).values,
         order=tuple(system.get("order", ())),
         units=tuple(system.get("units", ())),

@@ -9,13 +9,12 @@ from __future__ import annotations
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
-from flip.config.declarations import ONE_OWNER, TYPES, value_of
+from flip.config.declarations import ONE_OWNER
 from flip.config.quorum import smallest_quorum
-from flip.config.sections.points import members_at
-from flip.config.settings import TOP
-from flip.config.validation.partial import PartialDocument, Section, listed
+from flip.config.values import Server, System
 
 SHORTEST = 3  # seconds
 TIMEOUTS = 2  # times `ping_timeout`, so that a stall which the peers tolerate costs no VIP
@@ -25,26 +24,38 @@ IPV6_SEARCH = 4.5e-7
 RENEWAL_TIMES = 60  # added to the lease, so that renewals take at most 5 % of the time
 
 
-def default_leases(parts: PartialDocument, quorum: int) -> dict[str, int]:
-    """Return the seconds of the default lease for each system of a valid file that can have one."""
-    servers = len(parts.servers)
-    if smallest_quorum(servers, quorum, has_witness="witness" in parts.top) >= servers:
-        return {}  # the peers of a hung node have no quorum
-    provided = {name: system for name, system in parts.systems.items() if "provider" in system}
-    seconds = lease_seconds(parts.top, provided.values())
-    listings = Counter(name for server in parts.servers.values() for name in listed(server))
-    return {
-        name: seconds
-        for name, system in provided.items()
-        if listings[name] > 1 and TYPES[system["type"]] in ONE_OWNER and not system.get("exclusive")
-    }
+def with_default_leases(
+    systems: Mapping[str, System],
+    servers: Mapping[str, Server],
+    *,
+    quorum: int,
+    has_witness: bool,
+    ping_timeout: float,
+) -> dict[str, System]:
+    """Return the systems of a configuration, with the default lease in those that can have one.
+
+    :param ping_timeout: in seconds.
+    """
+    leased = dict(systems)
+    if smallest_quorum(len(servers), quorum, has_witness=has_witness) >= len(servers):
+        return leased  # the peers of a hung node have no quorum
+    vips = [vip for system in systems.values() if system.provider for vip in _vips_of(system)]
+    seconds = max(SHORTEST, math.ceil(TIMEOUTS * ping_timeout)) + _allowance(vips)
+    listings = Counter(name for server in servers.values() for name in server.systems)
+    for name, system in systems.items():
+        if system.addressing is not None and listings[name] > 1 and _takes_default(system):
+            addressing = replace(system.addressing, kernel_lease=seconds, has_default_lease=True)
+            leased[name] = replace(system, addressing=addressing)
+    return leased
 
 
-def lease_seconds(top: Section, systems: Iterable[Section]) -> int:
-    """Return the lease that suits a file's top-level settings, and its systems with VIPs."""
-    vips = [vip for system in systems for vip in vips_of(system)]
-    ping_timeout: float = value_of(TOP, top, "ping_timeout") / 1000
-    return max(SHORTEST, math.ceil(TIMEOUTS * ping_timeout)) + _allowance(vips)
+def _takes_default(system: System) -> bool:
+    """Return whether a system with VIPs and several servers gets the default lease."""
+    if "kernel_lease" in system.config or system.exclusive or system.type not in ONE_OWNER:
+        return False
+    # Its hooks would have kept such a VIP through a stall, and R13 could not restore it.
+    holds_primary = system.role_check is not None and system.on_isolation == "hold"
+    return not (system.replaces_hooks and holds_primary)
 
 
 def _allowance(vips: Sequence[str]) -> int:
@@ -63,9 +74,8 @@ def renewal_seconds(ipv4: int, ipv6: int) -> float:
     return IPV4_SEARCH * ipv4**2 + IPV6_SEARCH * ipv6**2
 
 
-def vips_of(system: Section) -> list[str]:
-    """Return the members of all data points of a system."""
-    data = system["data"]
-    plain = [written for written in data if type(written) is str]  # faster than a call
-    special = [written for written in data if type(written) is not str]
-    return plain + [member for written in special for _, member in members_at(written)]
+def _vips_of(system: System) -> Iterator[str]:
+    """Yield the members of all data points of a system."""
+    yield from (datum for datum in system.data if datum not in system.special)
+    for point in system.special.values():
+        yield from point.members

@@ -168,6 +168,7 @@ class Daemon(MultiService):
             dead_ports=partial(host_parts.make_dead_ports, reactor, self._in_thread, query),
             primary_exemptions=TmpfsRecord(config.state_dir / "primary"),
             held_vips=TmpfsRecord(config.state_dir / "vips"),
+            address_presence=partial(host_parts.make_address_presence, reactor),
             route_lookup=host_route,
             in_cutover=in_cutover,
             apprise=tried_url_problem,

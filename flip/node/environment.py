@@ -10,6 +10,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, maybeDeferred
 
+from flip.addresses.hook_watch import AddressPresence
 from flip.base.boot_records import BootRecord
 from flip.cluster.consensus.active_config import ActiveConfig
 from flip.cluster.consensus.history import RevisionHistory
@@ -48,6 +49,7 @@ class NodeEnvironment:
     :ivar unit_query: asks systemd which units are active.
     :ivar primary_exemptions: tells the next run whether this one has just served as a primary.
     :ivar held_vips: tells the next run which VIPs it may restore without quorum.
+    :ivar address_presence: makes the view of the addresses that hooks have added.
     :ivar guard: makes the lease watchdog, given the configuration and its longest hook timeout.
     :ivar left_armed: returns whether an earlier run has left the watchdog device armed.
     :ivar history: keeps the committed revisions, if they are kept.
@@ -85,6 +87,7 @@ class NodeEnvironment:
     unit_query: UnitQuery | None = None
     primary_exemptions: BootRecord | None = None
     held_vips: BootRecord | None = None
+    address_presence: Callable[[], AddressPresence] | None = None
     before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None
     write: Callable[..., Deferred[Any]] = maybeDeferred
     route_lookup: RouteLookup | None = None

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import os
 import random
+import sys
 from collections.abc import Callable
 from functools import partial
 from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from flip.addresses.hook_watch import AddressPresence
 from flip.base import log, volatile
 from flip.cluster.membership.witness import Echo
 from flip.config import Config
@@ -18,6 +20,7 @@ from flip.kernel.interface import Kernel
 from flip.process.programs.runner import HookRunner
 from flip.reconciler.checks.prober import DeadPortObserver, DeadPortSource
 from flip.units.findings import CrashObserver, CrashSource
+lazy from flip.addresses.presence import NetlinkPresence, PolledPresence
 lazy from flip.cloud.access import CloudLink
 lazy from flip.cloud.environment import WithheldCredentials
 lazy from flip.cloud.link import WorkerLink
@@ -79,6 +82,11 @@ def left_armed(config: Config) -> bool:
     if not any(map(os.path.exists, paths)):
         return False
     return LinuxWatchdog(str(config.state_dir)).recorded() is not None
+
+
+def make_address_presence(reactor: Any) -> AddressPresence:
+    """Return the view of this host's addresses, for the systems that run `ip_up`."""
+    return NetlinkPresence(reactor) if sys.platform == "linux" else PolledPresence(reactor)
 
 
 def make_kernel(reactor: Any) -> Kernel:

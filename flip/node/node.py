@@ -53,6 +53,7 @@ def in_order(parts: Assembly) -> list[Part]:
         parts.local_moves,
         parts.moves,
         parts.health,
+        parts.hooked_vips,
         parts.units,
         parts.unsafe,
         parts.cloud_provider,

@@ -23,6 +23,7 @@ from flip.process import preflight
 from flip.process.programs import sudo
 from flip.units.systemd import Systemd
 lazy from flip.cluster.consensus.active_config import read
+lazy from flip.cluster.consensus.provided_hooks import missing_rights, reasons_to_keep_hooks
 lazy from flip.cluster.membership import ping
 lazy from flip.kernel import capabilities
 lazy from flip.node.reconfiguration.inspection import with_units
@@ -133,12 +134,22 @@ async def examine(reactor: Any, file: str, id: str | None) -> ServiceTrial:
         )
         return ServiceTrial(tuple(placed), (), own_user())
     issues += (issue for issue, _ in unit_faults(config, Systemd(), permissions=True))
-    issues += alert_warnings(config, os.environ.get("PATH", os.defpath))
+    places = os.environ.get("PATH", os.defpath)
+    issues += alert_warnings(config, places)
+    issues += _hooks_for_lack_of_rights(config, places)
     problems = tuple(issue.problem for issue in issues)
     prober = Probes(config, reactor, HookRunner(reactor, os.environ), loaded.hooks)
     failures = await failed_checks(config, prober, reactor)
     explained = (_with_sudo(failure, config, loaded.hooks) for failure in failures)
     return ServiceTrial(problems, tuple(explained), own_user())
+
+
+def _hooks_for_lack_of_rights(config: Config, path: str) -> Iterator[ValidationIssue]:
+    """Yield a warning for each system for whose hooks the provider would act with more rights."""
+    for name, reason in reasons_to_keep_hooks(config, path).items():
+        if name in config.me.systems and reason == missing_rights():
+            message = f"the hooks run, not the address provider, because {reason}"
+            yield ValidationIssue(("cluster", "system", name), message)
 
 
 def _with_sudo(

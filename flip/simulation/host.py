@@ -12,6 +12,7 @@ from typing import Any
 
 from flip.cluster.consensus.host import Programs
 from flip.config import Config, Problem, System
+from flip.config.address_hooks import obstacle, with_provider
 from flip.config.build import seen_by
 from flip.config.loading import assemble
 from flip.config.parsing.document import Document
@@ -227,6 +228,11 @@ def _validated(text: str) -> Config:
     servers = value.get("servers")
     id = next(iter(servers), "") if isinstance(servers, dict) else ""
     config = assemble(PATH, value, id=id, environ={}, needs_socket=False)
+    # A simulated host has the built-in hooks, and every capability.
+    systems = config.systems.values()
+    config = with_provider(
+        config, [system.name for system in systems if not obstacle(config, system)]
+    )
     return replace(config, state_dir=STATE, control=STATE / "control.sock")
 
 

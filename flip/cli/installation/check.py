@@ -11,7 +11,7 @@ import json
 import os
 import socket
 import sys
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from ipaddress import ip_address
 from socket import AF_INET, AF_INET6
@@ -46,6 +46,7 @@ lazy from flip.cli.installation.subnet_warnings import subnet_warnings
 lazy from flip.cli.installation.unsafe_review import reviewed
 lazy from flip.cluster.consensus.active_config import starting, stored
 lazy from flip.cluster.consensus.host import LocalHost
+lazy from flip.cluster.consensus.provided_hooks import reasons_to_keep_hooks, with_provided_hooks
 lazy from flip.cluster.consensus.revision import decode
 lazy from flip.config.any_host import load_servers
 lazy from flip.config.build import layout
@@ -95,7 +96,10 @@ def run(args: argparse.Namespace) -> int:
     config = None  # stays None if the file cannot be loaded
     try:
         config = load(args.config, id=args.id)
-        hooks = find_hooks(config, os.environ.get("PATH", os.defpath))
+        path = os.environ.get("PATH", os.defpath)
+        hooks = find_hooks(config, path)
+        kept = reasons_to_keep_hooks(config, path)
+        config = with_provided_hooks(config, path)
         tls_warnings(config)  # raises for an invalid TLS file; `_host_warnings` has the warnings
         _validate_tables(config)
         _validate_units(config)
@@ -115,10 +119,12 @@ def run(args: argparse.Namespace) -> int:
                 print(ELSEWHERE, file=sys.stderr)
         return BAD_CONFIGURATION
     if args.json:
-        _print_json(args.config, config, hooks, error=None)
+        _print_json(args.config, config, hooks, error=None, kept=kept)
         return 0
     page = Page()
     _print_warnings(_warnings(config, valid=True), page)
+    for note in _address_hook_notes(config, kept):
+        page.line(f"note: {note}")
     page.line(
         Cell(f"{args.config} is valid", "bold green"), f" for {_purpose(config)}{about_cloud}"
     )
@@ -163,6 +169,22 @@ def _purpose(config: Config) -> str:
         f"node {config.id}: {portion(served, configured, 'system')},"
         f" quorum {config.quorum} of {len(config.servers)}, digest {config.digest.hex()}"
     )
+
+
+def _address_hook_notes(config: Config, kept: Mapping[str, str | None]) -> Iterator[str]:
+    """Yield how this node runs its systems with `ip_up`, given why each keeps its hooks."""
+    by_reason: dict[str | None, list[str]] = {}
+    for name in config.me.systems:
+        if name in kept:
+            by_reason.setdefault(kept[name], []).append(name)
+    for reason, names in by_reason.items():
+        if reason is None:
+            yield (
+                f"{few(names)}: the address provider manages the VIPs, because the hooks are the"
+                " built-in ip_up and ip_down"
+            )
+        else:
+            yield f"{few(names)}: the hooks run, not the address provider, because {reason}"
 
 
 def _warnings(config: Config, *, valid: bool) -> list[Problem]:
@@ -414,8 +436,12 @@ def _print_json(
     config: Config | None,
     hooks: dict[str, dict[str, Hook]],
     error: ConfigError | None,
+    kept: Mapping[str, str | None] = frozendict(),
 ) -> None:
-    """Print the result for ``--json``; `config` is None if the file could not be loaded."""
+    """Print the result for ``--json``; `config` is None if the file could not be loaded.
+
+    :param kept: why each system with `ip_up` keeps its hooks, or None if it does not.
+    """
     problems = error.problems if error else ()
     answer: dict[str, Any] = {
         "ok": not problems,
@@ -437,6 +463,11 @@ def _print_json(
                     event: [] if hook.units else list(hook.argv) for event, hook in by_event.items()
                 }
                 for system, by_event in hooks.items()
+            },
+            "address_hooks": {
+                name: {"provider": reason is None, "reason": reason}
+                for name, reason in kept.items()
+                if name in config.me.systems
             },
             "units": {name: config.systems[name].units for name in config.me.systems},
             "warnings": [_described(warning) for warning in _warnings(config, valid=not problems)],

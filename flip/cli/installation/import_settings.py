@@ -21,7 +21,6 @@ from flip.cli.installation.init_settings import (
     read_nodes,
 )
 from flip.cli.installation.keygen import new_key
-from flip.cli.installation.prefix_leases import with_prefix_leases
 from flip.cli.installation.private_files import service_group
 from flip.cli.installation.unsafe_review import unsafe_problems
 from flip.config import Config, Problem, paths
@@ -197,7 +196,7 @@ def _settings(conversion: Conversion, options: ImportOptions, port: int) -> dict
     if options.witness:
         settings["witness"] = {"ping": [*options.witness]}
     systems = {name: system.settings for name, system in conversion.systems.items()}
-    return with_prefix_leases(settings | conversion.settings | {"cluster": {"system": systems}})
+    return settings | conversion.settings | {"cluster": {"system": systems}}
 
 
 def _comments(conversion: Conversion) -> Comments:

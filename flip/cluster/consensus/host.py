@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import NamedTuple, Protocol
 
 from flip.base.container import lacks_volume
+from flip.cluster.consensus.provided_hooks import with_provided_hooks
 from flip.config import Config, Problem, System
 from flip.config.identity import DISCARD, is_host_name, is_local
 from flip.config.loading import from_document, host_mounts, read_document, with_warnings
@@ -81,7 +82,7 @@ class HostAccess(Protocol):
         """Return False if the state directory is known not to outlast a reboot or the container."""
 
     def configure(self, document: Document, id: str | None) -> Config:
-        """Validate a document for the node `id`.
+        """Validate a document for the node `id`, and return it as this host runs it.
 
         :raises ConfigError: with every problem.
         """
@@ -223,9 +224,10 @@ class LocalHost:
         config = with_warnings(known, document) if known else from_document(self.path, document, id)
         recent[source] = config
         self._validated = dict([*recent.items()][-RECENT:])
-        for issue in alert_warnings(config, os.environ.get("PATH", os.defpath)):
+        places = os.environ.get("PATH", os.defpath)
+        for issue in alert_warnings(config, places):
             config = replace(config, warnings=(*config.warnings, issue.problem))
-        return config
+        return with_provided_hooks(config, places)
 
     def programs(self, config: Config) -> Programs:
         places = os.environ.get("PATH", os.defpath)

@@ -12,6 +12,7 @@ from dataclasses import fields
 from pathlib import Path
 from typing import Any
 
+from flip.config.address_hooks import as_written
 from flip.config.declarations import Setting
 from flip.config.sections.alert import ALERT
 from flip.config.sections.check_settings import CHECK
@@ -36,7 +37,7 @@ from flip.config.values import (
 NAMES = {"keys": "key", "common_config": "config", "verify_check": "verify"}
 DERIVED = {  # fields that are computed, or whose changes are reported separately
     "id", "path", "warnings", "digest", "revision", "homes", "joining", "addressing", "fenced",
-    "key_file", "failbacks", "unsafe",
+    "key_file", "failbacks", "unsafe", "replaces_hooks",
 }  # fmt: skip
 
 
@@ -48,7 +49,8 @@ def effective_settings(config: Config, other: Config) -> dict[str, Any]:
     values = _fields(config)
     values["servers"] = {id: _server(server) for id, server in config.servers.items()}
     systems = {
-        name: _system(system, other.systems.get(name)) for name, system in config.systems.items()
+        name: _system(as_written(system), other.systems.get(name))
+        for name, system in config.systems.items()
     }
     values["cluster"] = {"system": systems}
     if accepted := values.pop("accept_unsafe"):

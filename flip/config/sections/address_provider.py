@@ -47,7 +47,9 @@ MULTICAST = 0x01  # the group bit in the first byte of a MAC address
 ONE_NODE = "a MAC address can be on only one node"
 
 
-def addressing(system: Section, config: Mapping[str, Any], default_lease: int) -> Addressing | None:
+def addressing(
+    system: Section, config: Mapping[str, Any], default_lease: int = 0
+) -> Addressing | None:
     """Return the address settings of a validated system, or None if it has no provider.
 
     :param config: the system's `config`, merged with `cluster.config`.
@@ -284,6 +286,14 @@ def _label_faults(config: Section, path: JsonPath) -> Iterator[ValidationIssue]:
         size = len(f"{interface}:{label}".encode())
         message = f"{shown(f'{interface}:{label}')} is {size} bytes long"
         yield ValidationIssue((*path, "label"), f"{message}; Linux allows at most {LONGEST_LABEL}")
+
+
+def are_valid_vips(members: Iterable[str]) -> bool:
+    """Return whether the provider accepts these as the VIPs of a system with default settings."""
+    first_paths: dict[bytes, JsonPath] = {}
+    return not any(
+        any(_vip_faults(member, {}, (at,), first_paths)) for at, member in enumerate(members)
+    )
 
 
 def _vip_faults(

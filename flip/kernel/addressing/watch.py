@@ -5,7 +5,7 @@ The table follows netlink notifications, and is rebuilt from a dump if any are l
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from itertools import islice
 from typing import Any
 
@@ -292,10 +292,13 @@ class ChangeNotifier:
                 _log.failure("unexpected error in an address observer")
 
 
-class LinkWatch:
-    """The part of `flip.kernel.interface.Kernel` that reports links; it needs no capabilities."""
+class TableWatch:
+    """The part of `flip.kernel.interface.Kernel` that only reports; it needs no capabilities.
 
-    def __init__(self, reactor: Any) -> None:
+    :param addresses: whether to follow addresses as well as links.
+    """
+
+    def __init__(self, reactor: Any, *, addresses: bool) -> None:
         pace = TimeSlicer(reactor)
         netlink = HostSockets().netlink
         table = Table(reactor.seconds, lambda subject: self._notifier.touched(subject))
@@ -304,10 +307,12 @@ class LinkWatch:
         self._exchange = KernelRequests(
             reactor, pace, lambda: netlink(0), lambda: self._watch.mark_stale()
         )
-        self._watch = KernelWatch(reactor, pace, table, self._exchange, netlink, addresses=False)
+        self._watch = KernelWatch(
+            reactor, pace, table, self._exchange, netlink, addresses=addresses
+        )
 
     def start(self) -> Deferred[None]:
-        """Open the sockets, and dump the current interfaces; fail with `AddressError`."""
+        """Open the sockets, and dump the current state; fail with `AddressError`."""
         return Deferred.fromCoroutine(self._start())
 
     async def _start(self) -> None:
@@ -325,6 +330,15 @@ class LinkWatch:
         """Return the interfaces by name."""
         return self._table.links
 
+    def places(self, ip: str) -> Collection[Address]:
+        """Return the addresses that have an IP."""
+        return self._table.places(ip)
+
+    def catch_up(self) -> bool:
+        """Process the queued notifications; return whether the table is up to date."""
+        self._watch.drain()
+        return self._watch.in_sync
+
     def observe(self, observer: AddressObserver) -> None:
-        """Register an observer of link changes."""
+        """Register an observer of changes."""
         self._notifier.observe(observer)

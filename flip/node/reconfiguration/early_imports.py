@@ -11,6 +11,7 @@ from importlib import import_module
 
 from flip.addresses.vips.managed import with_addresses
 from flip.config import Config
+from flip.config.address_hooks import names_address_hook
 from flip.config.sections.cloud import uses_cloud
 
 
@@ -20,6 +21,8 @@ def optional_modules(config: Config) -> set[str]:
     modules: set[str] = set()
     if with_addresses(config, config.me.systems):
         modules |= {"flip.addresses.host_addresses", "flip.addresses.service", "flip.kernel.linux"}
+    if any(map(names_address_hook, systems)):
+        modules |= {"flip.addresses.presence"}
     if any(check.kind == "link" for system in systems for check in system.checks):
         modules |= {"flip.kernel.addressing.watch"}
     if any(check.uses_tls for system in systems for check in system.probed):

@@ -33,6 +33,7 @@ if (OWN / "location").is_symlink():
     OWN = (OWN / "location").readlink()
 FIRST_LINE = 256  # bytes; Linux reads no more of a `#!` line
 
+_PYTHON_FLAGS = "-IS"  # for the bundled hooks; they halve the time that Python needs to start
 _SHELL_SYNTAX = re.compile(r"[|&;<>$`*?(\n]|^\w+=|^!|(^|\s)~")
 
 
@@ -97,6 +98,11 @@ def _as_list(name: str, arguments: tuple[str, ...] | None) -> str | None:
 def is_own(hook: Hook) -> bool:
     """Return whether a hook is bundled with flip, and its `down` is thus idempotent."""
     return bool(hook.argv) and _is_own(Path(hook.argv[-1]))
+
+
+def is_bundled(hook: Hook) -> bool:
+    """Like `is_own`, but also for a recorded hook of an installation that was elsewhere."""
+    return hook.argv[1:-1] == (_PYTHON_FLAGS,)
 
 
 def find_hooks(config: Config, path: str) -> dict[str, dict[str, Hook]]:
@@ -350,7 +356,7 @@ def _is_own(place: Path) -> bool:
 
 def _argv(place: Path) -> tuple[str, ...]:
     if _is_own(place):
-        # These flags halve Python's startup time. The daemon's interpreter is known to exist,
-        # whereas /usr/bin/env may not find python3 or support -S.
-        return (sys.executable, "-IS", str(place))
+        # The daemon's interpreter is known to exist, whereas /usr/bin/env may not find python3 or
+        # support -S.
+        return (sys.executable, _PYTHON_FLAGS, str(place))
     return (str(place),)

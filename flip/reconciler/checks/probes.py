@@ -16,7 +16,7 @@ from flip.process.programs.call import Hook, HookCall
 from flip.process.programs.runner import Runner
 from flip.reconciler.checks.link import LinkProbe
 from flip.reconciler.checks.prober import LinkSource
-lazy from flip.kernel.addressing.watch import LinkWatch
+lazy from flip.kernel.addressing.watch import TableWatch
 lazy from flip.reconciler.checks.http import HttpProbe
 lazy from flip.reconciler.checks.tcp import TcpProbe
 
@@ -122,4 +122,4 @@ class Probes:
 
     def links(self) -> LinkSource:
         """Return a new source of link states."""
-        return LinkWatch(self._reactor)
+        return TableWatch(self._reactor, addresses=False)

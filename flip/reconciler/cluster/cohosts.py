@@ -11,10 +11,8 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from flip.cluster.wire.claims import Phase
-from flip.config import ConfigSource, System
+from flip.config import ConfigSource, System, address_hooks
 from flip.process.programs.call import HookCall
-
-ADDRESS_HOOK = "ip_down"  # the bundled `down` hook that removes a VIP
 
 PLACE = ("interface", "prefix", "virtual_mac")  # the settings that make two VIPs different ones
 
@@ -80,7 +78,7 @@ class Cohosts:
 
 def _acts_on_host(system: System) -> bool:
     """Return whether a system's resources are known to belong to the host, not to one node."""
-    return bool(system.provider or system.units or system.down == ADDRESS_HOOK)
+    return bool(system.provider or system.units or system.down == address_hooks.DOWN)
 
 
 def _place(config: Mapping[str, Any]) -> list[Any]:

@@ -35,6 +35,7 @@ from flip.cluster.wire.claims import Phase, Phases
 from flip.config import System
 from flip.config.values import UNLIMITED
 from flip.process.programs.call import VERIFY_SERVICE, Hook, HookCall
+from flip.process.programs.hooks import is_bundled
 from flip.reconciler.local.acquisitions import (
     Acquisition,
     appended_units,
@@ -160,7 +161,9 @@ class ResourceTable:
             outdated=outdated,
             unadopted=self._left_by_replaced_hook(held) if alike else None,
         )
-        same_down = held.down == self.hooks["down"].recorded
+        # The previous run may have used the hooks for which the provider acts now.
+        is_replaced = self.system.replaces_hooks and is_bundled(Hook.of_record(held.down))
+        same_down = held.down == self.hooks["down"].recorded or is_replaced
         if adopt and alike and held.phase is Phase.HELD and same_down:
             self._adopt(held)
 

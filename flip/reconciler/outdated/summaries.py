@@ -15,6 +15,7 @@ from typing import Any
 
 from flip.cluster.wire.summaries import BLOCKED, ConfigSummary, SystemSummary
 from flip.config import Config, System
+from flip.config.address_hooks import as_written
 
 HASH_SIZE = 8
 
@@ -50,7 +51,7 @@ def _summarize_system(
     servers = config.servers_of(system.name)
     if server not in servers:
         return SystemSummary(system.data, servers)
-    shared = _shared_settings(system)
+    shared = _shared_settings(as_written(system))
     parameters = {**system.common_config, **config.servers[server].overrides(system.name)}
     special = {}
     for datum, point in system.special.items():

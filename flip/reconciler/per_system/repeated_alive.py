@@ -6,8 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from flip.cluster.wire.claims import Phase
-from flip.config import System
-from flip.reconciler.cluster.cohosts import ADDRESS_HOOK
+from flip.config import System, address_hooks
 from flip.reconciler.local.holding import Holding
 from flip.reconciler.local.resource_table import ResourceTable
 from flip.reconciler.per_system.situations import Situations
@@ -49,4 +48,4 @@ def _starts_service(system: System) -> bool:
 
     It does not with the provider, with units, or with the bundled address hooks.
     """
-    return not (system.provider or system.units or system.down == ADDRESS_HOOK)
+    return not (system.provider or system.units or system.down == address_hooks.DOWN)

@@ -376,6 +376,10 @@ class SystemReconciler:
         """Handle the failure of a held data point's unit, which systemd is about to restart."""
         self._verifier.crashed(datum, reason)
 
+    def vanished(self, reasons: Mapping[str, str]) -> None:
+        """Handle held data points whose VIPs a hook has added, and that are gone."""
+        self._verifier.vanished(reasons)
+
     def pause(self, paused: bool) -> None:
         """Stop or continue verifying and repairing the services of the held data points."""
         if paused == self._resource_table.paused:

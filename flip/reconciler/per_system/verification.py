@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import enum
 from collections import deque
+from collections.abc import Mapping
 from typing import Literal, NamedTuple
 
 from twisted.internet.defer import Deferred
@@ -38,6 +39,7 @@ from flip.reconciler.local.hook_queue import (
     UniqueQueue,
     stuck_after,
 )
+from flip.reconciler.local.hook_state import Activity
 from flip.reconciler.local.resource_table import SYSTEMD_TIMEOUT, ResourceTable
 from flip.reconciler.local.service_state import ServiceRepair
 from flip.reconciler.per_system.active_units import ActiveUnits, UnitQuery
@@ -183,6 +185,20 @@ class Verification:
         self._report_missing(datum, reason, holding.service.repair)
         self._quarantine.lost(datum)
         self._due.mark((datum,))
+
+    def vanished(self, reasons: Mapping[str, str]) -> None:
+        """Treat held data points whose VIPs are gone like a failed verification."""
+        for datum, reason in reasons.items():
+            holding = self._resource_table.holdings[datum]
+            is_being_added = holding.hook.activity is Activity.ALIVE
+            if holding.phase is not Phase.HELD or is_being_added or holding.verification.missing:
+                continue
+            self.end(datum)
+            holding.found_missing()
+            self._report_missing(datum, reason, ServiceRepair.NONE)
+            self._quarantine.lost(datum)
+            self._due.mark((datum,))
+        self._report_summary()
 
     async def halted(self) -> bool:
         """Return whether the system is paused, and the service of a held data point is down."""

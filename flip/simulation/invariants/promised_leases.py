@@ -5,10 +5,8 @@ from __future__ import annotations
 import math
 from functools import partial
 
-from flip.addresses.vips.managed import placed
 from flip.base.points import Point
 from flip.config.values import System
-from flip.kernel.addressing.narrowing import is_advertisable
 from flip.simulation.faults.facts import FaultFacts
 from flip.simulation.invariants.configurations import Configurations
 from flip.simulation.invariants.predicates import holds
@@ -36,13 +34,13 @@ class PromisedLeases(WorldObserver):
 
     def _configured(self, machine: Machine, point: Point) -> float:
         system = self._configs.system(machine, point[0])
-        return math.inf if system is None else lease_of(system, point[1])
+        return math.inf if system is None else lease_of(system)
 
     def reconfigured(self, machine: Machine) -> None:
         """Record the addresses whose lease has become shorter."""
         before = self._configs.previous(machine).systems
         for point in sorted(machine.resources.addressed):
-            former = lease_of(before[point[0]], point[1]) if point[0] in before else 0.0
+            former = lease_of(before[point[0]]) if point[0] in before else 0.0
             if former > self._configured(machine, point):
                 self._former[machine, point] = max(former, self.lease(machine, point))
                 self._disturbed[machine] = self._world.now
@@ -90,21 +88,10 @@ class PromisedLeases(WorldObserver):
         return False
 
 
-def lease_of(system: System, datum: str) -> float:
+def lease_of(system: System) -> float:
     """Return the seconds until the kernel removes an unrenewed address; infinite if never."""
     if system.addressing is None:
         return math.inf
     if system.exclusive:
         return system.lease
-    if system.addressing.has_default_lease and _has_ipv6_subnet(system, datum):
-        return math.inf
     return system.addressing.kernel_lease or math.inf
-
-
-def _has_ipv6_subnet(system: System, datum: str) -> bool:
-    """Return whether a data point has an IPv6 VIP with a prefix, other than a link-local one."""
-    point = system.points.get(datum)
-    if point is None:
-        return False
-    prefix = point.config.get("prefix")
-    return any(is_advertisable(placed(member, "", prefix)) for member in point.members)

@@ -115,7 +115,8 @@ class AddressTests(OlderCase):
     def use_bundled_hooks(self, host):
         """Add a system with ip_up and ip_down by a reload, and move it through all hosts."""
         configuration = json.loads(host.run("flip config 2> /dev/null"))
-        hooks = {"alive": "ip_up", "down": "ip_down", "config": {"interface": "eth0"}}
+        config = {"interface": "eth0", "kernel_lease": False}  # which keeps the hooks
+        hooks = {"alive": "ip_up", "down": "ip_down", "config": config}
         configuration["cluster"]["system"]["old"] = {"type": "failover", "data": [HOOKED], **hooks}
         for server in configuration["servers"].values():
             server["systems"].append("old")

@@ -70,7 +70,8 @@ class LanCluster(NamespaceCluster):
         super().__init__(**settings)
         data = sorted(DEFAULT_VIP.values(), reverse=True)
         hooks = {"alive": "ip_up", "down": "ip_down"}
-        self.system.update(**hooks, data=data, config={"interface": "eth0"})
+        config = {"interface": "eth0", "kernel_lease": False}  # which keeps the hooks
+        self.system.update(**hooks, data=data, config=config)
 
     def boot(self) -> None:
         self.client.pin_neighbours()

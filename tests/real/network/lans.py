@@ -28,6 +28,7 @@ class PassiveLan(AddressLan):
         if hooks:
             del self.system["provider"]
             self.system.update(alive="ip_up", down="ip_down")
+            self.system["config"]["kernel_lease"] = False  # which keeps the hooks
 
     def addresses(self, id: str, interface: str | None = None) -> set[str]:
         links = json.loads(self.hosts[id].run("ip", "-j", "addr").stdout)

@@ -1,4 +1,4 @@
-"""The default kernel lease spares the only IPv4 address of an interface."""
+"""The default kernel lease spares the only IPv4 address of an interface, and a sole survivor."""
 
 import signal
 
@@ -6,7 +6,7 @@ from hamcrest import assert_that, contains_string, equal_to
 
 from flip.cli.demo.scenario import IDS
 from tests.real.network.address_case import AddressTestCase
-from tests.real.network.addresses import FOUR
+from tests.real.network.addresses import FOUR, SIX
 from tests.support.marks import first_tier
 
 MARKS = [first_tier]  # guarantees
@@ -44,3 +44,21 @@ class OnlyAddressTests(AddressTestCase):
         cluster.wait(lambda: not cluster.addresses(id, "eth0"), 20, "the other VIP expires")
         assert_that(owner.run("ip", "route").stdout, contains_string(" ".join(ROUTE)))
         assert_that(cluster.addresses(id, "uplink"), equal_to({UPLINK}))
+
+
+class SurvivorTests(AddressTestCase):
+    def test_vips_return_without_quorum_after_a_stall_and_after_a_crash(self):
+        cluster = self.cluster_with(data=(FOUR[0], SIX[0]), system={"type": "failover"})
+        (id,) = (id for id in IDS if cluster.addresses(id))
+        for peer in set(IDS) - {id}:
+            cluster.kill(peer)
+        cluster.nodes[id].send(signal.SIGSTOP)
+        cluster.await_on(id, set())
+        cluster.nodes[id].send(signal.SIGCONT)
+        after_stall = cluster.await_on(id, set(cluster.data))
+        cluster.kill(id)
+        cluster.await_on(id, set())
+        cluster.start(id)
+        after_start = cluster.await_on(id, set(cluster.data))
+        self.report(after_stall=after_stall, after_start=after_start)
+        self.assert_no_traceback(cluster)

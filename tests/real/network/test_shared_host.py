@@ -62,7 +62,8 @@ class SharedHostTests(SynchronousTestCase):
 
     def test_hooks_keep_the_vips_of_another_node_on_the_host(self):
         hooks = {"alive": "ip_up", "down": "ip_down", "failback": "manual"}
-        cluster = OneHost(FOUR, system=hooks, **QUICK_GOSSIP)
+        keeps_hooks = {"kernel_lease": False}
+        cluster = OneHost(FOUR, keeps_hooks, system=hooks, **QUICK_GOSSIP)
         del cluster.system["provider"]
         self.check_returns(cluster)
 

@@ -1,11 +1,12 @@
-"""VIPs with the default lease go from the last release to this version and back."""
+"""VIPs go from the last release to this version and back."""
 
 import re
 import signal
 import sys
 import time
+from itertools import pairwise
 
-from hamcrest import assert_that, empty, equal_to, has_entries
+from hamcrest import assert_that, empty, equal_to, has_entries, less_than
 
 import flip
 from flip.cli.demo.scenario import IDS
@@ -25,9 +26,18 @@ OWNERS = IDS[:2]
 class ReleasedLan(AddressLan):
     """Nodes that start as the last release, each from an installation of its own."""
 
-    def __init__(self):
+    def __init__(self, hooks=False):
         super().__init__()
-        del self.system["config"]
+        if hooks:
+            del self.system["provider"]
+            data = [FOUR[0], f"{FOUR[1]}/24", SIX[0], f"{SIX[1]}/64"]
+            self.system.update(alive="ip_up", down="ip_down", data=data)
+        else:
+            del self.system["config"]
+
+    def served(self, id):
+        present = self.addresses(id)
+        return {datum for datum in self.system["data"] if datum.partition("/")[0] in present}
 
     def start(self, *ids):
         for id in ids or IDS:
@@ -41,9 +51,12 @@ class ReleasedLan(AddressLan):
         return link.replace(link.with_suffix(""))
 
 
-class UpgradeTests(AddressTestCase):
+class UpgradeCase(AddressTestCase):
+    hooks = False
+    pinged = FOUR
+
     def setUp(self):
-        self.lan = ReleasedLan().__enter__()
+        self.lan = ReleasedLan(self.hooks).__enter__()
         self.addCleanup(self.lan.close)
 
     def restart_all(self, source, version):
@@ -70,8 +83,8 @@ class UpgradeTests(AddressTestCase):
         self.lan.wait(lambda: self.having("dynamic") == {*FOUR, *SIX}, 10, "every VIP has a lease")
 
     def start_pings(self):
-        paths = [self.lan.root / f"pings-{ip}" for ip in FOUR]
-        for ip, path in zip(FOUR, paths, strict=True):
+        paths = [self.lan.root / f"pings-{ip}" for ip in self.pinged]
+        for ip, path in zip(self.pinged, paths, strict=True):
             with path.open("w") as output:
                 self.lan.client.popen(sys.executable, "-I", pinger.__file__, ip, stdout=output)
         self.await_replies(paths)
@@ -89,10 +102,16 @@ class UpgradeTests(AddressTestCase):
     def assert_no_lost_ping(self, paths):
         self.await_replies(paths)
         for path in paths:
-            numbers = {int(reply[0]) for reply in REPLY.findall(path.read_text())}
-            assert_that(set(range(min(numbers), max(numbers))) - numbers, empty())
-            self.report(pings=len(numbers))
+            assert_that(self.lost_pings(path), empty())
 
+    def lost_pings(self, path):
+        numbers = {int(reply[0]) for reply in REPLY.findall(path.read_text())}
+        lost = set(range(min(numbers), max(numbers))) - numbers
+        self.report(pings=len(numbers), lost=len(lost))
+        return lost
+
+
+class UpgradeTests(UpgradeCase):
     def test_upgrade_and_downgrade_lose_no_ping(self):
         lan = self.lan
         self.await_leased()
@@ -123,4 +142,34 @@ class UpgradeTests(AddressTestCase):
         assert_that([lan.alarms(id) for id in IDS], equal_to([[], [], []]))
         lan.nodes[hung].send(signal.SIGTERM)
         lan.await_on(hung, set())
+        self.assert_no_traceback(lan)
+
+
+class HookUpgradeTests(UpgradeCase):
+    """The last release runs `ip_up` and `ip_down`, for which this version has the provider act."""
+
+    hooks = True
+    pinged = (*FOUR, *SIX)
+
+    def longest_gap(self, path):
+        arrivals = [float(reply[2]) for reply in REPLY.findall(path.read_text())]
+        return max(later - earlier for earlier, later in pairwise(arrivals))
+
+    def test_upgrade_loses_no_ping_and_downgrade_releases_first(self):
+        lan = self.lan
+        assert_that(self.having("dynamic"), empty())
+        pings = self.start_pings()
+        self.restart_all(ROOT, flip.__version__)
+        self.await_leased()
+        *unchanged, narrowed = pings  # Linux cannot give an address a new prefix length in place
+        self.assert_no_lost_ping(unchanged)
+        self.await_replies([narrowed])
+        assert_that(len(self.lost_pings(narrowed)), less_than(20), "a gap of 0.1 s")
+        assert_that([lan.alarms(id) for id in IDS], equal_to([[], [], []]))
+        for id in IDS:
+            self.assertNotIn("unclean", lan.logged(id))
+        self.downgrade()
+        lan.wait(lambda: not self.having("dynamic"), 10, "the hooks have added every VIP again")
+        self.await_replies(pings)
+        self.report(longest_downgrade_gap=max(map(self.longest_gap, pings)))
         self.assert_no_traceback(lan)

@@ -20,6 +20,13 @@ def described(data, top=None, **config):
     return file
 
 
+def with_hooks(file):
+    system = file["cluster"]["system"]["ip"]
+    del system["provider"]
+    system |= {"alive": "ip_up", "down": "ip_down"}
+    return file
+
+
 class DefaultLeaseTests(ClusterTestCase):
     def start(self, file):
         self.world = world = self.cluster(file)
@@ -36,9 +43,21 @@ class DefaultLeaseTests(ClusterTestCase):
         assert_that(self.world["n1"].held(), equal_to(self.data))
         return self.owner.held()
 
-    def test_only_an_ipv6_prefix_outlives_the_daemon(self):
+    def test_no_vip_outlives_the_daemon(self):
         self.start(described([VIP, SINGLE, LINK_LOCAL, PREFIXED]))
-        assert_that(self.left_by_hung_owner(), equal_to({PREFIXED}))
+        assert_that(self.left_by_hung_owner(), empty())
+
+    def test_vips_of_the_built_in_hooks_expire_too(self):
+        self.start(with_hooks(described([VIP, PREFIXED])))
+        assert_that(self.left_by_hung_owner(), empty())
+
+    def test_vip_of_those_hooks_has_no_lifetime_on_a_link_that_cannot_be_probed(self):
+        self.start(with_hooks(described([VIP])))
+        assert_that(self.leased(), equal_to({VIP}))
+        stack = self.owner.stack
+        stack.put_link(stack.links["eth0"]._replace(announces=False))
+        self.world.run(1.1)
+        assert_that((self.leased(), self.owner.held()), equal_to((set(), {VIP})))
 
     def test_false_keeps_every_vip(self):
         self.start(described([VIP, SINGLE], kernel_lease=False))
@@ -70,7 +89,8 @@ class DefaultLeaseTests(ClusterTestCase):
         assert_that((self.leased(), self.owner.held()), equal_to(({SINGLE}, self.data)))
 
     def test_exempt_vip_never_has_a_lifetime(self):
-        self.world = world = self.cluster(described([PREFIXED]))
+        self.patch(StackClient, "has_own_ipv4", lambda kernel, interface: False)
+        self.world = world = self.cluster(described([VIP]))
         self.owner = world["n0"]
         world.start()
         world.run_until(self.owner.held, SETTLING)

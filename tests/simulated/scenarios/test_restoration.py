@@ -2,6 +2,7 @@
 
 from hamcrest import assert_that, empty, equal_to, less_than
 
+from flip.addresses.neighbours.passive_link import AT_ONCE
 from flip.cluster.wire.claims import Phase
 from flip.kernel.interface import Address
 from tests.simulated.scenarios.case import ADDRESSES, SETTLING, ClusterTestCase, holdings, larger
@@ -156,10 +157,11 @@ class OtherOwnerTests(RestorationCase):
         self.expect_restored(self.world["n1"])
 
     def test_foreign_host_with_one_member_keeps_a_group_away(self):
-        self.isolate_all(described([[VIP, SECOND]]))
+        members = [f"10.1.0.{number + 1}" for number in range(AT_ONCE + 1)]  # for two checks
+        self.isolate_all(described([members]))
         self.owner.freeze()
         self.world.run(STALL)
-        self.world.foreign_hosts[SECOND] = "02:00:00:00:00:99"
+        self.world.foreign_hosts[members[-1]] = "02:00:00:00:00:99"
         self.owner.thaw()
         self.expect_absent(self.owner)
 

@@ -166,10 +166,9 @@ class CheckTests(CommandCase):
 
     def test_valid_file_prints_a_one_line_summary(self) -> None:
         assert_that(self.check(), equal_to(0))
-        line = self.out.getvalue()
+        _note_on_hooks, line = self.out.getvalue().splitlines()
         assert_that(line, starts_with(f"{self.path} is valid for node flip: 1 system, quorum 2"))
         assert_that(line, contains_string(" of 3, digest "))
-        assert_that(line.count("\n"), equal_to(1))
         assert_that(self.err.getvalue(), equal_to(""))
 
     def test_id_option_selects_the_node(self) -> None:
@@ -184,7 +183,7 @@ class CheckTests(CommandCase):
             [line.split(": ")[:2] for line in lines[:2]],
             equal_to([["warning", "quorum"], ["warning", "ping_timeout"]]),
         )
-        assert_that(lines[2], contains_string("is valid"))
+        assert_that(lines[-1], contains_string("is valid"))
 
     def test_missing_ping_and_realtime_privileges_warn(self) -> None:
         self.patch(ping_socket, "complaint", lambda families: f"no sockets of {[*families]}")
@@ -268,7 +267,16 @@ class CheckTests(CommandCase):
         ]
         self.out.truncate(0)
         assert_that(self.check(), equal_to(0))
-        assert_that(self.out.getvalue(), is_not(contains_string("ip_up")))
+        assert_that(self.out.getvalue(), is_not(contains_string("ip_up will fail")))
+
+    def test_check_says_why_the_hooks_run(self) -> None:
+        assert_that(self.check(), equal_to(0))
+        note = "note: ip: the hooks run, not the address provider, because its interface is lo"
+        assert_that(self.out.getvalue(), contains_string(note))
+        self.out.truncate(0)
+        self.out.seek(0)
+        expected = {"ip": {"provider": False, "reason": "its interface is lo"}}
+        assert_that(self.json(0), has_entries(address_hooks=expected))
 
     def test_sysctl_that_disables_vips_is_named(self) -> None:
         self.description["cluster"]["system"]["ip"]["data"] = ["2001:db8::1"]

@@ -213,7 +213,7 @@ class ImportTests(ImportCase):
         self.path.write_text(self.path.read_text().replace("192.0.2.10/24", "2001:db8::10/64"))
         assert_that(self.convert(), equal_to(0), self.err.getvalue())
         addressing = load(self.file).systems["web"].addressing
-        assert_that((addressing.kernel_lease, addressing.has_default_lease), equal_to((3, False)))
+        assert_that((addressing.kernel_lease, addressing.has_default_lease), equal_to((3, True)))
 
     def test_units_are_allowed_on_every_host(self):
         self.assert_refused(f"{PAIR} --units", "--units converts nothing")
