@@ -7,6 +7,9 @@ therefore paced and shuffled, and every address gets one packet before any gets 
 A *series* is the schedule of one set of addresses. At each of its times it starts a round, which
 announces every address with every kind of packet. Rounds are sent in bursts of `AT_ONCE` packets.
 An address follows only the series that it joined last.
+
+There are several kinds because devices differ in whether they accept a gratuitous ARP request or a
+reply, and some gateways learn only from a query.
 """
 
 from __future__ import annotations

@@ -120,7 +120,7 @@ SHARED = (
         "Gives the VIPs a lifetime that flip keeps renewing, so that the kernel removes them if"
         " the daemon dies or stalls. It must be a multiple of 1000; false turns it off. Not"
         " allowed with `exclusive`, where the lifetime follows from `lease`.",
-        "`3000`, with [exceptions](../reference/addresses.md#the-default-kernel-lease)",
+        "`3000`, with [exceptions](../guides/virtual-ips.md#the-default-kernel-lease)",
     ),
     Setting(
         "wait_for_lease",
@@ -134,7 +134,7 @@ SHARED = (
         FLAG,
         False,
         "Lets all IPv4 VIPs without a prefix length [share one"
-        " lifetime](../reference/addresses.md#shared-lease), which is faster to renew if there"
+        " lifetime](../guides/virtual-ips.md#shared-lease), which is faster to renew if there"
         " are many. Requires the setting `kernel_lease` or `exclusive`.",
     ),
     Setting(
@@ -160,7 +160,7 @@ SHARED = (
         "peer_probes",
         FLAG,
         True,
-        "Whether a different node [tests](../reference/addresses.md#peer-probes) that each VIP"
+        "Whether a different node [tests](../guides/virtual-ips.md#peer-probes) that each VIP"
         " answers on the network.",
     ),
     Setting(
