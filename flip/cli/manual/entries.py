@@ -14,7 +14,7 @@ from functools import cache
 from itertools import dropwhile
 from typing import NamedTuple
 
-from flip.cli.manual.moved import moved_topics
+from flip.cli.manual.moved import MERGED, moved_topics
 from flip.cli.manual.pages import Passage, sections, table_rows, topics
 from flip.config.system_settings import POINT
 
@@ -124,7 +124,7 @@ def look_up(name: str) -> list[Passage]:
     best = max(score for score, _ in scored)
     if best:
         return [entry.passage for score, entry in scored if score == best]
-    wanted = _topic(name)
+    wanted = _after_merges(_topic(name))
     moved = {_folded(topic): passage for topic, passage in moved_topics().items()}
     if passage := moved.get(wanted) or moved.get(wanted.rpartition("/")[0]):
         return [passage]
@@ -155,6 +155,15 @@ def _folded(name: str) -> str:
 def _topic(name: str) -> str:
     """Return the folded topic for a name that may be a file or link: ``docs/guides/dns.md``."""
     return _folded(name).rpartition("docs/")[2].replace(".md", "").replace("#", "/")
+
+
+def _after_merges(topic: str) -> str:
+    """Return the present folded topic for one of a page that was merged into another."""
+    merged = {_folded(former): _folded(present) for former, present in MERGED.items()}
+    page, _, section = topic.rpartition("/")
+    if topic not in merged and page in merged:
+        return f"{merged[page]}/{section}"
+    return merged.get(topic, topic)
 
 
 def _steps(name: str) -> list[str]:

@@ -21,6 +21,24 @@ MOVED = {
     "internals/testing/real-nodes": "tests/real/README.md",
     "internals/testing/stand-ins-for-other-distributions": "tests/labs/README.md",
 }
+# The present topic for each page that was merged into another, and for those of its sections that
+# have a different name or page now. Its other sections have kept their names.
+MERGED = {
+    "reference/addresses": "guides/virtual-ips",
+    "reference/addresses/address-reference": "guides/virtual-ips",
+    "reference/addresses/arp-settings": "guides/draining/arp-settings",
+    "reference/addresses/checking-a-host": "guides/draining/in-flip",
+    "reference/addresses/clients-on-the-new-owner": "guides/draining/clients-on-the-new-owner",
+    "reference/addresses/connection-draining": "guides/draining/what-changes-on-the-hosts",
+    "reference/addresses/connections-from-the-vip": "guides/draining/connections-from-the-vip",
+    "reference/addresses/copies-that-flip-adopts-or-ignores": (
+        "guides/virtual-ips/addresses-that-flip-did-not-add"
+    ),
+    "reference/addresses/failures-while-connections-drain": (
+        "guides/draining/failures-while-connections-drain"
+    ),
+    "reference/addresses/how-flip-manages-a-vip": "guides/virtual-ips",
+}
 # The sections about a version that is no longer supported.
 ENDED = ("operations/upgrading/upgrade-from-040", "operations/upgrading/downgrade-to-040")
 _UNSUPPORTED = (

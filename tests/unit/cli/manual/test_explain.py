@@ -16,7 +16,7 @@ from hamcrest import (
 
 from flip.base.alarms import AlarmCode
 from flip.cli.manual import entries, pages
-from flip.cli.manual.moved import ENDED, MOVED
+from flip.cli.manual.moved import ENDED, MERGED, MOVED
 from flip.cli.manual.tables.settings import SECTIONS
 from flip.cli.manual.terminal import show
 from flip.cli.page import Page
@@ -179,6 +179,11 @@ class ExplainTests(CommandCase):
         }.items():
             assert_that(self.explain(topic), contains_string(f"'{file}'"))
         assert_that([file for file in MOVED.values() if not (ROOT / file).is_file()], empty())
+
+    def test_topics_of_a_merged_page_lead_to_their_present_text(self):
+        present = self.explain("guides/virtual-ips/peer-probes")
+        assert_that(self.explain("docs/reference/addresses.md#peer-probes"), equal_to(present))
+        assert_that({*MERGED.values()} - {*pages.topics()}, empty())
 
     def test_released_topics_about_an_unsupported_version_lead_to_its_section(self):
         (topic,) = re.findall(r"\[1\] flip explain (.*)", self.explain(ENDED[0]))
