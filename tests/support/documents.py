@@ -49,6 +49,8 @@ def completed(text: str) -> dict:
     systems = whole["cluster"]["system"]
     if "config" in sample:  # such fragments have the settings of VIPs
         systems["ip"] = {"provider": "address", "type": "failover", "data": ["192.0.2.10"]}
+    if sample.get("quorum") == 1:  # such a fragment is for a pair
+        del whole["servers"]["flip2"]
     for name, value in sample.items():
         if name in {setting.name for setting in TOP}:
             whole[name] = value

@@ -73,6 +73,8 @@ def _strings(value: object) -> Iterator[str]:
     """Yield the strings in a JSON value, except for the names of members."""
     if isinstance(value, str):
         yield value
-    elif isinstance(value, dict | list):
-        for item in value.values() if isinstance(value, dict) else value:
+    elif isinstance(value, dict):
+        yield from _strings([*value.values()])
+    elif isinstance(value, list):
+        for item in value:
             yield from _strings(item)

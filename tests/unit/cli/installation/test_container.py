@@ -15,6 +15,7 @@ from hamcrest import assert_that, contains_string, empty, equal_to, has_item, no
 from flip.base import container
 from flip.base.container import Remedy
 from flip.cli.installation import init_settings, invitation, private_files
+from flip.cluster.consensus.host import LocalHost
 from flip.config import identity, load, paths
 from flip.config.validation import container_warnings
 from flip.kernel import capabilities
@@ -46,6 +47,7 @@ class ContainerCase(CommandCase):
         self.patch(socket, "if_nameindex", lambda: [(1, "eth0")])
         self.patch(init_settings, "interfaces_for", lambda ips: dict.fromkeys(ips, self.interfaces))
         self.patch(init_settings, "default_gateways", lambda version: self.gateways)
+        self.patch(LocalHost, "responders", lambda host, addresses: {})
         self.enterContext(replaced(identity.is_local, lambda ip: ip == self.address))
 
     def mount(self, *places):
