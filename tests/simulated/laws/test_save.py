@@ -99,7 +99,8 @@ class Commands(Operator):
         self.restart(SAVER, lose_state=lose_state)
         self.world.run(10)
         parts = self.node(SAVER).parts
-        if parts.consensus.revision.old_key:  # the files of the other hosts have it
+        revision = parts.consensus.revision
+        if revision and revision.old_key:  # the files of the other hosts have it
             excused |= {"previous-key-accepted"}
         assert_that(self.alarms(SAVER).keys() - excused, empty())
         assert_that((parts.membership.ready, parts.consensus.without_vote), equal_to((True, [])))

@@ -51,6 +51,7 @@ MEMORY_NAMES = (
     "roles",
     "shared services",
     "silent peers",
+    "start watch",
     "starts ip",
     "state hooks",
     "units",
