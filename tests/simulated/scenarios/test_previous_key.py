@@ -7,8 +7,6 @@ from tests.simulated.scenarios.case import holdings, larger
 from tests.support.marks import first_tier
 from tests.unit.node.reconfiguration.case import ReconfigurationCase, with_servers
 
-MARKS = [first_tier]  # safety rules
-
 OLD = "TZQkYB2VqSfwaF/lzZ3jNN72tm6MUFJMofH9cIei7GU="
 NEW = "q3Zr8LwT1vXk5NbYc0HsJd7GmPa2UeRf9OiVt4KxWn8="
 THIRD = "q8Zr1mVb0kT7uYw3Xn5cLd9HsJf2GaPe6oRi4NtBvEM="
@@ -43,6 +41,7 @@ class RotationCase(ReconfigurationCase):
         assert_that(self.alarms("n0"), is_not(has_key(ALARM)))
 
 
+@first_tier
 class RevocationTests(RotationCase):
     def test_new_key_in_every_file_revokes_the_old_one_and_moves_nothing(self):
         before = holdings(self.world)
@@ -170,6 +169,7 @@ class DocumentedRotationTests(RotationCase):
             assert_that(self.reload("n1"), equal_to(""))
 
 
+@first_tier
 class SecondRotationTests(RotationCase):
     def expect_only_behind(self):
         assert_that(self.reload("n1"), contains_string("is behind the cluster"))
