@@ -145,12 +145,10 @@ class InitTests(InitCommandCase):
                 (system,) = read_document(self.file).value["cluster"]["system"].values()
                 assert_that(system.get("config", {}).get("label"), equal_to(expected))
 
-    def test_only_an_ipv6_prefix_needs_a_lease_in_the_file(self):
-        for vip, lease in (("2001:db8::10/64", 3000), ("2001:db8::10", None)):
-            self.move_to("192.0.2.1")
-            assert_that(self.init(f"{THREE} --vip {vip}"), equal_to(0), self.err.getvalue())
-            system = read_document(self.file).value["cluster"]["system"]["ip"]
-            assert_that(system.get("config", {}).get("kernel_lease"), equal_to(lease))
+    def test_ipv6_prefix_needs_no_lease_in_the_file(self):
+        assert_that(self.init(f"{THREE} --vip 2001:db8::10/64"), equal_to(0), self.err.getvalue())
+        system = read_document(self.file).value["cluster"]["system"]["ip"]
+        assert_that(system.get("config", {}).get("kernel_lease"), equal_to(None))
 
     def test_printed_command_writes_identical_files_on_other_hosts(self):
         line, files = self.line(), self.files()

@@ -19,12 +19,13 @@ class OptionalModuleTests(SynchronousTestCase):
         return optional_modules(world.configuration_of("n0"))
 
     def test_plain_hooks_need_none(self):
-        assert_that(self.modules(larger(3, 3)), empty())
+        assert_that(self.modules(with_system(larger(3, 3), alive="start")), empty())
 
     def test_each_feature_names_modules_that_exist(self):
         """A starting daemon ignores an import that fails."""
         plain = larger(3, 3)
         for module, file in {
+            "flip.addresses.presence": plain,
             "flip.addresses.service": in_cloud(),
             "flip.cloud.service": in_cloud(),
             "flip.monitoring.alerts.service": in_cloud(),
