@@ -34,13 +34,21 @@ RESETS = {
 }
 
 
-@first_tier  # guarantees
-class ChangePairTests(SynchronousTestCase):
-    """One generated test for each case."""
+class ChangePairCase(SynchronousTestCase):
+    """The two subclasses together have one generated test for each case."""
 
     def check(self, case):
         resets = [OWNER] if case in RESETS else []
         assert_that(play(case), has_properties(two_owners=False, resets=resets))
+
+
+@first_tier  # guarantees
+class ChangePairTests(ChangePairCase):
+    """Each sequence of changes once, with each size and number of restarts in turn."""
+
+
+class OtherChangePairTests(ChangePairCase):
+    """The other sizes and restarts."""
 
 
 class OlderProposerTests(SynchronousTestCase):
@@ -82,7 +90,15 @@ def _add(testcase, case):
     setattr(testcase, re.sub(r"\W", "_", name), test)
 
 
+def _one_case_per_sequence():
+    by_changes = {}
+    for case in CASES:
+        by_changes.setdefault(case.changes, []).append(case)
+    return {cases[turn % len(cases)] for turn, cases in enumerate(by_changes.values())}
+
+
+_SAMPLE = _one_case_per_sequence()
 for _case in CASES:
-    _add(ChangePairTests, _case)
+    _add(ChangePairTests if _case in _SAMPLE else OtherChangePairTests, _case)
     if os.environ.get("FLIP_ALL_PAIRS") or _depends_on_other_rules(_case):
         _add(OlderProposerTests, _case)

@@ -50,13 +50,12 @@ from tests.support.marks import first_tier
 from tests.unit.control.requests import ask
 from tests.unit.node.reconfiguration.case import with_data, with_servers, with_system
 
-MARKS = [first_tier]  # guarantees
-
 API_FAILED = {"cloud-api-failed": "warning"}
 FREQUENT = {"api": "hetzner", "interval": 2000}
 OTHER_VIP = "192.0.2.21"
 
 
+@first_tier
 class FailoverTests(CloudCase):
     def test_start_is_quiet(self):
         self.routed()
@@ -130,6 +129,7 @@ class FailoverTests(CloudCase):
         assert_that(self.client.outage, less_than(0.2))
 
 
+@first_tier  # guarantees
 class ServedTests(CloudCase):
     def test_vip_that_is_routed_elsewhere_is_unserved_on_every_node(self):
         self.routed()
@@ -217,6 +217,7 @@ class ServedTests(CloudCase):
         assert_that([self.critical(id) for id in NODES], only_contains([]))
 
 
+@first_tier  # guarantees
 class StandbyTests(CloudCase):
     def test_standby_without_the_api_is_reported_and_skipped(self):
         self.routed()
@@ -322,6 +323,7 @@ class RefusedAddressTests(CloudCase):
         assert_that(self.client.server, is_in(NODES - {owner}))
 
 
+@first_tier  # guarantees
 class OutageTests(CloudCase):
     def expect_undisturbed(self):
         assert_that((self.client.server, self.client.outage), equal_to(("n0", 0)))
@@ -516,6 +518,7 @@ class OutageTests(CloudCase):
         assert_that((self.client.server, self.client.outage), equal_to(("n0", 0)))
 
 
+@first_tier  # guarantees
 class RepairTests(CloudCase):
     def test_drift_is_repaired_within_the_interval(self):
         self.routed()
@@ -641,6 +644,7 @@ class RepairTests(CloudCase):
         assert_that(self.assigners(), equal_to(["n1", "n0"]))
 
 
+@first_tier  # guarantees
 class OldOwnerTests(CloudCase):
     def drain_slowly(self, **settings):
         self.routed(**settings)
@@ -797,6 +801,7 @@ class OldOwnerTests(CloudCase):
         assert_that(not has_address(self.world["n0"]))
 
 
+@first_tier  # guarantees
 class CostTests(CloudCase):
     def test_three_idle_nodes_make_few_calls(self):
         self.routed(data=[f"192.0.2.{20 + n}" for n in range(20)])
