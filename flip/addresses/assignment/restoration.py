@@ -142,11 +142,8 @@ class Restoration:
         if point not in self._waiting or not self._is_open(point):
             return False
         name, datum = point
-        claims = self._systems[name].expired
-        if not claims.may_restore:
-            return False
         del self._waiting[point]
-        claims.restore(datum)
+        self._systems[name].expired.restore(datum)
         return True
 
     def _is_open(self, point: Point) -> bool:
@@ -170,15 +167,13 @@ class Restoration:
             self._timers.start(INTERVAL, self._review)
 
     def _restorable_addresses(self) -> dict[Point, Sequence[Address]]:
-        """Return the addresses to probe for each waiting data point that may return now."""
+        """Return the addresses to probe for each waiting data point that has a lease."""
         addresses: dict[Point, Sequence[Address]] = {}
         self._exemptions.update()
         for point in self._waiting:
-            name, _ = point
             with suppress(HookFailed):  # its interface is not detected at present
                 assignment = self._assignment_of(point)
-                has_lease = not self._exemptions.covers(point, assignment)
-                if has_lease and self._systems[name].expired.may_restore:
+                if not self._exemptions.covers(point, assignment):
                     addresses[point] = assignment.probed
         return addresses
 

@@ -14,7 +14,6 @@ from flip.cluster.wire.claims import Phase
 from flip.config import System
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.local.resource_table import ResourceTable
-from flip.reconciler.per_system.system_gates import GivingWay, SystemGates
 
 _NO_OWNER = (None, Phase.UNSURE)  # a peer's claims are unknown, or it has only assumed one
 
@@ -36,11 +35,12 @@ def is_restorable(system: System) -> bool:
 class ExpiredClaims:
     """The claims of one system that are unsure because their VIPs have expired.
 
+    A node that must not serve the system releases such a claim, even without quorum.
+
     :param mark: queues data points for a decision.
     """
 
     table: ResourceTable
-    gates: SystemGates
     cluster_view: ClusterView
     mark: Callable[[Iterable[str]], None]
 
@@ -54,12 +54,6 @@ class ExpiredClaims:
             return False
         claims = self.cluster_view.claims(system.name, datum)
         return all(phase in _NO_OWNER for phase in claims.values())
-
-    @property
-    def may_restore(self) -> bool:
-        """True unless this node must release the system, or must not serve it."""
-        gates = self.gates
-        return not (gates.ending or gates.excluded) and gates.giving_way is GivingWay.NOTHING
 
     def restore(self, datum: str) -> None:
         """Hold an open data point again, and have its VIPs added even without quorum."""

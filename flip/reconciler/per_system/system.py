@@ -141,7 +141,7 @@ class SystemReconciler:
         )
         self._vip_first = vip_first
         self._repeats = RepeatedAlive(resource_table, self.gates, self._attempts.has_expired)
-        self.expired = ExpiredClaims(resource_table, self.gates, cluster_view, self.mark)
+        self.expired = ExpiredClaims(resource_table, cluster_view, self.mark)
         self._verifier = Verification(
             resource_table,
             clock,

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 
 from flip.addresses.assignment.maintainer import AddressMaintainer
 from flip.addresses.assignment.repair import Repair
+from flip.addresses.assignment.restoration import Restoration
 from flip.addresses.diagnosis.links import LinkMonitor
 from flip.addresses.lease_wait import LeaseWait
 from flip.addresses.neighbours.announcer import Announcer
@@ -115,6 +116,16 @@ ADDRESS_RULES: Mapping[str, Rule] = {
         "An address that expired during a stall is not simply restored.",
         [(AddressMaintainer, "has_expired", false)],
         _leased,
+    ),
+    "R13": Rule(
+        "A node that holds without quorum restores an expired address.",
+        [(Restoration, "unanswered", nothing)],
+        _ordinary,
+    ),
+    "R13-answered": Rule(
+        "An expired address for which another host has answered waits for quorum.",
+        [(Restoration, "answered", nothing)],
+        _ordinary,
     ),
     "A-repair": Rule(
         "An externally removed address is restored.", [(Repair, "vanished", nothing)], _ordinary

@@ -34,6 +34,13 @@ DIRECTED = {
         "tests.unit.reconciler.per_system.test_system.RecoveryTests"
         ".test_unrecorded_claim_yields_to_a_peer_even_without_quorum"
     ),
+    "R13": (
+        "tests.simulated.scenarios.test_restoration.SoleOwnerTests.test_vip_returns_after_a_stall"
+    ),
+    "R13-answered": (
+        "tests.simulated.scenarios.test_restoration.OtherOwnerTests"
+        ".test_vip_stays_with_a_new_owner_that_stalls"
+    ),
     "K7": (
         "tests.simulated.scenarios.test_failover.StartTests"
         ".test_restarted_owner_keeps_the_resources_of_a_dead_member"
