@@ -215,10 +215,19 @@ class SystemPlacement:
         # `_eligible` now describes the placement in force, which may be the one just made.
         if eligible == self._eligible and not self._stayed:
             self.stop()
+        elif penalty_wait > 0 and self._has_second_owner():  # a split brain waits for no check
+            self._timers.by(self._clock.seconds() + self._system.delay, self._delayed)
         elif self._eligible and not self._stayed:  # the present owners can serve meanwhile
             self._timers.ensure(max(self._system.delay, penalty_wait), self._delayed)
         else:
             self._timers.ensure(self._system.delay, self._delayed)
+
+    def _has_second_owner(self) -> bool:
+        """Return whether a present peer holds a data point that this node claims."""
+        claimants = self._cluster_view.present_claimants
+        name = self._system.name
+        claims = self._resource_table.claims()
+        return any(Phase.HELD in claimants(name, datum).values() for datum in claims)
 
     def _track_penalties(self) -> float:
         """Return the seconds until every node has had time to find what changed a penalty.
