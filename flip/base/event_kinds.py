@@ -75,7 +75,7 @@ EventKind = Literal[
     #: this node activated a configuration that enables a disabled system. It is `routine`
     "enabled",
     # Eligibility
-    #: a node's [eligibility state](eligibility.md#eligibility-states) changed
+    #: a node's [eligibility state](../guides/placement.md#eligibility-states) changed
     "standing",
     #: a health check, or the silence of most lease voters, makes this node unhealthy
     "unfit",
@@ -84,16 +84,17 @@ EventKind = Literal[
     #: this node is healthy again
     "fit",
     #: a check with a [penalty](../guides/health-checks.md#penalties) fails on this node, or times
-    #: out and has a `timeout_penalty`, even one of 0. Here, and in `unfit`, `fit` and
+    #: out and has a `timeout_penalty`, even one of 0, or the node
+    #: [stays](../guides/health-checks.md#overloaded-services). Here, and in `unfit`, `fit` and
     #: `check-passed`, `subject` is the check's name
     "demoted",
     #: a check passes again, but that does not turn the node from unhealthy to healthy
     "check-passed",
     #: the sum of a node's penalties changed
     "penalty",
-    #: this node's [quarantine](../guides/health-checks.md#quarantine) started
+    #: this node's [quarantine](../guides/placement.md#quarantine) started
     "gave-up",
-    #: this node's [quarantine](../guides/health-checks.md#quarantine) ended
+    #: this node's [quarantine](../guides/placement.md#quarantine) ended
     "let-in",
     #: an operator ran `flip pause` on this node
     "paused",

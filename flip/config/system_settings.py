@@ -222,14 +222,15 @@ SYSTEM = (
         whole(1, 1000),
         3,
         "After this many consecutive failures of `alive`, the node is"
-        " [quarantined](../guides/health-checks.md#quarantine), and the system fails over.",
+        " [quarantined](../guides/placement.md#quarantine), and the system fails over.",
     ),
     Setting(
         "retry_after",
         milliseconds(0),
         60000,
         "How long a quarantined node waits before it [may try"
-        " again](eligibility.md#when-a-quarantine-ends). While its peers serve, time alone does"
+        " again](../guides/placement.md#when-a-quarantine-ends). While its peers serve,"
+        " time alone does"
         " not end a quarantine.",
     ),
     Setting(

@@ -77,6 +77,7 @@ class _NodeCommands:
         parts = self._running.parts
         parts.incidents.retry(system)
         parts.reconciler.retry(system)
+        parts.acquire_failures.retry(system)
         if parts.cloud is not None:
             parts.cloud.retry(system)
 

@@ -42,8 +42,9 @@ CLOSED = {0, errno.ENOENT, errno.ESTALE}  # results that leave no connection to 
 # kernel takes 2 to 4 ms to scan its socket table.
 DESCRIBE = 18  # TCPDIAG_GETSOCK: the type of a dump request, and of each entry in the reply
 DESTROY = 21  # SOCK_DESTROY
-# struct inet_diag_req, the body of a dump request: any family and identity; the states and tables.
-WANTED = struct.Struct("=4x48xII")
+# struct inet_diag_req, the body of a dump request: any family and identity; the extensions, the
+# states and the tables.
+WANTED = struct.Struct("=3xB48xII")
 # struct inet_diag_req_v2, the body of a SOCK_DESTROY request: family, protocol and identity.
 ABOUT = struct.Struct("=BB6x48s")
 # The start of struct inet_diag_msg, an entry of a dump: family, timer and identity.
@@ -179,11 +180,14 @@ def _result(error: OSError | MalformedMessage) -> RequestResult:
     return RequestResult(getattr(error, "errno", None) or errno.EIO, str(error))
 
 
-def socket_dumps(ips: Sequence[str], states: int) -> Iterator[Request]:
-    """Yield the requests that list the TCP sockets with these local addresses and state bits."""
+def socket_dumps(ips: Sequence[str], states: int, extensions: int = 0) -> Iterator[Request]:
+    """Yield the requests that list the TCP sockets with these local addresses and state bits.
+
+    :param extensions: a bit for each further attribute that the entries must have.
+    """
     for start in range(0, len(ips), TOGETHER):
         program = attribute(PROGRAM, matching(ips[start : start + TOGETHER]))
-        yield Request(DESCRIBE, DUMP, WANTED.pack(states, 0) + program)
+        yield Request(DESCRIBE, DUMP, WANTED.pack(extensions, states, 0) + program)
 
 
 def matching(ips: Sequence[str]) -> bytes:

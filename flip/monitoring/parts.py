@@ -26,6 +26,7 @@ from flip.process.programs.queue import ProgramControl
 from flip.reconciler.checks.health import HealthChecks
 from flip.reconciler.exits.shutdown import Shutdown
 from flip.reconciler.reconciler import Reconciler
+from flip.reconciler.supervision.acquire_failures import AcquireFailures
 from flip.reconciler.supervision.state_hooks import StateHooks
 from flip.reconciler.supervision.voter_watch import VoterWatch
 lazy from flip.addresses.diagnosis.witness_routes import WitnessRoutes
@@ -63,6 +64,7 @@ class NodeParts(Protocol):
     membership: Membership
     reconciler: Reconciler
     state_hooks: StateHooks
+    acquire_failures: AcquireFailures
     membership_log: MembershipLogger
     alarms: AlarmRegistry
     events: EventLog

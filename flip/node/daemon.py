@@ -53,6 +53,7 @@ from flip.control.socket_discovery import directories
 from flip.control.web.service import WebService
 from flip.errors import BAD_CONFIGURATION, FlipError, NotifyTestFailed
 from flip.kernel.cutover_device import in_cutover
+from flip.kernel.frozen_service import is_frozen
 from flip.monitoring.history.notify import Notifier
 from flip.monitoring.reports.systemd_reporter import SystemdReporter
 from flip.node import host_parts
@@ -169,6 +170,7 @@ class Daemon(MultiService):
             primary_exemptions=TmpfsRecord(config.state_dir / "primary"),
             held_vips=TmpfsRecord(config.state_dir / "vips"),
             address_presence=partial(host_parts.make_address_presence, reactor),
+            is_frozen=partial(self._in_thread, is_frozen),
             route_lookup=host_route,
             in_cutover=in_cutover,
             apprise=tried_url_problem,

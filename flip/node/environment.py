@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from typing import Any
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 
 from flip.addresses.hook_watch import AddressPresence
 from flip.base.boot_records import BootRecord
@@ -22,6 +22,7 @@ from flip.config import Config
 from flip.kernel.interface import Kernel, RouteLookup
 from flip.monitoring.alerts.on_demand import DestinationFactory
 from flip.process.programs.runner import HookProcesses
+from flip.reconciler.checks.freezes import FreezeTest
 from flip.reconciler.checks.prober import DeadPortSourceFactory, Prober
 from flip.reconciler.per_system.active_units import UnitQuery
 from flip.units.findings import CrashSourceFactory
@@ -58,6 +59,7 @@ class NodeEnvironment:
     :ivar prober: makes the object that runs the health checks of a configuration.
     :ivar echo: makes the pinger for the witnesses.
     :ivar cloud: makes the link to a cloud's API.
+    :ivar is_frozen: tests the services behind VIPs during a stay.
     :ivar route_lookup: returns the host's route to a witness.
     :ivar destinations: makes the destinations of the setting `alert`.
     :ivar apprise: returns why a URL of `send` is unusable, or ""; may block.
@@ -90,6 +92,7 @@ class NodeEnvironment:
     address_presence: Callable[[], AddressPresence] | None = None
     before_switch: Callable[[ActiveConfig], Awaitable[None]] | None = None
     write: Callable[..., Deferred[Any]] = maybeDeferred
+    is_frozen: FreezeTest = lambda addresses: succeed(False)
     route_lookup: RouteLookup | None = None
     destinations: DestinationFactory = lambda config, addresses: ()
     apprise: Callable[[str], str] = lambda url: ""

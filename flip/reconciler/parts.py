@@ -270,6 +270,7 @@ class ReconcilerParts:
         self.readiness.stop()
         self.relay_watch.stop()
         self.eligibility.stop()
+        self.failback.stays.stop()
         self.pauses.stop()
         self.roles.stop()
         self.orphaned.stop()
@@ -284,6 +285,7 @@ class ReconcilerParts:
             "readiness": self.readiness,
             "relay watch": self.relay_watch,
             "failback": self.failback,
+            "stays": self.failback.stays,
             "pauses": self.pauses,
             "roles": self.roles,
             "former holders": self.former_holders,

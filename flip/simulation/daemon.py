@@ -28,7 +28,7 @@ from flip.process.programs.call import HookCall, HookResult
 from flip.simulation.cloud import SimulatedCloudLink
 from flip.simulation.echo import SimulatedEcho
 from flip.simulation.guard import simulated_guard
-from flip.simulation.health import SimulatedDeadPorts, SimulatedProber
+from flip.simulation.health import SimulatedDeadPorts, SimulatedProber, is_frozen
 from flip.simulation.history import SimulatedHistory
 from flip.simulation.hooks import SimulatedHooks
 from flip.simulation.host import PATH, SimulatedHost, found_hooks
@@ -98,6 +98,7 @@ class SimulatedNode(Node):
             history=SimulatedHistory(machine.disk, machine.wall),
             crash_source=partial(SimulatedCrashSource, machine.services, reactor),
             dead_ports=partial(SimulatedDeadPorts, machine, reactor),
+            is_frozen=lambda addresses: succeed(is_frozen(machine)),
             unit_query=lambda names: succeed(machine.services.active(names)),
             primary_exemptions=machine.primary_exemptions,
             held_vips=machine.held_vips,

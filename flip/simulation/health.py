@@ -54,8 +54,32 @@ def has_fault(machine: Machine, faulty: Collection[str], system: str, check: Che
     )
 
 
+def is_overloaded(machine: Machine, system: str, check: Check) -> bool:
+    """Return whether the load of its clients keeps a service from answering a check now."""
+    if not has_fault(machine, machine.faults.checks.overloaded, system, check):
+        return False
+    return any(name == system for name, _ in machine.resources.served)
+
+
 def is_silent(machine: Machine, system: str, check: Check) -> bool:
-    return check.awaits_reaction and has_fault(machine, machine.faults.checks.silent, system, check)
+    """Return whether a plain TCP check gets a connection, but no reaction."""
+    if not check.awaits_reaction:
+        return False
+    has_silence = has_fault(machine, machine.faults.checks.silent, system, check)
+    return has_silence or is_overloaded(machine, system, check)
+
+
+def hangs(machine: Machine, system: str, check: Check) -> bool:
+    """Return whether a check times out now."""
+    if has_fault(machine, machine.faults.checks.hangs, system, check):
+        return True
+    return not check.awaits_reaction and is_overloaded(machine, system, check)
+
+
+def is_frozen(machine: Machine) -> bool:
+    """Return whether a service has clients, and hangs; see `flip.kernel.frozen_service`."""
+    faults = machine.faults.checks
+    return not faults.overloaded.isdisjoint(faults.hangs)
 
 
 def always_fails(machine: Machine, system: str, check: Check) -> bool:
@@ -65,9 +89,8 @@ def always_fails(machine: Machine, system: str, check: Check) -> bool:
         return link is None or not link.up
     if check.role and not is_primary(machine, system):
         return True
-    return has_fault(
-        machine, machine.faults.checks.fails | machine.faults.checks.hangs, system, check
-    )
+    fails = has_fault(machine, machine.faults.checks.fails, system, check)
+    return fails or hangs(machine, system, check)
 
 
 def service_fails(machine: Machine, point: Point) -> bool:
@@ -88,7 +111,7 @@ def _proves_outage(machine: Machine, system: str, check: Check) -> bool:
     if check.penalty:
         return False
     faults = machine.faults.checks
-    if check.timeout_penalty is not None and has_fault(machine, faults.hangs, system, check):
+    if check.timeout_penalty is not None and hangs(machine, system, check):
         return has_fault(machine, faults.fails, system, check)
     return always_fails(machine, system, check)
 
@@ -110,7 +133,7 @@ def role_may_deny(machine: Machine, system: str) -> bool:
     """Return whether a machine's role check can give a result that counts as a standby."""
     check = machine.config.systems[system].role_check
     faults = machine.faults.checks
-    if check is None or has_fault(machine, faults.hangs, system, check):
+    if check is None or hangs(machine, system, check):
         return False
     if check.standby is None:  # then every failure counts as a standby's answer
         return not role_passes(machine, system)
@@ -196,7 +219,7 @@ class SimulatedProber:
             fails = True
             error = CheckFailed if check.standby is None else StandbyAnswer
         duration = CHECK_TIME.draw(machine.rng)
-        if has_fault(machine, faults.hangs, system, check) or duration > check.timeout:
+        if hangs(machine, system, check) or duration > check.timeout:
             duration = check.timeout
             fails = True
             error = CheckTimedOut

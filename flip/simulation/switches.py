@@ -17,9 +17,10 @@ HookKey = tuple[str, str]  # an event, and a data point's ID or a member
 class FailingSystems:
     """The systems whose health checks fail, hang or flap on a machine, and those that are paused.
 
-    An entry of the four sets is SYSTEM, or SYSTEM/CHECK for a single check.
+    An entry of the sets is SYSTEM, or SYSTEM/CHECK for a single check.
 
     :ivar silent: those whose service does not react to a plain TCP check; other checks ignore it.
+    :ivar overloaded: those that get no answer while the machine serves any of their data points.
     :ivar paused: maps the current name of each paused system to its name when it was paused.
     """
 
@@ -27,6 +28,7 @@ class FailingSystems:
     hangs: set[str] = field(default_factory=set)
     flaps: set[str] = field(default_factory=set)
     silent: set[str] = field(default_factory=set)
+    overloaded: set[str] = field(default_factory=set)
     paused: dict[str, str] = field(default_factory=dict)
 
 

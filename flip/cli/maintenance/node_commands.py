@@ -135,7 +135,8 @@ ORDERS = {
     "retry": NodeCommand(
         help="retry a node's failed hooks immediately",
         description="Retry a running node's failed hooks immediately, and make the node eligible"
-        " again for systems that it gave up after repeated failures. This also ends flap damping.",
+        " again for systems that it gave up after repeated failures. This also ends flap damping,"
+        " the stay on an overloaded service, and the penalty for a failing on_acquire.",
         done="The node is retrying; see 'flip status' for the result.",
         arguments=_add_system,
         examples=("flip retry", "flip retry ip"),

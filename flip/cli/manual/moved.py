@@ -24,6 +24,7 @@ MOVED = {
 # The present topic for each page that was merged into another, and for those of its sections that
 # have a different name or page now. Its other sections have kept their names.
 MERGED = {
+    "guides/health-checks/quarantine": "guides/placement/quarantine",
     "reference/addresses": "guides/virtual-ips",
     "reference/addresses/address-reference": "guides/virtual-ips",
     "reference/addresses/arp-settings": "guides/draining/arp-settings",
@@ -38,6 +39,19 @@ MERGED = {
         "guides/draining/failures-while-connections-drain"
     ),
     "reference/addresses/how-flip-manages-a-vip": "guides/virtual-ips",
+    "reference/checks": "guides/health-checks",
+    "reference/checks/health-check-reference": "guides/health-checks",
+    "reference/checks/host-names": "guides/health-checks/names-urls-and-programs",
+    "reference/checks/shared-checks": "guides/health-checks/several-checks",
+    "reference/checks/unstable-checks": "guides/health-checks/timing",
+    "reference/checks/urls": "guides/health-checks/names-urls-and-programs",
+    "reference/checks/verification-after-a-start": "guides/health-checks/verifying-held-resources",
+    "reference/eligibility": "guides/placement",
+    "reference/eligibility/drains-and-renamed-systems": "guides/placement/eligibility-states",
+    "reference/eligibility/eligibility-rules": "guides/placement",
+    "reference/eligibility/health-checks-and-verification": "guides/health-checks/special-cases",
+    "reference/eligibility/unhealthy-nodes": "guides/placement/eligibility-states",
+    "reference/eligibility/when-a-node-waits-for-failback": "guides/placement/failback",
 }
 # The sections about a version that is no longer supported.
 ENDED = ("operations/upgrading/upgrade-from-040", "operations/upgrading/downgrade-to-040")

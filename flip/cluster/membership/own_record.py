@@ -91,6 +91,7 @@ class OwnRecord:
         alerts: bytes | None = None,
         silences: bytes | None = None,
         fault_ages: FaultAges | None = None,
+        overloads: bytes | None = None,
     ) -> None:
         """Update the given fields and publish the record, unless nothing changed.
 
@@ -114,6 +115,7 @@ class OwnRecord:
             "alerts": alerts,
             "silences": silences,
             "fault_ages": fault_ages,
+            "overloads": overloads,
         }
         changes = {name: value for name, value in given.items() if value is not None}
         if claims is not None and claims != self.claims:  # comparing is much cheaper than encoding

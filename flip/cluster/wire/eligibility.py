@@ -41,6 +41,8 @@ NO_PENALTIES: Mapping[str, int] = frozendict()
 SETTING_PENALTY = 30_000
 # For a service that does not react to a plain TCP check. It exceeds any sum of configured ones.
 SILENCE_PENALTY = 10_000
+# For an `on_acquire` that has kept failing. That may be long ago, so it outweighs no failing check.
+ACQUIRE_PENALTY = 1
 
 _penalties = msgspec.msgpack.Decoder(dict[str, Annotated[int, msgspec.Meta(ge=0)]])
 

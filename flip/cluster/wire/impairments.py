@@ -54,6 +54,7 @@ class Defects(NamedTuple):
     :ivar route_unknown: claimed, but its cloud has never said where it routes it.
     :ivar lingering: released, but the host still answers, and its cloud routed it there last.
     :ivar diverted: not claimed, but its cloud routes it there, unknown to a holder without the API.
+    :ivar unannounced: held, and `on_acquire` has kept failing.
     """
 
     missing: frozenset[Point] = frozenset()
@@ -73,6 +74,7 @@ class Defects(NamedTuple):
     route_unknown: frozenset[Point] = frozenset()
     lingering: frozenset[Point] = frozenset()
     diverted: frozenset[Point] = frozenset()
+    unannounced: frozenset[Point] = frozenset()
 
     @property
     def without_route(self) -> frozenset[Point]:
@@ -80,8 +82,8 @@ class Defects(NamedTuple):
         return self.unrouted | self.routing | self.route_unknown
 
 
-# The kinds from here on name all their data points, because a cluster has few in a cloud.
-_FIRST_COMPLETE = Defects._fields.index("unrouted")
+# These kinds name all their data points, because a cluster has few in a cloud.
+_COMPLETE = range(Defects._fields.index("unrouted"), Defects._fields.index("diverted") + 1)
 
 
 class Impairments(NamedTuple):
@@ -121,7 +123,7 @@ class Impairments(NamedTuple):
         entries = [
             bytes([kind]) + _tag(point)
             for kind, points in enumerate(self.defects)
-            for point in sorted(points)[: NAMED if kind < _FIRST_COMPLETE else None]
+            for point in sorted(points)[: None if kind in _COMPLETE else NAMED]
         ]
         entries += map(_voters_entry, sorted(self.no_voters)[:NAMED])
         bits = sum(1 << place for place, id in enumerate(sorted(servers)) if id in self.indirect)

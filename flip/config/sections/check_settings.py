@@ -68,7 +68,8 @@ CHECK = (
         },
         None,
         "Passes if this port accepts a connection. Without `expect` and `send`, a health check"
-        " also [notices a service that stops reacting](checks.md#plain-tcp-checks). A host name is"
+        " also [notices a service that stops"
+        " reacting](../guides/health-checks.md#plain-tcp-checks). A host name is"
         " resolved again for every check.",
         "-",
     ),
@@ -205,7 +206,8 @@ CHECK = (
         whole(1, 1000),
         3,
         "How many consecutive failures make a passing check fail. The"
-        " [crash of a local service](checks.md#crashed-services) can end the wait.",
+        " [crash of a local service](../guides/health-checks.md#crashed-services) can end the"
+        " wait.",
     ),
     Setting(
         "rise_after",

@@ -14,6 +14,8 @@ PROMPT = 10.0  # lets a failover finish, so that one report has both the cause a
 LASTING = 20.0  # for a relapse, and for what a peer can report better
 TRANSITION = 28.0  # for a critical state that planned work or a failover may pass through
 DOUBTFUL = 40.0  # for a warning that often ends by itself
+# The codes for data points that have an owner, and may serve some or all of their clients.
+DOUBTS = (AlarmCode.SERVICE_DOUBTFUL, AlarmCode.SERVICE_OVERLOADED)
 
 
 class Key(NamedTuple):

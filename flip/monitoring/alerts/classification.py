@@ -8,13 +8,14 @@ from flip.base.abbreviation import NAMED, few
 from flip.base.alarm_traits import Category, News
 from flip.base.alarms import AlarmCode, Severity
 from flip.base.durations import PLANNED_WORK
-from flip.base.raised_alarm import OTHERS, Alarm
+from flip.base.raised_alarm import NO_REMEDY, OTHERS, Alarm
 from flip.cluster.wire.eligibility import ExclusionCause, check_penalty, exclusion_cause
 from flip.cluster.wire.impairments import reported
 from flip.cluster.wire.messages import Status
 from flip.monitoring.alerts import peer_problems
 from flip.monitoring.alerts.alert_problem import (
     DOUBTFUL,
+    DOUBTS,
     LASTING,
     PROMPT,
     TRANSITION,
@@ -85,6 +86,7 @@ class ProblemClassifier:
         _add(found, _unlisted_outages(self._health.data))
         _add(found, self._silent_peers())
         _add(found, self._doubts.values())
+        _add(found, self._own_overloads())
         own = frozenset(found)
         _add(found, peer_problems.failed_services(self._node.config, self._peers, own))
         _add(found, peer_problems.failed_deliveries(self._peers))
@@ -136,7 +138,7 @@ class ProblemClassifier:
         if category is Category.OUTAGE:
             if system in self._health.data:
                 yield self._outage(problem, system)
-        elif code is AlarmCode.SERVICE_DOUBTFUL:
+        elif code in DOUBTS:
             yield self._doubts[outage(system)]
         elif code is AlarmCode.CHECK_FAILED:
             yield from self._failed_check(problem, system)
@@ -218,6 +220,17 @@ class ProblemClassifier:
                 yield shared
                 problem = problem._replace(patience=None, summed_up_by=shared.key)
         yield problem
+
+    def _own_overloads(self) -> Iterator[AlertProblem]:
+        """Yield this node's part in each stay, so that its timeouts are no news of their own."""
+        stays = self._node.reconciler.failback.stays
+        for name, system in self._health.data.items():
+            if not system.get("overloaded") or not stays.is_relieved(name):
+                continue
+            message = f"{name}: the health check has timed out on {self._me} under the load"
+            alarm = Alarm(AlarmCode.CHECK_FAILED, message, name, NO_REMEDY, nodes=(self._me,))
+            key = service_failure(self._me, name)
+            yield AlertProblem(alarm, key, None, node=self._me, summed_up_by=outage(name))
 
     def _all_servers_have(self, system: str, penalty: int) -> bool:
         """Return whether a check that fails here may do so on all peers too, for one cause."""
@@ -305,7 +318,8 @@ def _doubtful_outages(systems: Mapping[str, DataStatus]) -> Iterator[AlertProble
     """Yield the systems with data points whose owners all fail their checks."""
     for name, system in systems.items():
         if doubtful_data(system):
-            yield AlertProblem(describe_doubt(name, system), outage(name), TRANSITION)
+            patience = PROMPT if system.get("overloaded") else TRANSITION  # its moves are over
+            yield AlertProblem(describe_doubt(name, system), outage(name), patience)
 
 
 def _add(found: dict[Key, AlertProblem], problems: Iterable[AlertProblem]) -> None:

@@ -11,7 +11,7 @@ from flip.base.abbreviation import LISTED, few
 from flip.base.alarms import AlarmCode, Severity
 from flip.base.escaping import escape_line
 from flip.base.raised_alarm import with_remedy
-from flip.monitoring.alerts.alert_problem import AlertProblem
+from flip.monitoring.alerts.alert_problem import DOUBTS, AlertProblem
 from flip.monitoring.alerts.ledger import ReportDraft
 from flip.monitoring.alerts.problem_history import FLAPPING_HOLD
 from flip.monitoring.alerts.report import (
@@ -166,7 +166,7 @@ def _served(problems: Sequence[AlertProblem], cluster: ClusterState) -> Served:
 
 def _is_certain_outage(problem: AlertProblem) -> bool:
     is_outage = bool(problem.alarm.data) and problem.key.is_outage
-    return is_outage and problem.alarm.code != AlarmCode.SERVICE_DOUBTFUL
+    return is_outage and problem.alarm.code not in DOUBTS
 
 
 def _outages(

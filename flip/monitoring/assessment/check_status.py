@@ -10,8 +10,9 @@ lazy from flip.monitoring.assessment.status_types import NamedCheck
 
 def demotion(check: NamedCheck) -> int | None:
     """Return the penalty of a failing check, or None if it makes the node ineligible."""
-    # A `penalty` of 0 means ineligible, unless a `timeout_penalty` applies at the moment.
-    return check["penalty"] or check["timeout_penalty"]
+    if check["timeout_penalty"] is not None:  # it has a value only while it applies
+        return check["timeout_penalty"]
+    return check["penalty"] or None
 
 
 def title(check: NamedCheck) -> str:

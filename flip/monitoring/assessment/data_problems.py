@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import AlarmCode
 from flip.base.raised_alarm import Alarm
+from flip.cluster.wire.overloads import RELIEF
 from flip.monitoring.assessment.status_queries import (
     absent_members,
     doubtful_data,
@@ -49,11 +50,30 @@ def data_problems(status: NodeStatus, alarms: Sequence[Alarm]) -> Iterator[Alarm
 
 def describe_doubt(name: str, system: DataStatus) -> Alarm:
     """Return the alarm for the `doubtful_data` of a system."""
-    owners = few(list(system["doubtful"]), NAMED)
     data = tuple(doubtful_data(system))
+    if overloaded := system.get("overloaded"):
+        return _overload(name, overloaded)._replace(data=data)
+    owners = few(list(system["doubtful"]), NAMED)
     text = f"{name}: {system['doubt']} on {owners}, which keeps {few(data, NAMED)}"
-    remedy = f"Repair the service; 'flip status' on {owners} has the error"
-    return Alarm(AlarmCode.SERVICE_DOUBTFUL, text, name, remedy, data=data)
+    is_hook = bool(system.get("unannounced"))
+    remedy = (
+        f"Repair the {'hook' if is_hook else 'service'}; 'flip status' on {owners} has the error"
+    )
+    return Alarm(AlarmCode.SERVICE_DOUBTFUL, text, name, remedy, data=data, is_escalated=is_hook)
+
+
+def _overload(name: str, by_owner: dict[str, list[str]]) -> Alarm:
+    owners = few(list(by_owner), NAMED)
+    data = few([datum for held in by_owner.values() for datum in held], NAMED)
+    text = (
+        f"{name}: the service fails wherever its clients are; its health check times out on each"
+        f" owner, so flip leaves {data} on {owners} for up to {RELIEF / 60:.0f} minutes"
+    )
+    remedy = (
+        "It is probably full, so raise its limits. If it hangs instead, restart it, or run"
+        f" 'flip retry {name}' on {owners} to fail over"
+    )
+    return Alarm(AlarmCode.SERVICE_OVERLOADED, text, name, remedy)
 
 
 def with_shortages(text: str, system: DataStatus) -> str:

@@ -22,7 +22,7 @@ from flip.config import Config, System
 from flip.config.build import Layout
 from flip.monitoring.assessment.cloud_routes import switching, unrouted
 from flip.monitoring.assessment.cluster_model import ClusterModel, ServerView, data_in, exclusion_of
-from flip.monitoring.assessment.evidence import fails_checks
+from flip.monitoring.assessment.evidence import fails_checks, is_staying
 from flip.monitoring.assessment.failed_stops import failed_stops, peer_remedy
 from flip.monitoring.assessment.status_types import DataStatus
 from flip.monitoring.assessment.transitions import Transitions, has_parts
@@ -96,6 +96,8 @@ def _service(cluster: ClusterModel, system: System, transitions: Transitions) ->
         "failing": failing,
         "doubtful": _doubtful(cluster, system, served),
         "doubt": _doubt(cluster, system, served),
+        "overloaded": _overloaded(cluster, system, served),
+        "unannounced": _long_unannounced(cluster, system, served),
         "unrouted": unrouted(cluster.hosts, system),
         "shortages": _shortages(cluster, system, unserved, [*failing]),
         "behind_barrier": [datum for datum in unserved if datum in system.fenced],
@@ -141,6 +143,8 @@ def _disabled(cluster: ClusterModel, system: System, transitions: Transitions) -
         "failing": {},
         "doubtful": {},
         "doubt": "",
+        "overloaded": {},
+        "unannounced": {},
         "unrouted": {},
         "shortages": [],
         "behind_barrier": [],
@@ -209,6 +213,26 @@ def _doubt(cluster: ClusterModel, system: System, served: Mapping[str, set[str]]
     if any(fails_checks(host.record, system) for host in owners):
         return "no health check passes"
     return "on_acquire fails" if any(_unannounced(host, system) for host in owners) else ""
+
+
+def _overloaded(
+    cluster: ClusterModel, system: System, served: Mapping[str, set[str]]
+) -> dict[str, list[str]]:
+    """Return, by owner, the data points that stay there although a check times out."""
+    staying = (id for id, host in cluster.hosts.items() if is_staying(host.record, system))
+    return _broken_everywhere(system, served, {id: served[id] for id in staying})
+
+
+def _long_unannounced(
+    cluster: ClusterModel, system: System, served: Mapping[str, set[str]]
+) -> dict[str, list[str]]:
+    """Return, by owner, the data points whose `on_acquire` has kept failing on every owner."""
+    broken = {
+        id: served[id] & data_in(system, points)
+        for id, host in cluster.hosts.items()
+        if (points := host.impairments.defects.unannounced)
+    }
+    return _broken_everywhere(system, served, broken)
 
 
 def _unannounced(host: ServerView, system: System) -> set[str]:

@@ -10,13 +10,19 @@ import math
 
 from flip.cluster.wire.eligibility import check_penalty, has_failing_check
 from flip.cluster.wire.messages import Record
+from flip.cluster.wire.overloads import Overload, overload_of
 from flip.cluster.wire.silences import Silence, silence_of
 from flip.config import Check, System
 
 
+def is_staying(record: Record | None, system: System) -> bool:
+    """Return whether a server keeps its data points although a check times out (R14)."""
+    return overload_of(record, system.name) is Overload.STAYING
+
+
 def fails_checks(record: Record | None, system: System) -> bool:
-    """Return whether a check makes a server unhealthy, or none of its checks passes."""
-    if has_failing_check(record, system.name):
+    """Return whether a check makes a server unhealthy, or would but for a stay, or none passes."""
+    if has_failing_check(record, system.name) or is_staying(record, system):
         return True
     is_hung = silence_of(record, system.name) is Silence.HUNG
     # A carrier says nothing of the service, so it is evidence only if nothing else is checked.

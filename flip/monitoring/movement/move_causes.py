@@ -19,6 +19,7 @@ from flip.base.event_kinds import MoveReason
 from flip.cluster.membership.member import NO_CLAIMS, Change, State, describe_votes
 from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.eligibility import (
+    ACQUIRE_PENALTY,
     EligibilityState,
     ExclusionCause,
     changed_systems,
@@ -29,7 +30,7 @@ from flip.cluster.wire.eligibility import (
     penalty_changes,
     state_without_setting,
 )
-from flip.cluster.wire.impairments import lacks_voters
+from flip.cluster.wire.impairments import lacks_voters, reported
 from flip.cluster.wire.messages import Record, Status
 from flip.config import ConfigSource
 from flip.config.quorum import OPERATOR
@@ -193,7 +194,9 @@ class MoveCauses:
         member = after.member
         for system, old, new in penalty_changes(before, after):
             if new > old:
-                text = f"a failing health check raised the penalty of {member} to {new}"
+                is_hook = new - old == ACQUIRE_PENALTY and reported(after).failed_program
+                failing = "on_acquire" if is_hook else "health check"
+                text = f"a failing {failing} raised the penalty of {member} to {new}"
                 cause = Cause("penalty", text)
                 self._demotions[member, system] = self._seconds(), cause
             else:

@@ -101,6 +101,7 @@ def _defects(node: NodeParts) -> Defects:
     routes = Defects() if node.cloud is None else node.cloud.defects()
     return addresses._replace(
         unfinished=node.state_hooks.unfinished(),
+        unannounced=node.acquire_failures.overdue(),
         unrouted=routes.unrouted,
         routing=routes.routing,
         route_unknown=routes.route_unknown,

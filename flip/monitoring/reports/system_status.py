@@ -89,6 +89,8 @@ def _timeout_penalty(
     node: NodeParts, system: str, check: values.Check, results: CheckResults
 ) -> int | None:
     """Return the penalty that applies now because a check times out, or None."""
+    if results.is_tolerated:
+        return 0
     if results.outcome is CheckOutcome.HUNG:
         return node.health.silence_penalty(system)
     return check.timeout_penalty if results.outcome is CheckOutcome.TIMED_OUT else None

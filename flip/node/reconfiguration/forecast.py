@@ -20,7 +20,7 @@ previews with reality.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any, NamedTuple
 
@@ -31,6 +31,7 @@ from flip.cluster.consensus.active_config import ActiveConfig
 from flip.cluster.consensus.host import HostAccess
 from flip.cluster.consensus.unsafe_setups import evident_setups
 from flip.cluster.wire.eligibility import (
+    ACQUIRE_PENALTY,
     SETTING_PENALTY,
     EligibilityState,
     ExclusionCause,
@@ -466,7 +467,8 @@ class _Forecaster:
         return outlooks
 
     def _standings(self) -> dict[str, _Standing]:
-        health = {name: self._health(system) for name, system in self._systems.items()}
+        demoted = self._parts.acquire_failures.foresee(self._after)
+        health = {name: self._health(system, demoted) for name, system in self._systems.items()}
         drained = self._reconciler.failback.drains.foresee(self._systems)
         with_host_setting = {name for name in self._systems if self._host_setting_lasts(name)}
         if self._parts.addresses is not None:
@@ -478,9 +480,11 @@ class _Forecaster:
             for name in self._systems
         }
 
-    def _health(self, system: System) -> _Health:
+    def _health(self, system: System, demoted_by_hook: Collection[str]) -> _Health:
         exclusions = list(self._exclusions.of(system))
         penalty = silence_penalty(self._parts, system, self._origins[system.name])
+        if system.name in demoted_by_hook:
+            penalty += ACQUIRE_PENALTY
         for check in system.checks:
             failure = self._failed.get((system.name, check))
             if failure is not None:

@@ -2,8 +2,8 @@
 
 `forecast.py` calls `failing_checks`. The first of these sources that applies judges a check:
 
-1. the running node's result, if the change leaves the test itself alone, the system is paused, or
-   the service of a plain TCP check has stopped reacting;
+1. the running node's result, if the change leaves the test itself alone, the system is paused or
+   stays, or the service of a plain TCP check has stopped reacting;
 2. for a link check, the host's list of interfaces;
 3. one probe, if there is a prober. Without one, the check is assumed to pass.
 """
@@ -67,7 +67,7 @@ async def failing_checks(
         for check, result in _present_results(parts, after.systems[name], origins[name]):
             if result is not None and result.fit is not None:  # `fit` is None until a first result
                 is_hung = result.outcome is CheckOutcome.HUNG  # see `silence_penalty`
-                if _fails_now_or_soon(result) and not is_hung:
+                if _fails_now_or_soon(result) and not (is_hung or result.is_tolerated):
                     failed[name, check] = FailingCheck(
                         result.reason,
                         result.outcome is CheckOutcome.SILENT,
@@ -167,7 +167,9 @@ def _present_results(
     for check in system.checks:
         kept = inherited.get(check)
         is_frozen = paused and check.pausable
-        if kept is not None and (is_frozen or kept.has_stopped_reacting(check)):
+        if kept is not None and (
+            is_frozen or kept.is_tolerated or kept.has_stopped_reacting(check)
+        ):
             yield check, kept
         else:
             yield check, results.get(_result_key(system, check))

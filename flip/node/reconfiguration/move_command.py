@@ -19,6 +19,7 @@ from flip.cluster.consensus.proposer import Outcome
 from flip.cluster.consensus.revision import Revision
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import (
+    ACQUIRE_PENALTY,
     EligibilityState,
     ExclusionCause,
     exclusion_cause,
@@ -286,6 +287,11 @@ def _eligibility_obstacle(
     only_awaits_failback = state is EligibilityState.RETURNED and not demoted
     if only_awaits_failback and (not begun or is_failing_back(node.config, record, system)):
         return None
+    may_be_hook = penalty == ACQUIRE_PENALTY and node.config.systems[system].on_acquire
+    if is_healthy and not only_awaits_failback and may_be_hook:
+        return (
+            "a failure of on_acquire or of a check demotes it. 'flip health' there has the remedy"
+        )
     if is_healthy and not only_awaits_failback:
         return (
             f"a failing health check demotes it by a penalty of {penalty}."

@@ -10,7 +10,8 @@ penalty than its own, because a move away from that peer is a failover. A host s
 penalty here, so nodes that all have one wait for each other as usual.
 
 Flap damping lengthens the wait, also with "auto". Until that ends, the node waits for every fit
-peer, so that a third node keeps what it takes over.
+peer, so that a third node keeps what it takes over. So does the trial before a stay; see
+`flip.reconciler.candidacy.stay_states`.
 
 `flip.reconciler.candidacy.failback_states` is the state machine of one system. `Failback` feeds it,
 applies the result, and decides in which stage a new system begins.
@@ -20,6 +21,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Mapping
+from itertools import takewhile
 
 from msgspec import field
 from twisted.internet.defer import Deferred
@@ -52,12 +54,17 @@ from flip.reconciler.candidacy.failback_states import (
     step,
     wait_length,
 )
+from flip.reconciler.candidacy.stays import Stays
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.cluster.membership import ClusterMembership
 from flip.reconciler.outdated.whole_systems import SERVING
 
 SOON = 5.0  # seconds; a preview treats a wait that ends within this time as ended
 DAMPED = "flap damping defers the failback; fix the cause, and run 'flip retry'"
+ON_TRIAL = (
+    "the failback is deferred, because the health check timed out here under the clients' load;"
+    " run 'flip retry' to fail back now"
+)
 
 _log = Logger()
 
@@ -102,6 +109,9 @@ class Failback:
         self.damping = Damping(
             config, self._systems, eligibility, cluster_view, journal, membership
         )
+        self.stays = Stays(
+            self._systems, eligibility, cluster_view, membership, self.damping, claims, self._impose
+        )
         self.states = dict.fromkeys(self._systems, FailbackState(FailbackStage.STARTING))
         self._node = FailbackStage.STARTING  # the stage in which an added system begins
         self._senior: set[str] = set()  # peers that were active before this node joined
@@ -133,6 +143,7 @@ class Failback:
         if not self._resumed:
             self.states |= {name: FailbackState() for name in resumed if name in self.states}
         self.drains.switch(self._systems)
+        self.stays.start()
         self._impose()
 
     def switch(self, config: Config, systems: Iterable[str]) -> None:
@@ -140,6 +151,7 @@ class Failback:
         before = self._systems
         self._systems = {name: config.systems[name] for name in systems}
         self.damping.switch(config, self._systems)
+        self.stays.switch(self._systems)
         previous_states = self._unassigned | self.states
         self.states = {
             name: self._inherit(name, origins)
@@ -157,6 +169,7 @@ class Failback:
         moved = [name for name in self.states if self.is_ended_by(config, name)]
         for name in moved:
             self.damping.forget(name)
+            self.stays.end_wait(name)
             self.states[name] = step(self.states[name], FailbackEvent.UNDRAINED)
             self._note(name, "undrained", f"{name}: failback to {self._me}, because of 'flip move'")
         # The first revision only records the file that the nodes run, so missing it skips nothing.
@@ -192,6 +205,8 @@ class Failback:
         peers = frozenset(self._membership.roster.others)
         senior = frozenset(self._senior)
         damping_ends = self.damping.foresee(systems)
+        for name, stay in self.stays.foresee(systems).items():
+            damping_ends[name] = max(damping_ends[name], stay.waits_until)
         for name, origins in system_origins(self._systems, systems).items():
             eligibility, penalty = health[name]
             serving = frozenset[str]().union(*map(self._cluster_view.may_serve, origins))
@@ -268,6 +283,7 @@ class Failback:
         selected = [name for name in self.states if systems is None or name in systems]
         for name in selected:
             self.damping.forget(name)
+            self.stays.end_wait(name)
             if self._eligibility.has(ExclusionCause.STOPPING, name):
                 self._eligibility.remove(ExclusionCause.STOPPING, name)
                 self.states[name] = self.states[name].at(FailbackStage.ELIGIBLE)
@@ -286,15 +302,19 @@ class Failback:
         return self._journal.durable()
 
     def retry(self, system: str | None = None) -> None:
-        """End the flap damping of one system or of all; a wait that `failback` imposes remains."""
+        """End the flap damping and the stay of one system or of all, but no wait of `failback`."""
         for name in self.states:
             if system in (None, name):
                 self.damping.forget(name)
+                self.stays.retry(name)
         self._impose()
+
+    def _damped_until(self, name: str) -> float:
+        return max(self.damping.end(name), self.stays.wait_end(name))
 
     def _wait_length(self, name: str, state: FailbackState) -> float:
         now = self._eligibility.clock.seconds()
-        return wait_length(state, self._systems[name].failback, self.damping.end(name), now)
+        return wait_length(state, self._systems[name].failback, self._damped_until(name), now)
 
     def _advance(self, name: str, event: FailbackEvent | None = None) -> None:
         """Give a system's state machine its inputs, and report the beginning or end of a wait."""
@@ -343,14 +363,19 @@ class Failback:
         cluster = self._cluster_view
         returned = cluster.returned(name)
         stand_ins = cluster.returned_stand_ins(name)
+        now = self._eligibility.clock.seconds()
+        is_on_trial = now < self.stays.wait_end(name)
         usable = cluster.fit(name) | stand_ins
+        if is_on_trial:
+            usable |= returned & self._predecessors(name)
         fit = (id for id in usable if cluster.penalty(id, name) <= state.penalty)
         waiting = state.stage is FailbackStage.WAITING
         serving = frozenset[str]()
         # A wait can last for months, and does not need this scan of all claims.
         if not waiting and not self._has_kept_all_leases(name):
             serving = cluster.may_serve(name) | stand_ins
-        now = self._eligibility.clock.seconds()
+        if is_on_trial and not waiting:
+            serving |= usable  # the present owner may have failed too, so that a further one is due
         return Peers(
             now=now,
             failback=self._wait_length(name, state),
@@ -360,8 +385,17 @@ class Failback:
             serving=serving,
             senior=frozenset(self._senior),
             equals=returned if returned and self._stands_in(name, waiting) else frozenset(),
-            is_damped=now < self.damping.end(name),
+            is_damped=now < self._damped_until(name),
         )
+
+    def _predecessors(self, name: str) -> frozenset[str]:
+        """Return the servers that come before this node in a `failover` system.
+
+        If their trials ended together with this node's, it might acquire before it learns of that.
+        """
+        if self._systems[name].type != "failover":
+            return frozenset()
+        return frozenset(takewhile(lambda id: id != self._me, self._cluster_view.servers(name)))
 
     def _has_kept_all_leases(self, name: str) -> bool:
         """Return whether this node holds all of an exclusive system that it keeps when isolated.
@@ -394,7 +428,8 @@ class Failback:
             elif end != self._excluded.get(name):
                 self._excluded[name] = end
                 seconds = None if math.isinf(end) else end - now
-                message = DAMPED if length > self._systems[name].failback else None
+                cause = ON_TRIAL if now < self.stays.wait_end(name) else DAMPED
+                message = cause if length > self._systems[name].failback else None
                 self._eligibility.add(
                     ExclusionCause.RETURNED, (name,), message=message, seconds=seconds
                 )

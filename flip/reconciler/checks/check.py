@@ -25,6 +25,7 @@ from flip.cluster.wire.silences import Silence
 from flip.config import Check
 from flip.errors import CheckFailed, DeadPort
 from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
+from flip.reconciler.candidacy.stay_states import ProbeTurn
 from flip.reconciler.checks.memory import CheckMemory, remember_check
 from flip.reconciler.checks.messages import describe_exclusion, describe_failure, describe_pass
 from flip.reconciler.checks.prober import Prober
@@ -55,6 +56,8 @@ class HealthCheck:
     :param is_disabled: returns whether the system is disabled.
     :param reaction_changed: is called when a probe has changed `reaction`.
     :param silence_changed: is called when a probe has changed `silence`.
+    :param probed: is called after each probe that counts, before its effect; see `Stays.probed`.
+    :param may_stay: returns whether timeouts and silence have no effect; see `reconsider`.
     :ivar state: that of its state machine.
     :ivar last_pass: when the service was last seen to work while the check counted as passing; None
         if this run has not seen that.
@@ -78,6 +81,8 @@ class HealthCheck:
         is_disabled: Callable[[], bool] = lambda: False,
         reaction_changed: Callable[[], None] = lambda: None,
         silence_changed: Callable[[], None] = lambda: None,
+        probed: Callable[[str, ProbeTurn], None] = lambda check, turn: None,
+        may_stay: Callable[[], bool] = lambda: False,
     ) -> None:
         self.check = check
         self.state = machine_for(check)(since=clock.seconds())
@@ -97,6 +102,9 @@ class HealthCheck:
         self._is_disabled = is_disabled
         self._reaction_changed = reaction_changed
         self._silence_changed = silence_changed
+        self._probed = probed
+        self._may_stay = may_stay
+        self._is_tolerated = False  # as of `_effect`
         self._note = note
         self._port_died = -math.inf  # when that last happened
         self._timers = Timers(clock)  # for the delays of a link check
@@ -120,12 +128,13 @@ class HealthCheck:
             changes_at=state.changes_at(self.check) if isinstance(state, LinkState) else None,
             silence=self.silence,
             stopped_reacting_at=self.check.target if has_stopped_reacting else None,
+            is_tolerated=self._is_tolerated,
         )
 
     @property
     def demotion(self) -> int | None:
         """The penalty for failing as the check now does; None if that excludes the node."""
-        return self.state.demotion(self.check)
+        return _NO_PENALTY if self._is_tolerated else self.state.demotion(self.check)
 
     @property
     def silence(self) -> Silence:
@@ -205,6 +214,12 @@ class HealthCheck:
             self._unsubscribe()
         self._subscribe()
 
+    def reconsider(self) -> None:
+        """Apply a change of `may_stay`, and report what the failure means from now on."""
+        if self._tolerates() != self._is_tolerated:
+            self._update_eligibility()
+            self._report_failure(is_news=not self._is_in_maintenance)
+
     def stop(self) -> None:
         """Stop checking, and cancel the running probe unless other checks share it."""
         self._timers.stop()
@@ -243,7 +258,8 @@ class HealthCheck:
             self._timers.start(due - now, self.link_changed, problem)
             if was_steady:
                 self._log_link_delay(due - now, is_up=problem is None)
-        self._enter(state, changed=changed)
+        self.state = state
+        self._follow(before, changed=changed)
 
     def probe(self) -> Deferred[None]:
         """Run the probe once, for the schedule."""
@@ -283,19 +299,23 @@ class HealthCheck:
         )
         counted = count_probe(self.state, self._history, self.check, view)
         self._history = counted.history
-        self._enter(counted.state, changed=counted.treatment is Treatment.DECISIVE)
+        before = self.state
+        self.state = counted.state
+        if counted.treatment in (Treatment.COUNTED, Treatment.DECISIVE):
+            self._probed(self.check.name, _turn(before, counted.state))
+        self._follow(before, changed=counted.treatment is Treatment.DECISIVE)
         if counted.error is not None:
             self._log_failed_probe(counted.error, counted.treatment)
         elif self.state.outcome.fit:
             self.last_pass = result.began
 
-    def _enter(self, state: AnyCheckState, *, changed: bool) -> None:
-        """Take the next state, and apply its effect; see `CheckStep` for `changed`."""
+    def _follow(self, before: AnyCheckState, *, changed: bool) -> None:
+        """Report a new state, and apply its effect; see `CheckStep` for `changed`."""
         if changed:
-            self._report_change(state)
-        self.state = state
+            self._report_change(before)
         if changed or self._due_effect() != self._effect:
             self._update_eligibility()
+        self.reconsider()  # an answer can end the tolerance without being a change
 
     @property
     def _is_in_maintenance(self) -> bool:
@@ -311,25 +331,33 @@ class HealthCheck:
             self.state, self._clock.seconds(), in_maintenance=self._is_in_maintenance
         ):
             self._failure_report = report._replace(routine=False)
-            self._report(*describe_failure(self.check, self.state), is_news=True)
+            self._report_failure(is_news=True)
 
-    def _report_change(self, state: AnyCheckState) -> None:
-        """Report that the check is about to leave its present outcome for that of `state`."""
+    def _report_change(self, before: AnyCheckState) -> None:
+        """Report that the check has left the outcome of `before`."""
+        state = self.state
         if is_fault(self.check, state.outcome):
             self._failure_report = self._failure_report.after_fault(
-                self.state.outcome, in_maintenance=self._is_in_maintenance
+                before.outcome, in_maintenance=self._is_in_maintenance
             )
             is_news = not self._failure_report.routine
         else:
             self._failure_report = FailureReport()
             is_news = False
-        if state.outcome.fit:
-            failed_for = None if self.last_pass is None else state.since - self.last_pass
-            kind, text = describe_pass(
-                self.check, self.state, failed_for=failed_for, others_pass=self._others_pass(self)
-            )
-        else:
-            kind, text = describe_failure(self.check, state)
+        if not state.outcome.fit:
+            self._report_failure(is_news=is_news)
+            return
+        kind, text = describe_pass(
+            self.check,
+            before,
+            failed_for=None if self.last_pass is None else state.since - self.last_pass,
+            others_pass=self._others_pass(self),
+            was_tolerated=self._is_tolerated,
+        )
+        self._report(kind, text, is_news=is_news)
+
+    def _report_failure(self, *, is_news: bool) -> None:
+        kind, text = describe_failure(self.check, self.state, is_tolerated=self._tolerates())
         self._report(kind, text, is_news=is_news)
 
     def _report(self, kind: EventKind | None, text: str, *, is_news: bool) -> None:
@@ -370,11 +398,17 @@ class HealthCheck:
             seconds=round(seconds, 3),
         )
 
+    def _tolerates(self) -> bool:
+        return self.state.outcome.is_unanswered and self._may_stay()
+
     def _due_effect(self) -> CheckEffect:
+        if self._is_tolerated:
+            return CheckEffect()
         return self._history.qualify(self.state.effect(self.check))
 
     def _update_eligibility(self) -> None:
         """Impose the effect of the current state, and only then withdraw the previous one."""
+        self._is_tolerated = self._tolerates()
         effect = self._effect = self._due_effect()
         before = self._exclusion
         self._exclusion = None
@@ -395,6 +429,19 @@ class HealthCheck:
     def _withdraw(self, exclusion: Exclusion | None) -> None:
         if exclusion is not None:
             self._eligibility.remove(exclusion.cause, exclusion.system, exclusion.subject)
+
+
+def _turn(before: AnyCheckState, after: AnyCheckState) -> ProbeTurn:
+    """Return what a probe has meant, given the states of its check."""
+    if after.outcome is CheckOutcome.FAILING:
+        return ProbeTurn.DENIAL
+    if after.failures:
+        return ProbeTurn.NONE if before.failures else ProbeTurn.FIRST_FAILURE
+    # While a peer is hung, a single probe without a reaction can cost a node its resources.
+    was_silent = isinstance(before, TcpState) and before.has_stopped_reacting
+    if not (before.outcome.is_unanswered or was_silent):
+        return ProbeTurn.PASS
+    return ProbeTurn.RECOVERY if after.outcome.fit else ProbeTurn.SUCCESS
 
 
 def _needs_new_schedule(before: Check, check: Check) -> bool:

@@ -25,6 +25,8 @@ from flip.config.sections.checks import Port, watched_port
 from flip.process.memories import Memory, RememberingObjects
 from flip.process.part import Part
 from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.candidacy.stay_states import ProbeTurn
+from flip.reconciler.candidacy.stays import Stays
 from flip.reconciler.checks.check import HealthCheck
 from flip.reconciler.checks.link import LinkStates
 from flip.reconciler.checks.memory import CheckMemory
@@ -54,6 +56,7 @@ class HealthChecks(Part):
     :param journal_batch: see `Journal.batch`.
     :param is_leaving: returns whether this node is shutting down.
     :param ranking: receives the state of the plain TCP checks.
+    :param stays: receives the probes, and says when their timeouts have no effect.
     :param run_file: keeps their reactions for later runs.
     :param dead_ports: is called when the first check with a `watched_port` starts.
     :param healthy: the systems that were healthy before a graceful restart, and stay so.
@@ -72,6 +75,7 @@ class HealthChecks(Part):
         journal_batch: Batch = nullcontext,
         is_leaving: Callable[[], bool] = lambda: False,
         ranking: SilenceRanking | None = None,
+        stays: Stays | None = None,
         run_file: RunFile | None = None,
         dead_ports: DeadPortSourceFactory | None = None,
         healthy: Collection[str] = (),
@@ -82,6 +86,7 @@ class HealthChecks(Part):
         self._make_dead_ports = dead_ports
         self._dead_ports: DeadPortSource | None = None
         self._ranking = ranking
+        self._stays = stays
         self._run_file = run_file
         self._is_leaving = is_leaving
         self._journal_batch = journal_batch
@@ -95,6 +100,7 @@ class HealthChecks(Part):
         self._note = note
         self._paused = paused
         self._schedules = ProbeSchedules(clock, self._stalled, self._batch)
+        self._reconsidered: set[str] = set()  # the systems whose stay has just changed
         self._last_stall = float("-inf")
         # From `resume` until `start`, by system and check name.
         self._resumed: dict[tuple[str, str], CheckMemory] = {}
@@ -139,7 +145,32 @@ class HealthChecks(Part):
             is_disabled=lambda: self._config.is_disabled(system),
             reaction_changed=lambda: self._timers.ensure(STORE_DELAY, self._store_reactions),
             silence_changed=lambda: self._timers.ensure(0, self._report_silences),
+            probed=partial(self._probed, system),
+            may_stay=lambda: self._stays is not None and self._stays.may_stay(system),
         )
+
+    def _probed(self, system: str, check: str, turn: ProbeTurn) -> None:
+        if self._stays is not None:
+            self._stays.probed(system, check, turn, partial(self._times_out, system))
+
+    def _times_out(self, system: str) -> bool:
+        """Return whether a check gets no answer, apart from those for which that only warns."""
+        return any(
+            runner.state.outcome.is_unanswered and runner.check.timeout_penalty != 0
+            for runner in self._checks.get(system, ())
+        )
+
+    def _stay_changed(self, system: str) -> None:
+        self._reconsidered.add(system)
+        self._timers.ensure(0, self._reconsider)  # after the running probe's own report
+
+    def _reconsider(self) -> None:
+        systems = sorted(self._reconsidered)
+        self._reconsidered.clear()
+        with self._batch():
+            for system in systems:
+                for runner in self._checks.get(system, ()):
+                    runner.reconsider()
 
     def _store_reactions(self) -> None:
         if self._run_file is not None:
@@ -194,6 +225,8 @@ class HealthChecks(Part):
             runner.retire()
         if self._ranking is not None:
             self._ranking.switch(config)
+        for runner in self._all():
+            runner.reconsider()  # the change may have ended a stay
         self._report_silences()
         self._store_reactions()
         self._lag_monitor.stop()
@@ -269,6 +302,8 @@ class HealthChecks(Part):
     def start(self) -> None:
         """Start all checks; a system is not served until each has its first result."""
         self._eligibility.failing_for = self._failing_for
+        if self._stays is not None:
+            self._stays.observers.append(self._stay_changed)
         self._watch_stalls()
         self._recall_reactions()
         with self._eligibility.batch():

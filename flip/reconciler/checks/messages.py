@@ -25,12 +25,18 @@ def describe_exclusion(check: Check, cause: ExclusionCause) -> str | None:
 
 
 def describe_pass(
-    check: Check, before: CheckState, *, failed_for: float | None, others_pass: bool
+    check: Check,
+    before: CheckState,
+    *,
+    failed_for: float | None,
+    others_pass: bool,
+    was_tolerated: bool = False,
 ) -> tuple[EventKind | None, str]:
     """Return the kind of event, if any, and the message for a check that now passes.
 
     :param failed_for: the seconds since the service was last seen to work, if that is known.
     :param others_pass: whether the system's other checks leave this node healthy.
+    :param was_tolerated: whether a stay has kept the failure from having any effect.
     """
     if check.role:
         return "role", f"this node is primary: its {check.title} passes"
@@ -38,7 +44,7 @@ def describe_pass(
     again = "" if is_first else " again"
     if not is_first and failed_for is not None:
         again += f", after a failure of up to {failed_for:.1f} s"
-    was_eligible = before.demotion(check) is not None
+    was_eligible = was_tolerated or before.demotion(check) is not None
     if was_eligible or not others_pass:  # the node's health does not change
         kind: EventKind | None = None if is_first else "check-passed"
         return kind, f"the {check.title} passes{again}"
@@ -46,7 +52,9 @@ def describe_pass(
     return "fit", f"this node is healthy{again}{detail}"
 
 
-def describe_failure(check: Check, state: CheckState) -> tuple[EventKind, str]:
+def describe_failure(
+    check: Check, state: CheckState, *, is_tolerated: bool = False
+) -> tuple[EventKind, str]:
     """Return the kind of event and the message for a check that does not pass."""
     if state.outcome is CheckOutcome.SILENT:
         cause = f"its {check.title} gets no answer: {state.reason}"
@@ -57,6 +65,11 @@ def describe_failure(check: Check, state: CheckState) -> tuple[EventKind, str]:
     cause = f"its {check.title} failed{repeated}: {state.reason}"
     if check.role:
         return "role", f"this node is a standby, {cause}"
+    if is_tolerated:
+        return (
+            "demoted",
+            f"this node keeps its resources, because moves have not helped, but {cause}",
+        )
     if state.outcome is CheckOutcome.HUNG:
         return "demoted", f"this node gives way to a peer whose service reacts, {cause}"
     penalty = state.demotion(check)

@@ -17,6 +17,7 @@ class CheckResults(NamedTuple):
     :ivar changes_at: when the outcome of a link check changes if the link stays as it is.
     :ivar silence: what peers are told about a plain TCP check.
     :ivar stopped_reacting_at: the target of such a check if `TcpState.has_stopped_reacting`.
+    :ivar is_tolerated: whether the check fails, but a stay keeps that from having any effect.
     """
 
     outcome: CheckOutcome
@@ -30,6 +31,7 @@ class CheckResults(NamedTuple):
     changes_at: float | None = None
     silence: Silence = Silence.NONE
     stopped_reacting_at: str | None = None
+    is_tolerated: bool = False
 
     @property
     def fit(self) -> bool | None:

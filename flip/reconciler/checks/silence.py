@@ -7,6 +7,8 @@ whose own is silent takes a penalty in two cases:
 
 - It holds nothing in the system. That keeps resources from moving to it.
 - A peer whose service reacts can take over, and so can no peer that does not report its silence.
+
+An owner that stays takes none; see `flip.reconciler.candidacy.stay_states`.
 """
 
 from __future__ import annotations
@@ -19,9 +21,9 @@ from twisted.internet.interfaces import IReactorTime
 from flip.base.timers import Timers
 from flip.cluster.wire.eligibility import SILENCE_PENALTY, EligibilityState
 from flip.cluster.wire.silences import Silence, encode_silences, silence_of
-from flip.config import Check, Config, System
-from flip.config.sections.checks import PENALTY_ROOM, penalty_size
+from flip.config import Check, Config
 from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.candidacy.penalty_room import ranked_systems
 from flip.reconciler.cluster.cluster_view import ClusterView
 from flip.reconciler.cluster.membership import ClusterMembership
 
@@ -40,6 +42,7 @@ class SilenceRanking:
     """Gossips in which systems this node's service is silent, and imposes the penalty for that.
 
     :param holds: returns whether this node claims any data point of a system.
+    :param may_stay: see `Stays.may_stay`.
     """
 
     def __init__(
@@ -50,11 +53,13 @@ class SilenceRanking:
         cluster_view: ClusterView,
         eligibility: Eligibility,
         holds: Callable[[str], bool],
+        may_stay: Callable[[str], bool],
     ) -> None:
         self._membership = membership
         self._cluster_view = cluster_view
         self._eligibility = eligibility
         self._holds = holds
+        self._may_stay = may_stay
         self._timers = Timers(clock)
         self._ranked = ranked_systems(config.systems)
         self._silent: dict[str, _Silent] = {}
@@ -98,6 +103,8 @@ class SilenceRanking:
             self._timers.ensure(PERIOD, self._rank)
 
     def _gives_way(self, system: str, own: Silence) -> bool:
+        if self._may_stay(system):
+            return False
         roster = self._membership.roster
         states = self._cluster_view.eligibility_states(system)
         peers = {id: silence_of(roster[id].record, system) for id in states if id != roster.me}
@@ -112,15 +119,3 @@ def _cost(check: Check) -> int:
     """Return the penalty for silence, which is the check's own if it has one for timeouts."""
     own = check.demotion(timed_out=True)
     return SILENCE_PENALTY if own is None else own
-
-
-def ranked_systems(systems: Mapping[str, System]) -> set[str]:
-    """Return the systems with a plain TCP check whose penalty fits into the gossiped record."""
-    ranked = {name for name in systems if any(check.can_demote for check in systems[name].checks)}
-    room = PENALTY_ROOM - sum(map(penalty_size, ranked))
-    for name in sorted(systems.keys() - ranked):
-        if any(check.awaits_reaction for check in systems[name].checks):
-            room -= penalty_size(name)
-            if room >= 0:
-                ranked.add(name)
-    return ranked

@@ -16,7 +16,7 @@ A `Resource` is a system and a member of one of its data points, such as one VIP
 from __future__ import annotations
 
 import json
-from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -66,6 +66,7 @@ class StateHooks(Part):
 
     :param adopted: the previous run ended in a graceful restart, and this one holds its resources.
     :param complete: besides that, the previous run has missed no call.
+    :ivar observers: are called with a system when one of its jobs has ended.
     """
 
     def __init__(
@@ -80,6 +81,7 @@ class StateHooks(Part):
         adopted: bool,
         complete: bool,
     ) -> None:
+        self.observers: list[Callable[[str], None]] = []
         self._equipment = equipment
         self._node = equipment.config.id
         self._adopted = adopted
@@ -121,6 +123,15 @@ class StateHooks(Part):
             for job in jobs
             if (resource := _resource(job)) in self._held and self._program(resource)
         )
+
+    def failing_acquisitions(self, system: str) -> set[str]:
+        """Return the held data points of a system whose last `on_acquire` has failed."""
+        return {
+            self._held[resource]
+            for job in self._queue.failed.values()
+            if job.subject == system and job.state == ACQUIRE
+            if (resource := _resource(job)) in self._held
+        }
 
     def remembering(self) -> RememberingObjects:
         """Return this part, under the name of its memory."""
@@ -262,6 +273,8 @@ class StateHooks(Part):
         done = (_resource(job) for job in jobs if not job.error)
         self._discharge([resource for resource in done if not self._queue.awaits(resource)])
         self._repeat_undone(called)
+        for observer in self.observers:
+            observer(jobs[0].subject)
 
     def _repeat_undone(self, called: Sequence[_Job]) -> None:
         """Call `on_acquire` again for each held resource that was released under any name."""

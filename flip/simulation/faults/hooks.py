@@ -195,6 +195,20 @@ class HangCheck(_CheckFault):
 
 
 @dataclass(frozen=True)
+class OverloadCheck(_CheckFault):
+    """A service that is too busy for its health check while it has the clients."""
+
+    kind: ClassVar[str] = "overload-check"
+    example: ClassVar[str] = "flip,flip1/ip@20-80"
+    meaning: ClassVar[str] = (
+        "the system's health check gets no answer while the node serves any of its data points."
+    )
+
+    def affected(self, machine: Machine) -> set[str]:
+        return machine.faults.checks.overloaded
+
+
+@dataclass(frozen=True)
 class FlapCheck(_CheckFault):
     """A health check that fails intermittently."""
 

@@ -58,6 +58,7 @@ KINDS: dict[str, type[Fault]] = {
         hooks.SlowHook,
         hooks.FailCheck,
         hooks.HangCheck,
+        hooks.OverloadCheck,
         hooks.FlapCheck,
         roles.Promote,
         roles.Demote,

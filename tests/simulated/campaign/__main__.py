@@ -27,6 +27,7 @@ from tests.simulated.campaign.generator import (
     CLOUDS,
     FENCED_CHANGES,
     HOLD_CHANGES,
+    OVERLOADS,
     PLANNED_WORK,
     generate,
 )
@@ -150,7 +151,7 @@ def _report(progress: Progress) -> None:
         )
         for event, count in sorted(tally.window_events.items()):
             print(f"    {event}: {count}")
-    if progress.next > PLANNED_WORK:
+    if PLANNED_WORK < progress.next <= OVERLOADS:
         print("passed schedules that reached each feature:")
         by_first_seed: dict[int, Iterable[str]] = {
             PLANNED_WORK: Reached,

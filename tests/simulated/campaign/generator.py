@@ -47,6 +47,7 @@ from tests.simulated.campaign.lease_faults import (
 from tests.simulated.campaign.lost_quorum import with_lost_quorum
 from tests.simulated.campaign.maintenance import MaintenancePlan, service_cluster
 from tests.simulated.campaign.outdated import with_outdated_nodes
+from tests.simulated.campaign.overloads import with_overload
 from tests.simulated.campaign.roles import role_faults, with_roles
 from tests.simulated.campaign.services import add_service, fence_faults, kill_faults, service_faults
 from tests.simulated.campaign.silence import SilentService, add_silent_role
@@ -84,6 +85,7 @@ HOLD_CHANGES = 10_000_000  # changes and removals while an owner with `hold` is 
 PLANNED_WORK = 11_000_000  # `flip disable`, shutdowns and `vip_first`, with changes and removals
 ALERTS = 12_000_000  # `alert`, with lasting faults, relapses and faults of deliveries
 CLOUDS = 13_000_000  # `cloud`, with faults of its API and foreign assignments
+OVERLOADS = 14_000_000  # services that fail under their owner's load
 
 
 def generate(seed: int, servers: int | None = None) -> Schedule:
@@ -98,20 +100,21 @@ def generate(seed: int, servers: int | None = None) -> Schedule:
     slowly stops a fenced resource, and from seed `HOLD_CHANGES` on, changes meet an owner that is
     cut off and keeps its lease. From seed `PLANNED_WORK` on, a service is disabled and its cluster
     is shut down. From seed `ALERTS` on, the cluster sends alerts about faults that last. From seed
-    `CLOUDS` on, a cloud routes its VIPs.
+    `CLOUDS` on, a cloud routes its VIPs. From seed `OVERLOADS` on, a service fails under its load.
 
     :param servers: the cluster size; by default, two to five at random.
     """
-    if seed >= CLOUDS:
-        return _with_hold(_with_cloud(seed, servers))
-    if seed >= ALERTS:
-        return with_alerts(seed, servers)
-    if seed >= PLANNED_WORK:
-        return _with_planned_work(seed, servers)
-    if seed >= HOLD_CHANGES:
-        return with_hold_changes(seed, servers)
-    if seed >= FENCED_CHANGES:
-        return with_fenced_changes(seed, servers)
+    generators: dict[int, Callable[[int, int | None], Schedule]] = {
+        OVERLOADS: with_overload,
+        CLOUDS: lambda seed, servers: _with_hold(_with_cloud(seed, servers)),
+        ALERTS: with_alerts,
+        PLANNED_WORK: _with_planned_work,
+        HOLD_CHANGES: with_hold_changes,
+        FENCED_CHANGES: with_fenced_changes,
+    }
+    for first_seed, generator in generators.items():
+        if seed >= first_seed:
+            return generator(seed, servers)
     if seed >= OUTDATED:
         return _with_hold(with_outdated_nodes(seed, servers))
     if seed >= HUNG_DISKS:

@@ -14,7 +14,8 @@ from flip.simulation.machine import Machine
 
 QUORUM_WAIT = 300.0  # seconds for which a cleanly started node may await quorum
 STARTUP = 15.0  # seconds within which a new run shows the problems of the previous one again
-OUTAGES = (AlarmCode.SERVICE_DOWN, AlarmCode.SERVICE_DOUBTFUL)  # besides `unserved`
+# The codes for an outage, besides `unserved`.
+OUTAGES = (AlarmCode.SERVICE_DOWN, AlarmCode.SERVICE_DOUBTFUL, AlarmCode.SERVICE_OVERLOADED)
 WITHOUT_QUORUM = (AlarmCode.NO_QUORUM, AlarmCode.UNSERVED)
 
 

@@ -92,6 +92,11 @@ class FailureDetected(Invariant):
         """Restart the machine's timers; the kernel reports a link change immediately."""
         self._changed(machine)
 
+    def served_changed(self, machine: Machine, point: Point, serves: bool) -> None:
+        """Restart the machine's timers if the result of a check depends on its load."""
+        if machine.faults.checks.overloaded:
+            self._changed(machine)
+
     def fault_changed(self, fault: FaultFacts, began: bool) -> None:
         """Look for changed check faults or clock rates as soon as the fault has been applied."""
         if any(self._bounds.values()):

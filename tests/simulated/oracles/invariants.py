@@ -53,6 +53,7 @@ from tests.simulated.oracles.relayed import RelayedGivesWay
 from tests.simulated.oracles.reports import OutagesReported
 from tests.simulated.oracles.served import Served
 from tests.simulated.oracles.services import PatientStart, ServiceOrder, ServiceRestarted
+from tests.simulated.oracles.stays import FutileMovesStop, StayJustified
 
 
 class Invariants:
@@ -110,6 +111,8 @@ class Invariants:
             PauseHonoured(world, truth),
             DisableHonoured(world, truth),
             NoNeedlessMove(world, truth),
+            StayJustified(world, truth),
+            FutileMovesStop(world, truth),
             FailbackRespected(world, truth),
             HealthyOwnerKept(world, truth),
             FollowsPrimary(world, truth),

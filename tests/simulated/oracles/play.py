@@ -27,7 +27,7 @@ from tests.simulated.oracles.stop_window import StopWindow
 from tests.simulated.oracles.stops import StopLimit
 
 SIGNAL = 0.2  # seconds within which a slow process handles a signal or a check result
-CHECK_FAULTS = {"fail-check", "hang-check", "flap-check", "promote", "demote"}
+CHECK_FAULTS = {"fail-check", "hang-check", "flap-check", "overload-check", "promote", "demote"}
 STARTING = 5.0  # seconds that a node may take to become ready, in addition to its probes
 
 

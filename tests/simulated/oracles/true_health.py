@@ -1,7 +1,8 @@
 """What a node ought to conclude from the faults of its checks, and how its record contradicts that.
 
 A failing check with a penalty only lowers a node's preference; one without makes it unhealthy. A
-check that hangs counts as failed, unless it has a `timeout_penalty`, which then applies instead.
+check that hangs counts as failed, unless it has a `timeout_penalty`, which then applies instead,
+or the node stays (R14).
 """
 
 from __future__ import annotations
@@ -9,16 +10,19 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from flip.cluster.wire.eligibility import (
+    ACQUIRE_PENALTY,
     SILENCE_PENALTY,
     EligibilityState,
     ExclusionCause,
     exclusion_cause,
 )
+from flip.cluster.wire.overloads import Overload, overload_of
 from flip.cluster.wire.roles import ServiceRole, role_report
 from flip.config import Check
 from flip.simulation.health import (
     advertised_penalty,
     always_fails,
+    hangs,
     has_fault,
     is_silent,
     role_may_deny,
@@ -52,7 +56,16 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     timeout_penalties = sum(check.timeout_penalty or 0 for check in uncertain)
     if any(is_silent(machine, system, check) for check in machine.config.systems[system].checks):
         timeout_penalties += SILENCE_PENALTY  # it depends on the peers
-    return best, worst._replace(penalty=worst.penalty + timeout_penalties)
+    hook_penalty = ACQUIRE_PENALTY if _may_have_failed_to_acquire(machine, system) else 0
+    return best, worst._replace(penalty=worst.penalty + timeout_penalties + hook_penalty)
+
+
+def _may_have_failed_to_acquire(machine: Machine, system: str) -> bool:
+    """Return whether a system's `on_acquire` fails on a machine, or has been unreliable."""
+    if machine.config.systems[system].on_acquire is None:
+        return False
+    is_failing = any(event == "acquire" for event, _ in machine.faults.failing_hooks)
+    return is_failing or machine.world.state_hooks_flaky_until > 0
 
 
 def _failing_and_uncertain(machine: Machine, system: str) -> tuple[set[Check], set[Check]]:
@@ -65,11 +78,14 @@ def _failing_and_uncertain(machine: Machine, system: str) -> tuple[set[Check], s
         frozen = [check for check in checks if is_pausable(check)]
         failing = [check for check in failing if check not in frozen]
         uncertain += frozen
+    # `StayJustified` checks that a node may say so.
+    record = None if machine.node is None else machine.beliefs.record
+    is_staying = overload_of(record, system) is Overload.STAYING
     for check in checks:
-        hangs = has_fault(machine, faults.hangs, system, check)
-        has_full_queue = hangs and is_silent(machine, system, check)
+        times_out = hangs(machine, system, check)
+        has_full_queue = times_out and is_silent(machine, system, check)
         only_demotes = has_full_queue or check.timeout_penalty is not None
-        if hangs and only_demotes and check in failing:
+        if times_out and (only_demotes or is_staying) and check in failing:
             failing.remove(check)  # it stays failed only if it had failed before it hung
             uncertain.append(check)
     return set(failing), set(uncertain)
@@ -83,7 +99,7 @@ def is_pausable(check: Check) -> bool:
 def _role_may_be_silent(machine: Machine, system: str, check: Check) -> bool:
     """Return whether a role check can end with neither "primary" nor "standby"."""
     faults = machine.faults.checks
-    if has_fault(machine, faults.hangs, system, check):
+    if hangs(machine, system, check):
         return True
     return check.standby is not None and has_fault(
         machine, faults.fails | faults.flaps, system, check

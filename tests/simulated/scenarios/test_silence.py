@@ -11,6 +11,7 @@ from hamcrest import (
 )
 
 from flip.cluster.wire.eligibility import SILENCE_PENALTY
+from flip.reconciler.candidacy.stay_states import TRIAL
 from flip.reconciler.checks.health import STORE_DELAY
 from tests.simulated.scenarios.case import SETTLING, holdings
 from tests.simulated.scenarios.penalty_case import TIMING, DelayCase
@@ -58,6 +59,8 @@ class SilenceTests(DelayCase):
         self.expect_move("n0", to="n1")
         expected = has_entries(fit=False, timeout_penalty=SILENCE_PENALTY)
         assert_that(self.check_of("n0"), expected)
+        self.silence()
+        self.expect_nothing_for(TRIAL - 1)
         self.expect_move(to="n0")
 
     def test_service_that_has_never_reacted_passes(self):
@@ -69,6 +72,8 @@ class SilenceTests(DelayCase):
     def test_peers_that_are_hung_or_have_never_reacted_are_passed_over(self):
         self.begin_with(silent=["n1"])
         self.expect_move("n0", "n1", to="n2")
+        self.silence("n1")
+        self.world.run(TRIAL - 1)
         self.expect_move("n1", to="n0")
         assert_that(self.status("n1")["systems"]["ip"]["penalty"], equal_to(0))
         self.expect_move("n0", "n1", to="n2")

@@ -16,6 +16,7 @@ from flip.simulation.faults.hooks import (
     FlapCheck,
     HangCheck,
     HangHook,
+    OverloadCheck,
     SlowHook,
 )
 from flip.simulation.faults.links import Conflict, LinkDown, Overrun, Unplug, Vanish
@@ -94,7 +95,7 @@ def faults() -> st.SearchStrategy[Fault]:
     ]
     of_parts = [
         st.builds(cls, spans(), NODES, st.none() | DATA)
-        for cls in (FailCheck, HangCheck, FlapCheck, Drain, Pause, LinkDown, Unplug)
+        for cls in (FailCheck, HangCheck, OverloadCheck, FlapCheck, Drain, Pause, LinkDown, Unplug)
     ]
     return st.one_of(
         *of_nodes,

@@ -31,6 +31,11 @@ class CheckOutcome(enum.Enum):
         return None if self is CheckOutcome.UNKNOWN else self is CheckOutcome.PASSING
 
     @property
+    def is_unanswered(self) -> bool:
+        """Whether a check without a role fails only by timeouts or silence, as load can cause."""
+        return self in (CheckOutcome.TIMED_OUT, CheckOutcome.HUNG)
+
+    @property
     def is_undecided(self) -> bool:
         """Whether no result has set the outcome yet."""
         return self in (CheckOutcome.UNKNOWN, CheckOutcome.PRESUMED)

@@ -33,7 +33,8 @@ MARKS = [slow]
 
 CLOUD_FAULTS = ("fail-api", "slow-api", "read-only-api", "slow-assign", "reassign")
 ADDRESS_FAULTS = (
-    "fail-check", "hang-check", "flap-check", "link", "unplug", "vanish", "overrun", "conflict",
+    "fail-check", "hang-check", "overload-check", "flap-check", "link",
+    "unplug", "vanish", "overrun", "conflict",
     "no-witness",
 )  # fmt: skip
 UNIT_FAULTS = (

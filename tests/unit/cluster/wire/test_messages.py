@@ -95,6 +95,7 @@ class CodecTests(SynchronousTestCase):
             b"",
             b"",
             [],
+            b"",
         ]
         raw = [["a", raw_record, b"claims", 5, ["b"]]]
         points = (("x", ClaimNumber(7, 2)),)
@@ -176,6 +177,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             b"",
             b"",
             [],
+            b"",
             {"new": "field"},
         ]
         update = ["a", record, None, 0, [], b"new", ["field"]]
@@ -194,6 +196,7 @@ class RollingUpgradeTests(SynchronousTestCase):
             {"draining": b"\x78"},
             {"silences": b"\x80"},
             {"fault_ages": (0,)},
+            {"overloads": b"\1tag"},
             {"files": bytes(8)},
             {"revision": 1},
             {"revision": 1 << 40},

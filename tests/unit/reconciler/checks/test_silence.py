@@ -10,8 +10,8 @@ from flip.config.build import layout
 from flip.config.sections.checks import PENALTY_ROOM
 from flip.errors import CheckFailed, CheckTimedOut, NoReaction
 from flip.reconciler.candidacy.eligibility import Eligibility
+from flip.reconciler.candidacy.penalty_room import ranked_systems
 from flip.reconciler.checks.check import HealthCheck
-from flip.reconciler.checks.silence import ranked_systems
 from flip.reconciler.local.hook_queue import PassScheduler
 from tests.simulated.scenarios.case import larger
 from tests.support.configuration import config, system

@@ -13,6 +13,7 @@ from flip.cluster.wire.eligibility import EligibilityState
 from flip.config import Config, load
 from flip.errors import BadFault
 from flip.kernel.interface import Address
+from flip.reconciler.candidacy.stay_states import TRIAL
 from flip.simulation.faults import check, read, schedule_faults
 from flip.simulation.faults.links import FOREIGN_MAC
 from flip.simulation.kernel import answers
@@ -124,12 +125,12 @@ class CheckFaultTests(FaultTestCase):
     """Faults of health checks."""
 
     def test_node_hands_over_while_its_check_fails_or_hangs(self) -> None:
-        for kind in ("fail-check", "hang-check"):
+        for kind, wait in (("fail-check", 0), ("hang-check", TRIAL)):
             world = self.faulty(system(check=CHECK), f"{kind} flip1/ip@5-10")
             world.run(5)
             assert_that(world["flip1"].eligibility_state("ip"), equal_to(EligibilityState.UNFIT))
             assert_that(holdings(world), equal_to(FLIP1_DOWN))
-            world.run(6)
+            world.run(6 + wait)
             assert_that(holdings(world), equal_to(ALL_ACTIVE))
 
     def test_flapping_check_alternates_between_healthy_and_unhealthy(self) -> None:
