@@ -35,7 +35,7 @@ def with_overload(seed: int, servers: int | None) -> Schedule:
     faults = [f"overload-check {','.join(overloaded)}/s@{begin:.3f}-{end:.3f}"]
     if rng.random() >= UNDISTURBED:
         for _ in range(rng.randint(1, 3)):
-            faults.append(_disturbance(rng, holders, rng.uniform(begin, end - 10)))
+            faults.append(_disturbance(rng, holders, rng.uniform(begin, end - 10), end))
     faults.sort(key=lambda fault: read(fault).span.begin)
     duration = max(read(fault).span.last for fault in faults) + 0.1
     return Schedule(config, seed, round(duration, 1), tuple(faults))
@@ -53,9 +53,10 @@ def _add_checks(rng: random.Random, system: Settings) -> None:
         system["type"] = rng.choice(["failover", "failover", "shard"])
 
 
-def _disturbance(rng: random.Random, holders: list[str], begin: float) -> str:
+def _disturbance(rng: random.Random, holders: list[str], begin: float, latest: float) -> str:
     id = rng.choice(holders)
     if rng.random() < 0.25:
         return f"{rng.choice(('upgrade', 'upgrade', 'restart'))} {id}@{begin:.3f}"
     kind = rng.choice((*LASTING, *COMMANDS))
-    return f"{kind} {id}@{begin:.3f}-{begin + rng.uniform(3, 20):.3f}"
+    end = min(begin + rng.uniform(3, 20), latest - 1)
+    return f"{kind} {id}@{begin:.3f}-{end:.3f}"

@@ -54,10 +54,19 @@ def true_health(machine: Machine, system: str) -> tuple[TrueHealth, TrueHealth]:
     best = health(failing)
     worst = health(failing | uncertain)
     timeout_penalties = sum(check.timeout_penalty or 0 for check in uncertain)
-    if any(is_silent(machine, system, check) for check in machine.config.systems[system].checks):
+    if any(
+        _may_be_silent(machine, system, check) for check in machine.config.systems[system].checks
+    ):
         timeout_penalties += SILENCE_PENALTY  # it depends on the peers
     hook_penalty = ACQUIRE_PENALTY if _may_have_failed_to_acquire(machine, system) else 0
     return best, worst._replace(penalty=worst.penalty + timeout_penalties + hook_penalty)
+
+
+def _may_be_silent(machine: Machine, system: str, check: Check) -> bool:
+    """Return whether a check gets no reaction, or its timeouts may continue an earlier silence."""
+    overloaded = machine.faults.checks.overloaded
+    had_load = check.awaits_reaction and has_fault(machine, overloaded, system, check)
+    return is_silent(machine, system, check) or (had_load and hangs(machine, system, check))
 
 
 def _may_have_failed_to_acquire(machine: Machine, system: str) -> bool:
@@ -83,7 +92,7 @@ def _failing_and_uncertain(machine: Machine, system: str) -> tuple[set[Check], s
     is_staying = overload_of(record, system) is Overload.STAYING
     for check in checks:
         times_out = hangs(machine, system, check)
-        has_full_queue = times_out and is_silent(machine, system, check)
+        has_full_queue = times_out and _may_be_silent(machine, system, check)
         only_demotes = has_full_queue or check.timeout_penalty is not None
         if times_out and (only_demotes or is_staying) and check in failing:
             failing.remove(check)  # it stays failed only if it had failed before it hung

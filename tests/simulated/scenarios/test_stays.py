@@ -24,7 +24,9 @@ from flip.simulation.faults import read
 from flip.simulation.faults.fault import schedule_faults
 from flip.simulation.observer import WorldObserver
 from flip.simulation.world import Violation
+from tests.simulated.campaign.generator import OVERLOADS, generate
 from tests.simulated.oracles import stays as stay_oracles
+from tests.simulated.oracles.play import play
 from tests.simulated.scenarios.case import ADDRESSES, larger
 from tests.simulated.scenarios.penalty_case import TIMING, DelayCase
 from tests.support.marks import first_tier
@@ -157,6 +159,11 @@ class StayTests(OverloadCase):
         self.do("hang-check n0", then=FAILOVER)
         self.expect_moves("n1")
 
+    def test_system_with_a_role_check_is_never_tried(self):
+        self.begin(check=[HTTP, HTTP | {"name": "primary", "role": True}])
+        self.do("overload-check n0/ip/web", then=FAILOVER)
+        assert_that(self.world["n0"].beliefs.record.overloads, equal_to(b""))
+
     def test_peer_that_freezes_during_the_trial_hands_back(self):
         self.begin()
         self.do("hang-check n0", then=ROUND / 2, lasting=3)
@@ -268,6 +275,10 @@ class FurtherStayTests(OverloadCase):
 
 
 class InvariantTests(OverloadCase):
+    def test_random_schedules(self):
+        for seed in (*range(8), 52, 106):
+            play(generate(OVERLOADS + seed))
+
     def test_moves_without_a_stay_are_a_violation(self):
         self.patch(stay_states, "RELIEF", 0.0)
         violation = self.assertRaises(Violation, self.begin_stay)
@@ -319,11 +330,12 @@ class OnAcquireTests(OnAcquireCase):
         for id in self.world.machines:
             assert_that(self.problems(id), has_item(("service-doubtful", "critical")))
 
-    def test_exclusive_vip_stays_and_is_critical(self):
-        self.begin(exclusive=True)
-        self.break_hook("n0", then=12)
-        self.expect_moves()
-        assert_that(self.problems("n1"), has_item(("service-doubtful", "critical")))
+    def test_exclusive_vip_and_one_with_units_stay_and_are_critical(self):
+        for settings in ({"exclusive": True}, {"units": ["web.service"]}):
+            self.begin(**settings)
+            self.break_hook("n0", then=12)
+            self.expect_moves()
+            assert_that(self.problems("n1"), has_item(("service-doubtful", "critical")))
 
 
 class FurtherOnAcquireTests(OnAcquireCase):
