@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from flip.config import System
+from flip.config.address_hooks import names_address_hook
 from flip.config.sections.checks import PENALTY_ROOM, penalty_size
 
 
@@ -33,6 +34,6 @@ def follows_on_acquire(system: System) -> bool:
 
     It moves only ordinary VIPs. Clients may not need the hook, so it must not restart a service.
     """
-    is_plain_vip = system.provider is not None and not system.runs_programs
+    is_plain_vip = not system.runs_programs or names_address_hook(system)
     is_ordinary = not (system.exclusive or system.role_check or system.type == "replicate")
     return system.on_acquire is not None and is_plain_vip and is_ordinary

@@ -348,6 +348,21 @@ class FurtherOnAcquireTests(OnAcquireCase):
         self.expect_moves()
         assert_that(self.problems("n0"), empty())
 
+    def test_vip_that_the_hook_ip_up_adds_moves_too(self):
+        describe = self.describe
+
+        def with_kept_hooks(**settings):
+            description = describe(**settings)
+            system = description["cluster"]["system"]["ip"]
+            del system["provider"]
+            system |= {"alive": "ip_up", "down": "ip_down", "config": {"interface": "lo"}}
+            return description
+
+        self.describe = with_kept_hooks
+        self.begin()
+        self.break_hook("n0", then=12)
+        self.expect_moves("n1")
+
     def test_demoted_node_takes_over_from_a_hung_service(self):
         self.begin(check=[PLAIN])
         self.break_hook("n0", then=12)
