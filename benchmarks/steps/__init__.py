@@ -1,0 +1,1 @@
+"""The longest step of the event loop for each route and command, on real nodes."""
