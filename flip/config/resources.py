@@ -8,7 +8,7 @@ point that have it.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from flip.base.unit_names import instance
@@ -44,7 +44,33 @@ def unit_resource(unit: str, datum: str) -> str:
 
 def slots(system: System) -> Iterator[ResourceSlot]:
     """Yield every resource of a system: the members and the units of each data point."""
-    for datum in system.data:
+    return _slots_of(system, system.data)
+
+
+def lost_slots(system: System, successor: System | None) -> set[ResourceSlot]:
+    """Return the slots that a system has and its successor of the same name lacks."""
+    if successor is None:
+        return set(slots(system))
+    changed = _changed_data(system, successor)
+    kept = _slots_of(successor, changed.intersection(successor.data) if changed else ())
+    return set(_slots_of(system, changed)).difference(kept)
+
+
+def _changed_data(old: System, new: System) -> set[str]:
+    """Return the data points of `old` that may have other resources in `new`, or none.
+
+    Comparing names saves parsing thousands of VIPs.
+    """
+    if old.units != new.units:
+        return set(old.data)
+    removed = set() if old.data == new.data else set(old.data).difference(new.data)
+    special = old.special.keys() | new.special.keys()
+    regrouped = {datum for datum in special if old.special.get(datum) != new.special.get(datum)}
+    return removed | (regrouped.intersection(old.data) if regrouped else regrouped)
+
+
+def _slots_of(system: System, data: Iterable[str]) -> Iterator[ResourceSlot]:
+    for datum in data:
         point = system.special.get(datum)
         members = (datum,) if point is None else point.members
         for member in members:
@@ -80,9 +106,12 @@ def changed_slots(
     before: Mapping[str, System], after: Mapping[str, System]
 ) -> tuple[set[ResourceSlot], set[ResourceSlot]]:
     """Return the slots that a change removes, and those that it adds."""
-    old = {slot for system in _differing(before, after).values() for slot in slots(system)}
-    new = {slot for system in _differing(after, before).values() for slot in slots(system)}
-    return old - new, new - old
+    return _all_lost_slots(before, after), _all_lost_slots(after, before)
+
+
+def _all_lost_slots(before: Mapping[str, System], after: Mapping[str, System]) -> set[ResourceSlot]:
+    changed = _differing(before, after).items()
+    return {slot for name, system in changed for slot in lost_slots(system, after.get(name))}
 
 
 def _differing(systems: Mapping[str, System], others: Mapping[str, System]) -> dict[str, System]:
@@ -132,12 +161,15 @@ def sources(
 
     Unlike in `origins`, one gained resource is enough, and its former system may still have it.
     """
+    holders: dict[str, list[str]] = {}  # by resource
+    for former in among:
+        for resource in before.get(former, ()):
+            holders.setdefault(resource, []).append(former)
     by_system = {}
     for name, resources in after.items():
         gained = set(resources).difference(before.get(name, ()))
-        by_system[name] = tuple(
-            sorted(former for former in among if gained.intersection(before.get(former, ())))
-        )
+        formers = {former for resource in gained for former in holders.get(resource, ())}
+        by_system[name] = tuple(sorted(formers))
     return by_system
 
 
@@ -147,7 +179,9 @@ def system_origins(
     """Return the `origins` of systems, without examining the unchanged ones."""
     old = _differing(before, after)
     new = {name: system for name, system in after.items() if name in old or name not in before}
-    if all(name in new and _keeps_resources(old[name], new[name]) for name in old):
+    # Only a new system, or one that has lost all resources, can continue a different one.
+    keeps = _keeps_some_resource if new.keys() <= before.keys() else _keeps_resources
+    if all(name in new and keeps(old[name], new[name]) for name in old):
         return {name: [name] if name in before else [] for name in after}  # saves parsing the VIPs
     changed = origins(resources_by_system(old), resources_by_system(new))
     return {name: [name] for name in after} | changed
@@ -155,7 +189,12 @@ def system_origins(
 
 def _keeps_resources(old: System, new: System) -> bool:
     """Return True if a system evidently still has all of its resources."""
-    return old.units == new.units and old.special == new.special and {*old.data} <= {*new.data}
+    return not _changed_data(old, new)
+
+
+def _keeps_some_resource(old: System, new: System) -> bool:
+    """Return True if a system evidently still has one of its resources, or has had none."""
+    return not old.data or len(_changed_data(old, new)) < len(old.data)
 
 
 def exclusive_slots(systems: Mapping[str, System]) -> set[ResourceSlot]:

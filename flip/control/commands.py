@@ -12,6 +12,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from flip.base.steps import Computation, Steps
 from flip.config.locations import not_a_system
 from flip.control.early_handover import hand_over
 from flip.control.events_page import read_events
@@ -21,7 +22,7 @@ from flip.monitoring.parts import RunningNode
 from flip.monitoring.progress.drain_progress import drain_progress
 from flip.monitoring.reports.draining_status import expected_drain_time
 from flip.monitoring.reports.ownership import where
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import status_steps
 from flip.process.programs.queue import ProgramControl
 from flip.reconciler.candidacy import pauses
 
@@ -41,8 +42,8 @@ def commands(
 
     node = _NodeCommands(running)
     return {
-        "status": lambda request: status(running.parts),
-        "where": lambda request: where(running.parts, _text(request, "what")),
+        "status": lambda request: node.report(status_steps(running.parts)),
+        "where": lambda request: node.report(where(running.parts, _text(request, "what"))),
         "events": lambda request: read_events(running.parts.events, running.parts.clock, request),
         "retry": node.retry,
         "drain": node.drain,
@@ -66,6 +67,10 @@ class _NodeCommands:
     def __init__(self, running: RunningNode) -> None:
         self._running = running
 
+    def report[Result](self, steps: Steps[Result]) -> Computation[Result]:
+        """Compute a report after those that were requested earlier."""
+        return self._running.parts.stepper.run(steps, queue="control")
+
     def retry(self, request: Mapping[str, Any]) -> None:
         """Retry the failed hooks and programs of the named system, or of all systems."""
         system = request.get("system")
@@ -86,10 +91,11 @@ class _NodeCommands:
         durable = self._running.parts.reconciler.failback.drain(self._named_systems(request))
         return self._with_deadline(durable)
 
-    def drain_progress(self, request: Mapping[str, Any]) -> dict[str, Any]:
+    def drain_progress(self, request: Mapping[str, Any]) -> Deferred[dict[str, Any]]:
         """Report on a drain for which the client has waited `waited` seconds."""
         waited = _waited(request)
-        return drain_progress(self._running.parts, self._named_systems(request), waited)._asdict()
+        steps = drain_progress(self._running.parts, self._named_systems(request), waited)
+        return self.report(steps).addCallback(lambda progress: progress._asdict())
 
     def drain_time(self, request: Mapping[str, Any]) -> float:
         """Return the seconds of connection draining that may follow a drain; 0 for none."""

@@ -11,10 +11,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import CancelledError, Deferred, maybeDeferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
+from flip.base.steps import Computation
 from flip.base.timers import Timers
 from flip.errors import LeasesPending, StopInProgress
 from flip.monitoring.history.wording import without_countdown
@@ -49,6 +50,7 @@ class Postponement:
         self._report = report
         self._timers = Timers(clock)
         self._result: Deferred[Any] = Deferred()
+        self._computation: Computation[Any] | None = None
         self._began = clock.seconds()
         self._awaited: str | None = None  # by the last attempt
         self._awaited_since = self._began
@@ -61,12 +63,19 @@ class Postponement:
         return self._result
 
     def stop(self) -> None:
-        """Make no further attempt. The result then fires only if a running one is the last."""
+        """Make no further attempt. The result then fires only if a running one is the last.
+
+        A report is abandoned, because it changes nothing.
+        """
         self._timers.stop()
+        if self._computation is not None:
+            self._computation.cancel()
 
     def _attempt(self, command: Callable[[], object]) -> None:
         attempt = maybeDeferred(command)
-        if isinstance(attempt, ExplainedWait):
+        if isinstance(attempt, Computation):
+            self._computation = attempt
+        elif isinstance(attempt, ExplainedWait):
             self._timers.start(PAUSE, self._explain, attempt)
         attempt.addCallbacks(self._result.callback, self._failed, errbackArgs=(command,))
 
@@ -77,6 +86,8 @@ class Postponement:
             self._report_if_due()
 
     def _failed(self, failure: Failure, command: Callable[[], object]) -> None:
+        if self._computation is not None and failure.check(CancelledError):
+            return
         if not self._is_worth_waiting(failure.value):
             self._result.errback(failure)
             return

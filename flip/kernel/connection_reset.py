@@ -6,6 +6,7 @@ from collections.abc import Hashable, Sequence
 
 from flip.base.abbreviation import few
 from flip.base.log import Logger
+from flip.base.time_slicer import TimeSlicer
 from flip.kernel.addressing.plans import routing
 from flip.kernel.addressing.table import Table
 from flip.kernel.connections import TcpConnection, TcpConnections
@@ -19,7 +20,6 @@ from flip.kernel.netlink.route_messages import (
     route_payload,
 )
 from flip.kernel.netlink.rtnetlink import ACK, Request, new_address, pack
-from flip.kernel.readers import TimeSlicer
 
 LOCAL_TABLE = 255  # RT_TABLE_LOCAL
 ANY_SCOPE = 255  # RT_SCOPE_NOWHERE

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from twisted.internet.defer import CancelledError, Deferred, succeed
 
 from flip.base.advice import sysctl_name
+from flip.base.time_slicer import TimeSlicer
 from flip.base.timers import Timers
 from flip.errors import AddressError
 from flip.kernel import capabilities
@@ -59,7 +60,7 @@ from flip.kernel.macvlan.devices import Macvlans, SettingsWatch
 from flip.kernel.macvlan.refreshes import ForeignRefreshes, refresh_frame
 from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.netlink.rtnetlink import pack
-from flip.kernel.readers import Reader, TimeSlicer
+from flip.kernel.readers import Reader
 from flip.kernel.sockets import HostSockets, Sockets, socket_error
 
 if TYPE_CHECKING:

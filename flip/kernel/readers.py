@@ -5,22 +5,19 @@ from __future__ import annotations
 import errno
 import mmap
 import socket
-from collections import deque
 from collections.abc import Callable
 from typing import Any
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import maybeDeferred
 from twisted.internet.error import ConnectionDone
-from twisted.internet.interfaces import IReactorTime, IReadDescriptor
+from twisted.internet.interfaces import IReadDescriptor
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from flip.base.descriptors import free
 from flip.base.log import Logger
+from flip.base.time_slicer import TimeSlicer
 from flip.kernel.sockets import LARGEST, Sock
-
-SLICE = 0.004  # seconds of work per event-loop iteration; the last batch may overrun it
-LONGEST_SLICE = 0.1  # seconds, for urgent work
 
 _log = Logger()
 
@@ -113,48 +110,3 @@ class NetlinkReader(Reader):
         elif sender_port == 0:  # from the kernel, not from a process
             self._received(self._buffer[:size])
         return True
-
-
-class TimeSlicer:
-    """A shared time budget that spreads long work over several event-loop iterations.
-
-    All callers together use about one `SLICE` per iteration, so that the node can answer pings and
-    renew leases in between. A slice begins when a caller first asks for time, through `exhausted`
-    or `checkpoint`, and is reset in the next iteration.
-
-    :ivar urgent: whether work that had to wait gets a slice as long as that wait. Otherwise long
-        iterations leave it almost no time.
-    """
-
-    def __init__(self, reactor: IReactorTime) -> None:
-        self._reactor = reactor
-        self.urgent = False
-        self._length = SLICE  # of this iteration's slice, for urgent work
-        self._began: float | None = None  # when work began in this iteration
-        self._waiting: deque[Deferred[None]] = deque()
-
-    @property
-    def exhausted(self) -> bool:
-        """True if this iteration's time slice is used up; the first query begins the slice."""
-        now = self._reactor.seconds()
-        if self._began is None:
-            self._began = now
-            self._reactor.callLater(0, self._next_slice)
-        return now - self._began >= (self._length if self.urgent else SLICE)
-
-    async def checkpoint(self) -> None:
-        """Return at once if time is left in this iteration; otherwise wait for a later one."""
-        if self.exhausted:
-            waiting: Deferred[None] = Deferred()
-            self._waiting.append(waiting)
-            await waiting
-
-    def _next_slice(self) -> None:
-        """Start a new time slice, and wake waiters in order until it is used up."""
-        waited = 0.0
-        if self._waiting and self._began is not None:
-            waited = self._reactor.seconds() - (self._began + self._length)
-        self._length = min(max(SLICE, waited), LONGEST_SLICE)
-        self._began = None
-        while self._waiting and not self.exhausted:
-            self._waiting.popleft().callback(None)

@@ -6,6 +6,7 @@ from typing import Protocol
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.steps import Stepper
 from flip.cluster.consensus.service import ConsensusService
 from flip.cluster.journal.journal import Journal
 from flip.cluster.leases.hold_down import VoterHoldDown
@@ -55,10 +56,12 @@ class NodeParts(Protocol):
     :ivar voter_watch: knows which lease voters this node lacks.
     :ivar witness_routes: in a daemon, finds the witnesses that are behind a VIP or a peer.
     :ivar incidents: marks the events that a lasting failure repeats.
+    :ivar stepper: runs the reports that are too long for one turn of the event loop.
     :ivar invited: whether this run began with only the file of an invitation.
     """
 
     clock: IReactorTime
+    stepper: Stepper
     started: float
     journal: Journal
     membership: Membership

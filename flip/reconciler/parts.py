@@ -12,6 +12,7 @@ from typing import Any
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.boot_records import BootRecord, MemoryRecord
+from flip.base.steps import Backlog
 from flip.cluster.journal.journal import Journal
 from flip.cluster.leases.lease_client import LeaseClient
 from flip.cluster.leases.permit import UnrestrictedPermit
@@ -77,6 +78,7 @@ class ReconcilerParts:
         voter_poll: VoterPoll | None,
         unit_query: UnitQuery | None,
         primary_exemptions: BootRecord | None,
+        backlog: Backlog,
     ) -> None:
         self._config = config
         self._clock = clock
@@ -106,7 +108,14 @@ class ReconcilerParts:
             new=may_be_new_node,
         )
         self.failback = Failback(
-            config, hooks, self.eligibility, self.cluster_view, journal, membership, self.claims_in
+            config,
+            hooks,
+            self.eligibility,
+            self.cluster_view,
+            journal,
+            membership,
+            self.claims_in,
+            backlog,
         )
         self.roles = Roles(
             config,
@@ -127,7 +136,9 @@ class ReconcilerParts:
         self.relay_watch = RelayWatch(
             config, clock, membership, scheduler, self.eligibility, self.systems
         )
-        self.pauses = Pauses(config.id, {system.name: system for system in listed}, clock, journal)
+        self.pauses = Pauses(
+            config.id, {system.name: system for system in listed}, clock, journal, backlog
+        )
         self.pauses.on_change(self._pauses_changed)
         self.orphaned = OrphanedResources(
             config.id, clock, scheduler, journal, runner, self.replacements

@@ -8,7 +8,7 @@ if that peer has, or may have, held what this node keeps.
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Container, Iterable, Mapping
 from itertools import filterfalse
 
 from twisted.internet.interfaces import IReactorTime
@@ -125,15 +125,17 @@ class Reannouncer:
                 self._conflicts |= {(name, datum): True for datum in taken}
                 reconciler.mark(taken)  # schedules the pass that calls `announce_conflicts`
 
-    def announce_conflicts(self) -> None:
+    def announce_conflicts(self, placed: Container[str]) -> None:
         """Re-announce the conflicting data points that this node keeps, once placement is final.
 
         While a new placement waits for `delay`, the loser still appears to keep the data point, and
         its announcement would draw traffic away from the winner.
+
+        :param placed: the systems whose placement has just been updated.
         """
         for (name, datum), maybe_released in list(self._conflicts.items()):
             system = self._systems[name]
-            if not system.placement.waiting:
+            if name in placed and not system.placement.waiting:
                 del self._conflicts[name, datum]
                 if datum in system.wanted:
                     holders = self._cluster_view.claims(name, datum).values()

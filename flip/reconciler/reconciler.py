@@ -3,7 +3,7 @@
 It implements rules R1 to R9 of docs/internals/design.md, and drives R11 through `Roles`. A trigger
 only marks data points, which queues them for a decision, and schedules a *pass*: one run of the
 reconciler over the marked data points (`_run_pass`). `flip.reconciler.parts` creates the objects
-that a pass calls.
+that a pass calls, and `flip.reconciler.visits` limits the systems in one pass.
 
 The node applies a configuration change by calling `prepare`, then the lease client's `switch`, and
 then `switch`.
@@ -19,6 +19,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.base.boot_records import BootRecord
 from flip.base.log import Logger
 from flip.base.points import Point
+from flip.base.steps import Backlog, Stepper
 from flip.base.timers import Timers
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import EventDetails
@@ -45,7 +46,9 @@ from flip.reconciler.outdated.whole_systems import SERVING
 from flip.reconciler.parts import ReconcilerParts, is_large
 from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.per_system.claim_conflicts import Question
+from flip.reconciler.per_system.system import SystemReconciler
 from flip.reconciler.restart_ticket import RestartTicket
+from flip.reconciler.visits import Visits
 
 PASS_SCALE = 30  # servers; beyond this, the pause between passes grows with their cost
 
@@ -63,6 +66,7 @@ class Reconciler:
     :param unit_query: queries systemd for the verification of units.
     :param primary_exemptions: without it, a pair's primary waits for a silent peer after every
         start.
+    :param backlog: for events; the one that all parts of the node share.
     """
 
     def __init__(
@@ -79,6 +83,7 @@ class Reconciler:
         voter_poll: VoterPoll | None = None,
         unit_query: UnitQuery | None = None,
         primary_exemptions: BootRecord | None = None,
+        backlog: Backlog | None = None,
     ) -> None:
         self.voter_poll = voter_poll
         self._config = config
@@ -92,7 +97,6 @@ class Reconciler:
         self._claim_batcher = ClaimBatcher(clock, self._scheduler)
         self._timers = Timers(clock)
         self._had_quorum = False
-        self._all_due = False  # whether the next pass decides on every data point
         self._ticket: RestartTicket | None = None  # kept until the quorum first changes
         self._release_waiters: list[Deferred[None]] = []  # the pending results of `release_all`
         self._outgoing: frozenset[str] = frozenset()  # those that `prepare` found not yet empty
@@ -111,7 +115,9 @@ class Reconciler:
             voter_poll=voter_poll,
             unit_query=unit_query,
             primary_exemptions=primary_exemptions,
+            backlog=backlog or Backlog(Stepper(clock)),
         )
+        self._visits = Visits(parts.systems, self._scheduler)
         # The parts that the rest of the node uses.
         self.systems = parts.systems
         self.ownership = parts.ownership
@@ -364,7 +370,7 @@ class Reconciler:
 
     def _mark_all(self) -> None:
         # Deferred to the next pass, because a hundred peers may change at once.
-        self._all_due = True
+        self._visits.request_marks()
         self._scheduler.ask()
 
     def _run_pass(self) -> None:
@@ -373,24 +379,22 @@ class Reconciler:
         Eligibility determines the placement, and that the decisions. Their claims are journaled and
         then published before any hook starts (R2), so a crash leaves at worst a needless claim.
         """
+        systems = self._visits.next_pass()
         # This pass may be the first code to run after a stall.
         self._membership.check_stall()
-        self._update_eligibility()
+        self._update_eligibility(systems)
         self.mismatch.update()
-        self._update_placements()
-        self.no_healthy_node.update()
-        if self._all_due:
-            self._all_due = False
-            for system in self.systems.values():
-                system.mark_all()
+        self._update_placements(systems)
+        self.no_healthy_node.update(systems)
+        self._visits.mark(systems)
         with self._journal.batch():
-            for system in self.systems.values():
+            for system in systems.values():
                 system.consider()
         self.roles.update()  # a new claim begins a term
         self._publish()
         if self.readiness.open or self.readiness.leaving or self.relay_watch.relayed:
             self.orphaned.act()
-        for system in self.systems.values():
+        for system in systems.values():
             system.run_hooks()  # it applies R1 itself, with the readiness of this pass
         self._report_emptied()
 
@@ -412,25 +416,25 @@ class Reconciler:
             for system in self.systems.values():
                 system.run_hooks()
 
-    def _update_eligibility(self) -> None:
+    def _update_eligibility(self, systems: Mapping[str, SystemReconciler]) -> None:
         """Update and publish this node's eligibility, and its comparisons of summaries (R7)."""
-        for system in self.systems.values():
+        for system in systems.values():
             system.quarantine.update()
         self.roles.update()
         if self.relay_watch.relayed:
             self.failback.fell_behind()
-        self.failback.update()
+        self.failback.update(systems)
         self.eligibility.declare()
         comparisons = self.cluster_view.newest.comparisons()
         if comparisons != self._membership.own.record.comparisons:
             self._membership.own.amend(comparisons=comparisons)
 
-    def _update_placements(self) -> None:
+    def _update_placements(self, systems: Mapping[str, SystemReconciler]) -> None:
         """Update each system's placement, announce after conflicts, and mark what is unblocked."""
-        for name, system in self.systems.items():
+        for name, system in systems.items():
             giving_way = self.relay_watch.giving_way(name)
             system.update(self.readiness, self.eligibility.state(name), giving_way)
-        self._parts.reannouncer.announce_conflicts()
+        self._parts.reannouncer.announce_conflicts(systems)
         self._parts.overlap.mark()
         self._parts.shared_services.update()
         if self.readiness.open:

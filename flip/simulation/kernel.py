@@ -19,6 +19,7 @@ from functools import partial
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.time_slicer import TimeSlicer
 from flip.errors import AddressError
 from flip.kernel.addressing.watch import ChangeNotifier
 from flip.kernel.draining.interface import DrainingKernel
@@ -35,7 +36,6 @@ from flip.kernel.interface import (
     RemoveAddress,
 )
 from flip.kernel.netlink.rtnetlink import pack
-from flip.kernel.readers import TimeSlicer
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.stack import Stack

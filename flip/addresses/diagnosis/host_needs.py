@@ -8,9 +8,8 @@ by one.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from ipaddress import ip_address
 
-from flip.addresses.diagnosis.reply_routes import RouteNeed, is_unmet, route_needs
+from flip.addresses.diagnosis.reply_routes import RouteNeed, contains_any, is_unmet, route_needs
 from flip.config import System
 from flip.kernel.interface import Address, InterfaceVips, Kernel, Macvlan
 from flip.kernel.subnets import Network
@@ -40,7 +39,7 @@ class HostNeeds:
         """Return whether a subnet contains any VIP of an interface."""
         groups = (group for group in self._merged_vips if group.interface == interface)
         vips = (vip for group in groups for vip in group.of(subnet.version))
-        return any(ip_address(vip.ip) in subnet for vip in vips)
+        return contains_any(subnet, vips)
 
     def doubtful(self, kernel: Kernel) -> set[str]:
         """Return the systems on the interfaces that have a harmful setting or lack a route."""

@@ -153,7 +153,7 @@ class _HostSettings:
         self._vips = {  # keep the cached VIPs of the unchanged systems
             name: vips
             for name, vips in self._vips.items()
-            if systems.get(name) is self._systems[name]
+            if systems.get(name) == self._systems[name]
         }
         self._systems = systems
         self._needs = None
@@ -165,10 +165,16 @@ class _HostSettings:
     def without_route(self, systems: Mapping[str, System]) -> set[str]:
         """Return the systems of a future configuration for whose VIPs no route would exist."""
         provided = {name: system for name, system in systems.items() if system.provider}
-        vips = {name: vips_by_interface(system) for name, system in provided.items()}
+        vips = {name: self._vips_of(system) for name, system in provided.items()}
         needs = route_needs(provided, vips)
         with self._kernel.cached_settings():
             return {name for name in needs if self._reply_routes.would_exclude(needs[name])}
+
+    def _vips_of(self, system: System) -> list[InterfaceVips]:
+        """Return `vips_by_interface` of a future system, from the cache if it is unchanged."""
+        name = system.name
+        is_cached = name in self._vips and self._systems[name] == system
+        return self._vips[name] if is_cached else vips_by_interface(system)
 
     def check(self) -> None:
         """Update each system's exclusion and warning from the host's settings and routes."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from ipaddress import ip_address, ip_network
+from socket import AF_INET, AF_INET6, inet_pton
 from typing import NamedTuple
 
 from twisted.internet.interfaces import IReactorTime
@@ -34,8 +35,16 @@ class RouteNeed(NamedTuple):
 
     def is_in(self, subnet: Network) -> bool:
         """Return whether a subnet contains any of the VIPs."""
-        ips = (ip_address(vip.ip) for vip in self.addresses)
-        return subnet.version == self.version and any(ip in subnet for ip in ips)
+        return subnet.version == self.version and contains_any(subnet, self.addresses)
+
+
+def contains_any(subnet: Network, vips: Iterable[Address]) -> bool:
+    """Return whether a subnet contains any of some VIPs, which have its IP version."""
+    # `ip_address` is ten times slower, and there may be thousands.
+    family = AF_INET if subnet.version == 4 else AF_INET6
+    first = subnet.network_address.packed
+    last = subnet.broadcast_address.packed
+    return any(first <= inet_pton(family, vip.ip) <= last for vip in vips)
 
 
 def route_needs(

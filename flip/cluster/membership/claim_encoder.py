@@ -54,8 +54,9 @@ class ClaimEncoder:
         kept = {system: former for system, former in self._former.items() if system in releasing}
         until_now = {system: DataList.of(listed) for system, listed in self._names.items()}
         self._former = until_now | kept
+        configured = set(data.values())
         self._still_configured = {
-            system for system, former in self._former.items() if former.points in data.values()
+            system for system, former in self._former.items() if former.points in configured
         }
         self._data = data
         self._names = names

@@ -162,7 +162,7 @@ def differing(
 
     :param phases: changes that involve none of these may be omitted.
     """
-    if old is new:
+    if old is new or not (old or new):
         return []
     if isinstance(new, Phases) and not old:
         old = Phases(new.points)  # empty bitmaps, for the fast comparison
@@ -384,14 +384,19 @@ def _build_phases(
     :param before: earlier claims. If they use the same list, only the changed bits are visited.
     :raises MalformedPacket: a bit has no data point, or a data point has two phases.
     """
-    claims = Phases(points)
     bits_by_phase = {phase: int.from_bytes(bitmap, "little") for phase, bitmap in bitmaps.items()}
+    earlier = None
+    if isinstance(before, Phases) and before.points is points and not before.named:
+        earlier = before
+    if earlier is not None and earlier.bits == bits_by_phase and not names:
+        return earlier  # the same object, so that comparisons skip this system
+    claims = Phases(points)
     claims.bits = {phase: bits for phase, bits in bits_by_phase.items() if bits}
     claims.named = {datum: phase for phase, listed in names.items() for datum in listed}
     claimed = reduce(or_, claims.bits.values(), 0)
     _check_range(system, claimed, points)
-    if isinstance(before, Phases) and before.points is points and not before.named:
-        _fill_from_earlier(claims, before, claimed)
+    if earlier is not None:
+        _fill_from_earlier(claims, earlier, claimed)
     else:
         for phase, bits in claims.bits.items():
             claims.update(dict.fromkeys(_points_with_bits(points, bits), phase))

@@ -44,13 +44,15 @@ DERIVED = {  # fields that are computed, or whose changes are reported separatel
 def effective_settings(config: Config, other: Config) -> dict[str, Any]:
     """Return the settings of a configuration, including its secrets, to compare with `other`.
 
-    A data point that is the same in both is reduced to its ID, because there may be 100,000.
+    A system that is the same in both is omitted, and such a data point is reduced to its ID,
+    because there may be 100,000.
     """
     values = _fields(config)
     values["servers"] = {id: _server(server) for id, server in config.servers.items()}
     systems = {
         name: _system(as_written(system), other.systems.get(name))
         for name, system in config.systems.items()
+        if system != other.systems.get(name)
     }
     values["cluster"] = {"system": systems}
     if accepted := values.pop("accept_unsafe"):

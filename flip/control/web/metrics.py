@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from itertools import product
 from typing import Any, get_args
 
-from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
+from prometheus_client import ProcessCollector, generate_latest
 
 from flip.base.alarms import Severity
 from flip.base.durations import Durations
 from flip.base.event_kinds import MoveReason
+from flip.base.steps import Steps
 from flip.cluster.journal.store import Event
 from flip.cluster.membership.member import State
 from flip.cluster.wire.eligibility import ExclusionCause
@@ -20,7 +21,7 @@ from flip.control.web.draining_metrics import draining_metrics
 from flip.control.web.metric_catalog import Metric
 from flip.control.web.metric_families import by_label, empty_family, histogram, single_value
 from flip.control.web.owner_metrics import owner_metrics
-from flip.control.web.response import Response, Steps
+from flip.control.web.response import Response
 from flip.errors import WireError
 from flip.monitoring.assessment.status_queries import failing_data
 from flip.monitoring.assessment.status_types import MemberStatus, NodeStatus
@@ -29,10 +30,12 @@ from flip.monitoring.movement.handovers import PLANNED
 from flip.monitoring.movement.move_causes import REANNOUNCED
 from flip.monitoring.movement.move_messages import UNSERVED, is_takeover
 from flip.monitoring.parts import NodeParts, RunningNode
+from flip.reconciler.per_system.system import SystemReconciler
 
 # prometheus_client has no constant with this value in all supported versions.
 TEXT_FORMAT = b"text/plain; version=0.0.4; charset=utf-8"
-STEP = 2000  # samples that are formatted before the event loop gets a turn; about 15 ms
+STEP = 500  # samples that are formatted in one step; about 5 ms
+HISTOGRAM_SYSTEMS = 8  # systems whose hook durations have about that many samples
 DROPPED = "dropped_"  # prefix of the counters of rejected packets
 # The counters of the other lost packets: socket errors in sending and in receiving, packets that
 # were read too late, and those that a stopping node ignores.
@@ -82,70 +85,71 @@ class MoveCounter:
                     del by_system[system]
 
     def families(self, systems: Iterable[str] = ()) -> Iterator[Any]:
-        """Yield the counters, including those of `systems` that are still zero."""
+        """Yield the counters in parts, including those of `systems` that are still zero."""
         for system in systems:
             self._unserved.setdefault(system, 0.0)
             for reason in MOVE_REASONS:
                 self._moves.setdefault((system, reason), 0)
-        moves = empty_family(Metric.MOVES)
-        for labels, count in self._moves.items():
-            moves.add_metric(labels, count)
-        yield moves
-        yield by_label(Metric.UNSERVED_SECONDS, self._unserved)
+        counts = list(self._moves.items())  # a copy, because moves are counted between the parts
+        unserved = by_label(Metric.UNSERVED_SECONDS, self._unserved)
+        for part in _parts(counts, STEP):
+            moves = empty_family(Metric.MOVES)
+            for labels, count in part:
+                moves.add_metric(labels, count)
+            yield moves
+        yield unserved
+
+
+def _parts[Item](items: Sequence[Item], size: int) -> Iterator[Sequence[Item]]:
+    """Yield slices of up to `size` items; one even without items, so that a family is declared."""
+    for start in range(0, max(1, len(items)), size):
+        yield items[start : start + size]
 
 
 class _FamilyPart:
-    """A collector of up to `STEP` samples of a family, beginning at the index `start`."""
+    """A collector of some samples of a family."""
 
-    def __init__(self, family: Any, start: int) -> None:
+    def __init__(self, family: Any, samples: Sequence[Any]) -> None:
         self._family = copy(family)
-        self._family.samples = family.samples[start : start + STEP]
-        self._is_first = start == 0
-        self.size = len(self._family.samples)
+        self._family.samples = samples
 
     def collect(self) -> list[Any]:
         return [self._family]
 
-    def text(self) -> bytes:
+    def text(self, *, is_first: bool) -> bytes:
         """Format the samples; only the first part has the lines HELP and TYPE."""
         text = generate_latest(self)
-        if self._is_first:
+        if is_first:
             return text
         _help, _type, samples = text.split(b"\n", 2)
         return samples
 
 
 class Metrics:
-    """The Prometheus collector behind ``/metrics``.
+    """The Prometheus collector behind ``/metrics``."""
 
-    :param status: returns the node's status document.
-    """
-
-    def __init__(self, running: RunningNode, status: Callable[[], NodeStatus]) -> None:
+    def __init__(self, running: RunningNode) -> None:
         self._node = running
-        self._status = status
         self._moves = MoveCounter()
         self._subscriber: EventSubscriber | None = None
-        self._registry = CollectorRegistry(auto_describe=False)
-        self._registry.register(self)
-        ProcessCollector(registry=self._registry)  # registers itself; adds CPU time and memory
+        self._process = ProcessCollector(registry=None)  # CPU time and memory
 
-    def steps(self) -> Steps:
+    def steps(self, status: NodeStatus) -> Steps[Response]:
         """Return all metrics in the Prometheus text format.
 
-        They are formatted in steps, because each system adds about 100 samples.
+        They are collected and formatted in steps, because each system adds about 100 samples.
         """
-        families = list(self._registry.collect())  # in one step, so that they are consistent
         texts = []
+        previous = None  # the name of the last part's family
         formatted = 0
-        for family in families:
-            for start in range(0, max(1, len(family.samples)), STEP):
+        for family in self._families(status):
+            for samples in _parts(family.samples, STEP):
                 if formatted >= STEP:
                     formatted = 0
                     yield
-                part = _FamilyPart(family, start)
-                texts.append(part.text())
-                formatted += part.size
+                texts.append(_FamilyPart(family, samples).text(is_first=family.name != previous))
+                previous = family.name
+                formatted += len(samples)
         return Response(b"".join(texts), type=TEXT_FORMAT)
 
     def begin(self) -> None:
@@ -157,13 +161,11 @@ class Metrics:
         if self._subscriber is not None:
             self._subscriber.stop()
 
-    def describe(self) -> Iterable[Any]:
-        """Return no descriptions, so that registration does not trigger a collection."""
-        return ()
+    def _families(self, status: NodeStatus) -> Iterator[Any]:
+        """Yield all metric families, the largest in consecutive parts with the same name.
 
-    def collect(self) -> Iterator[Any]:
-        """Yield all metric families; prometheus_client calls this on each scrape."""
-        status = self._status()
+        The gauges all come from `status`, so they agree. A counter may be newer.
+        """
         node = self._node.parts
         yield by_label(Metric.INFO, {status["version"]: 1})
         yield from _node_metrics(status)
@@ -180,12 +182,18 @@ class Metrics:
         round_trips = node.membership.quorum_tracker.round_trips
         yield histogram(Metric.PROBE_ROUND_TRIP_SECONDS, {(): round_trips})
         yield histogram(Metric.EVENT_LOOP_LAG_SECONDS, {(): node.membership.lag_monitor.lateness})
-        no_runs = dict.fromkeys(HOOK_OUTCOMES, Durations())
+        yield from _hook_metrics(list(node.reconciler.systems.items()))
+        yield from self._process.collect()
+
+
+def _hook_metrics(systems: Sequence[tuple[str, SystemReconciler]]) -> Iterator[Any]:
+    no_runs = dict.fromkeys(HOOK_OUTCOMES, Durations())
+    for part in _parts(systems, HISTOGRAM_SYSTEMS):
         yield histogram(
             Metric.HOOK_DURATION_SECONDS,
             {
                 (name, event, "ok" if succeeded else "failed"): durations
-                for name, reconciler in node.reconciler.systems.items()
+                for name, reconciler in part
                 for (event, succeeded), durations in {**no_runs, **reconciler.durations}.items()
             },
         )

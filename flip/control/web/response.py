@@ -3,16 +3,16 @@
 from __future__ import annotations
 
 import json
-from collections import deque
-from collections.abc import Callable, Generator
+from collections.abc import Callable
 from http import HTTPStatus
 from typing import Any, NamedTuple
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 from twisted.web.http import Request
 
+from flip.base.steps import Steps, timed
 from flip.base.timers import Timers
 
 SHARE = 10  # a response is cached, or the queue paused, for this multiple of the time it took
@@ -27,10 +27,6 @@ class Response(NamedTuple):
     type: bytes = b"application/json"
 
 
-# Computes a response, and yields wherever the event loop should get a turn.
-Steps = Generator[None, None, Response]
-
-
 def in_json(value: Any, code: HTTPStatus = HTTPStatus.OK) -> Response:
     """Return a response with `value` as its JSON body."""
     return Response(json.dumps(value, allow_nan=False).encode() + b"\n", code)
@@ -42,119 +38,120 @@ def refusal(code: HTTPStatus, why: str) -> Response:
 
 
 class TimedCache[Made]:
-    """A cache for one value, which expires after `SHARE` times the time it took to compute.
+    """A cache for one value, which expires after `SHARE` times the time that its steps took.
 
     :param make: computes the value.
+    :ivar value: None unless one is cached.
     """
 
-    def __init__(self, clock: IReactorTime, make: Callable[[], Made]) -> None:
+    def __init__(self, clock: IReactorTime, make: Callable[[], Steps[Made]]) -> None:
+        self.value: Made | None = None
         self._clock = clock
-        self._compute = make
-        self._value: Made | None = None
+        self._make = make
+        self._timers = Timers(clock)
 
-    def __call__(self) -> Made:
-        value = self._value
-        if value is None:
-            began = self._clock.seconds()
-            value = self._compute()
-            self._value = value
-            took = self._clock.seconds() - began
-            self._clock.callLater(max(BRIEF, SHARE * took), self._forget)
-        return value
+    def steps(self) -> Steps[Made]:
+        """Return the cached value, or compute it."""
+        if self.value is None:
+            self.value, took = yield from timed(self._clock, self._make())
+            self._timers.start(max(BRIEF, SHARE * took), self._forget)
+        return self.value
 
     def _forget(self) -> None:
-        self._value = None
+        self.value = None
 
 
 class SteppedPage:
-    """A handler whose response takes several turns of the event loop to compute.
+    """A handler whose response may take several turns of the event loop, and is then cached.
 
-    Requests that arrive meanwhile share the response. It is then cached as by `TimedCache`, but for
-    a multiple of only the time in its own steps.
+    Requests that arrive meanwhile share the response. The computation outlasts its clients, so that
+    it serves a scraper's next attempt, and so that clients cannot evade the cache by leaving.
+
+    :param run: begins a computation.
     """
 
-    def __init__(self, clock: IReactorTime, make: Callable[[], Steps]) -> None:
-        self._clock = clock
-        self._make = make
-        self._response: Response | None = None
+    def __init__(
+        self,
+        clock: IReactorTime,
+        run: Callable[[Steps[Response]], Deferred[Response]],
+        make: Callable[[], Steps[Response]],
+    ) -> None:
+        self._run = run
+        self._cache = TimedCache(clock, make)
         self._waiting: dict[Request, Deferred[Response]] = {}
         self._is_computing = False
 
     def __call__(self, request: Request) -> Response | Deferred[Response]:
-        if self._response is not None:
-            return self._response
+        if self._cache.value is not None:
+            return self._cache.value
         answer = Deferred[Response]()
         self._waiting[request] = answer
         request.notifyFinish().addErrback(lambda _: self._leave(request))
         if not self._is_computing:
             self._is_computing = True
-            self._step(self._make(), 0.0)
+            self._run(self._cache.steps()).addBoth(self._finish)
         return answer
 
-    def _step(self, steps: Steps, spent: float) -> None:
-        """Run the next step; the earlier ones took `spent` seconds."""
-        began = self._clock.seconds()
-        try:
-            next(steps)
-        except StopIteration as end:
-            spent += self._clock.seconds() - began
-            self._response = end.value
-            self._clock.callLater(max(BRIEF, SHARE * spent), self._forget)
-            for answer in self._finish():
-                answer.callback(end.value)
-        except Exception:  # noqa: BLE001 - each waiting request logs it
-            failure = Failure()
-            for answer in self._finish():
-                answer.errback(failure)
-        else:
-            spent += self._clock.seconds() - began
-            self._clock.callLater(0, self._step, steps, spent)
-
-    def _finish(self) -> list[Deferred[Response]]:
-        """End the computation, and return the answers that clients still wait for."""
+    def _finish(self, result: Response | Failure) -> None:
+        """Answer the clients that still wait; each of them logs a failure."""
         answers = list(self._waiting.values())
         self._waiting.clear()
         self._is_computing = False
-        return answers
+        for answer in answers:
+            _deliver(result, answer)
 
     def _leave(self, request: Request) -> None:
         self._waiting.pop(request, None)
-
-    def _forget(self) -> None:
-        self._response = None
 
 
 class AnswerQueue:
     """A queue that throttles the responses that cannot be cached.
 
-    After each response the queue pauses for `SHARE` times the time that the response took. A
-    request is dropped from the queue if its client disconnects.
+    After each response the queue pauses for `SHARE` times the time that its steps took. A request
+    that still waits for its turn is dropped if its client disconnects.
+
+    :param run: begins a computation.
     """
 
-    def __init__(self, clock: IReactorTime) -> None:
+    def __init__(
+        self, clock: IReactorTime, run: Callable[[Steps[Response]], Deferred[Response]]
+    ) -> None:
         self._clock = clock
-        self._waiting: deque[tuple[Deferred[Response], Callable[[], Response]]] = deque()
-        self._timers = Timers(clock)
+        self._run = run
+        self._waiting: dict[Deferred[Response], Steps[Response]] = {}  # the oldest first
+        self._is_busy = False  # with a response, or with the pause after it
+        self._took = 0.0  # seconds for the last response
 
-    def answer(self, request: Request, make: Callable[[], Response]) -> Deferred[Response]:
-        """Queue a request, and return a Deferred that fires with the result of `make`."""
-        response = Deferred[Response]()
-        entry = (response, make)
-        self._waiting.append(entry)
-        request.notifyFinish().addErrback(lambda _: self._leave(entry))
-        self._process_next()
-        return response
+    def answer(self, request: Request, steps: Steps[Response]) -> Deferred[Response]:
+        """Queue a request, and return a Deferred that fires with the result of `steps`."""
+        answer = Deferred[Response]()
+        self._waiting[answer] = steps
+        request.notifyFinish().addErrback(lambda _: self._leave(answer))
+        if not self._is_busy:
+            self._process_next()
+        return answer
 
-    def _leave(self, entry: tuple[Deferred[Response], Callable[[], Response]]) -> None:
-        if entry in self._waiting:
-            self._waiting.remove(entry)
+    def _leave(self, answer: Deferred[Response]) -> None:
+        self._waiting.pop(answer, None)
 
     def _process_next(self) -> None:
-        """Compute the oldest response, unless the queue is pausing after the previous one."""
-        if self._timers.pending(self._process_next) or not self._waiting:
-            return
-        answer, make = self._waiting.popleft()
-        began = self._clock.seconds()
-        result = maybeDeferred(make)
-        self._timers.start(SHARE * (self._clock.seconds() - began), self._process_next)
-        result.chainDeferred(answer)  # only now, so that sending does not lengthen the pause
+        self._is_busy = bool(self._waiting)
+        if self._waiting:
+            answer, steps = next(iter(self._waiting.items()))
+            self._run(self._timed(steps)).addBoth(self._finish, answer)
+
+    def _timed(self, steps: Steps[Response]) -> Steps[Response]:
+        response, self._took = yield from timed(self._clock, steps)
+        return response
+
+    def _finish(self, result: Response | Failure, answer: Deferred[Response]) -> None:
+        self._clock.callLater(SHARE * self._took, self._process_next)
+        if self._waiting.pop(answer, None) is not None:  # otherwise the client has left
+            _deliver(result, answer)
+
+
+def _deliver(result: Response | Failure, answer: Deferred[Response]) -> None:
+    if isinstance(result, Failure):
+        answer.errback(result)
+    else:
+        answer.callback(result)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from functools import cache, partial
 from http import HTTPStatus
 from ipaddress import ip_address
 from pathlib import Path
@@ -11,6 +12,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IAddress, IReactorTime
 from twisted.web.http import Request
 
+from flip.base.steps import Steps
 from flip.config.values import Http
 from flip.control.web.connection import (
     MOST_CONNECTIONS,
@@ -25,16 +27,14 @@ from flip.control.web.response import (
     AnswerQueue,
     Response,
     SteppedPage,
-    Steps,
     TimedCache,
     in_json,
     refusal,
 )
 from flip.errors import BadRequest
-from flip.monitoring.assessment.status_types import NodeStatus
 from flip.monitoring.parts import RunningNode
 from flip.monitoring.reports.ownership import where
-from flip.monitoring.reports.status import status
+from flip.monitoring.reports.status import status_steps
 lazy from flip.control.web.metrics import Metrics
 
 METHODS = (b"GET", b"HEAD")
@@ -50,13 +50,13 @@ def _ignoring_request(make: Callable[[], Response]) -> Page:
     return lambda request: make()
 
 
-def _metrics(running: RunningNode, status: Callable[[], NodeStatus]) -> Metrics | None:
+def _metrics(running: RunningNode) -> Metrics | None:
     """Return the collector, or None if prometheus_client is missing, as after an upgrade."""
     try:
         from flip.control.web.metrics import Metrics
     except ModuleNotFoundError:
         return None
-    return Metrics(running, status)
+    return Metrics(running)
 
 
 def _files() -> dict[bytes, Page]:
@@ -84,18 +84,18 @@ class Site:
         self.streams = Connections(MOST_STREAMS)
         self._http = http
         self._node = running
-        self._status = TimedCache(clock, lambda: status(running.parts))
-        self._queue = AnswerQueue(clock)
-        self._metrics = _metrics(running, self._status)
+        self._status = TimedCache(clock, lambda: status_steps(running.parts))
+        self._queue = AnswerQueue(clock, partial(self._run, "where"))
+        self._metrics = _metrics(running)
         self._pages: Mapping[bytes, Page] = {
             **_files(),
-            b"/v1/status": _ignoring_request(TimedCache(clock, lambda: in_json(self._status()))),
+            b"/v1/status": SteppedPage(clock, partial(self._run, "status"), self._status_page),
             b"/v1/where": self._where,
             b"/v1/events": lambda request: events(request, running.parts.events, clock),
-            b"/v1/health": _ignoring_request(TimedCache(clock, self._health)),
+            b"/v1/health": SteppedPage(clock, partial(self._run, "status"), self._health),
             b"/v1/ready": _ignoring_request(self._ready),
-            b"/v1/openapi.json": _ignoring_request(TimedCache(clock, lambda: in_json(document()))),
-            b"/metrics": SteppedPage(clock, self._metrics_page),
+            b"/v1/openapi.json": _ignoring_request(cache(lambda: in_json(document()))),
+            b"/metrics": SteppedPage(clock, partial(self._run, "metrics"), self._metrics_page),
         }
 
     @property
@@ -164,16 +164,25 @@ class Site:
             return False
         return True
 
-    def _metrics_page(self) -> Steps:
+    def _run(self, queue: str, steps: Steps[Response]) -> Deferred[Response]:
+        return self._node.parts.stepper.run(steps, queue)
+
+    def _status_page(self) -> Steps[Response]:
+        status = yield from self._status.steps()
+        return in_json(status)
+
+    def _metrics_page(self) -> Steps[Response]:
         """Return the Prometheus metrics, or 501 if prometheus_client is missing."""
         if self._metrics is not None:
-            return (yield from self._metrics.steps())
+            status = yield from self._status.steps()
+            return (yield from self._metrics.steps(status))
         message = "Metrics require prometheus_client, which is not installed: pip install"
         return refusal(HTTPStatus.NOT_IMPLEMENTED, f"{message} prometheus_client")
 
-    def _health(self) -> Response:
+    def _health(self) -> Steps[Response]:
         """Return the problems that this node sees, with status 503 if there are any."""
-        problems = self._status()["troubles"]
+        status = yield from self._status.steps()
+        problems = status["troubles"]
         code = HTTPStatus.SERVICE_UNAVAILABLE if problems else HTTPStatus.OK
         return in_json({"well": not problems, "troubles": problems}, code)
 
@@ -187,7 +196,11 @@ class Site:
         except ValueError, KeyError:
             text = "Expected one parameter, what: a data point, system or node, in UTF-8."
             raise BadRequest(text) from None
-        return self._queue.answer(request, lambda: in_json(where(self._node.parts, what)))
+        return self._queue.answer(request, self._where_page(what))
+
+    def _where_page(self, what: str) -> Steps[Response]:
+        answer = yield from where(self._node.parts, what)
+        return in_json(answer)
 
     def _ready(self) -> Response:
         """Return whether this node is ready, with status 503 if it is not."""

@@ -9,10 +9,10 @@ from typing import NamedTuple
 from twisted.internet.defer import Deferred
 
 from flip.base.log import Logger
+from flip.base.time_slicer import TimeSlicer
 from flip.errors import AddressError
 from flip.kernel.addressing.recording import ChangeResults
 from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
-from flip.kernel.readers import TimeSlicer
 
 _log = Logger()
 

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 from itertools import batched
 from typing import NamedTuple
 
+from flip.base.time_slicer import TimeSlicer
 from flip.errors import AddressError
 from flip.kernel.addressing.plans import Plan, planner
 from flip.kernel.addressing.scope import promotes
@@ -31,7 +32,6 @@ from flip.kernel.netlink.rtnetlink import (
     pack,
     repeated,
 )
-from flip.kernel.readers import TimeSlicer
 
 SEND_WITHIN = 0.1  # seconds allowed between reading the clock and sending the request
 AT_ONCE = 100  # addresses packed between checks of the time slice

@@ -13,6 +13,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
 from flip.base.log import Logger
+from flip.base.time_slicer import TimeSlicer
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.addressing.table import Table
 from flip.kernel.interface import Address, AddressObserver, Assigned, Link
@@ -37,7 +38,7 @@ from flip.kernel.netlink.rtnetlink import (
     read_settings,
     split,
 )
-from flip.kernel.readers import NetlinkReader, TimeSlicer
+from flip.kernel.readers import NetlinkReader
 from flip.kernel.sockets import HostSockets, Sock, socket_error
 
 SETTINGS = 1 << 23 | 1 << 24  # the multicast groups RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF

@@ -8,9 +8,9 @@ from typing import Any
 
 from twisted.internet.task import deferLater
 
+from flip.base.time_slicer import TimeSlicer
 from flip.errors import AddressError
 from flip.kernel.arp_ndp.announcement import Frame
-from flip.kernel.readers import TimeSlicer
 from flip.kernel.sockets import FrameSockets, Sock, socket_error
 
 PAUSE = 0.005  # seconds between retries on a full queue

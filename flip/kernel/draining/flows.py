@@ -9,13 +9,13 @@ from collections.abc import Collection, Iterator, Mapping
 from functools import partial
 from typing import NamedTuple
 
+from flip.base.time_slicer import TimeSlicer
 from flip.errors import AddressError
 from flip.kernel import connections
 from flip.kernel.addressing.scope import read_sysctl
 from flip.kernel.draining.dumps import DumpReader
 from flip.kernel.netlink import conntrack
 from flip.kernel.netlink.rtnetlink import Message, attributes, pack
-from flip.kernel.readers import TimeSlicer
 from flip.kernel.sockets import Sockets
 
 MOST_LISTED = 10_000  # entries in a snapshot; each delays the handover by about 10 microseconds

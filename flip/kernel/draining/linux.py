@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.advice import sysctl_name
+from flip.base.time_slicer import TimeSlicer
 from flip.kernel.addressing.scope import sysctl
 from flip.kernel.addressing.table import Table
 from flip.kernel.draining.arp import ArpChanges, ArpSettings
@@ -17,7 +18,6 @@ from flip.kernel.draining.handshakes import HandshakeWatch
 from flip.kernel.draining.interface import Forward
 from flip.kernel.draining.replies import ReplyDelivery
 from flip.kernel.interface import COPY_LABEL, can_probe
-from flip.kernel.readers import TimeSlicer
 from flip.kernel.sockets import Sockets
 
 

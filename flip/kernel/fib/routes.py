@@ -16,6 +16,7 @@ from typing import Any, NamedTuple
 
 from twisted.internet.defer import Deferred
 
+from flip.base.time_slicer import TimeSlicer
 from flip.errors import AddressError
 from flip.kernel.fib.routing import ANYWHERE, FORWARDS, Reroute, Route, RoutingState, Rule
 from flip.kernel.fib.table_names import table_number
@@ -62,7 +63,7 @@ from flip.kernel.netlink.rtnetlink import (
     read_number,
     unpack,
 )
-from flip.kernel.readers import NetlinkReader, TimeSlicer
+from flip.kernel.readers import NetlinkReader
 from flip.kernel.sockets import Sockets, listen_to_routing, socket_error
 
 # The multicast groups RTNLGRP_IPV4_ROUTE, _IPV6_ROUTE, _IPV4_RULE and _IPV6_RULE.

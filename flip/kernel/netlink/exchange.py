@@ -12,10 +12,11 @@ from twisted.internet.defer import Deferred, DeferredLock
 from twisted.internet.task import deferLater
 
 from flip.base.log import Logger
+from flip.base.time_slicer import SLICE, TimeSlicer
 from flip.errors import AddressError, MalformedMessage
 from flip.kernel.netlink.queries import Batch, Listing, NetlinkQuery, UnacknowledgedBatch
 from flip.kernel.netlink.rtnetlink import REPEATED, Message, Request, RequestResult, frame, split
-from flip.kernel.readers import SLICE, NetlinkReader, TimeSlicer
+from flip.kernel.readers import NetlinkReader
 from flip.kernel.sockets import Sock, socket_error
 
 BATCH = 25  # the most requests in one send; more are no faster

@@ -10,10 +10,12 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Sequence
 
-from twisted.internet.defer import Deferred, gatherResults
+from twisted.internet.defer import CancelledError, Deferred, gatherResults
 from twisted.internet.task import deferLater
+from twisted.python.failure import Failure
 
 from flip.base.alarms import AlarmCode
+from flip.base.log import Logger
 from flip.base.timers import Timers
 from flip.cluster.journal.store import Event
 from flip.cluster.membership.member import Change, State
@@ -44,7 +46,7 @@ from flip.monitoring.assessment.verdict_cache import VerdictCache
 from flip.monitoring.history.events import PAGE
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.availability import is_removed_node
-from flip.monitoring.reports.status import health
+from flip.monitoring.reports.status import health, health_steps
 
 QUIET = 2.0  # seconds without a change before a review
 LONGEST_DELAY = 4.0  # seconds from a change to its review, even if further changes follow
@@ -54,6 +56,8 @@ EXIT_LIMIT = 5.0  # seconds by which alerts delay a stop at most
 EXIT_TURN = 0.5  # seconds for each node that stops at the same time, and may report first
 JUST_LEFT = 15.0  # seconds for which the marks of a peer count after it has left
 _LATENESS = 0.01  # seconds; a timer may fire just before its time
+
+_log = Logger()
 
 
 class AlertService:
@@ -74,6 +78,7 @@ class AlertService:
         self._setting = b""
         self._verdicts = VerdictCache()
         self._changed_at: float | None = None  # the first change that has not been reviewed
+        self._assessing: Deferred[Health] | None = None  # for the review that is under way
         self._left_at: dict[str, float] = {}
         self._incident = b""  # its key, while one is open
         self._repeated = RepeatedOutages(node.clock, node.membership, lambda: node.config)
@@ -127,6 +132,8 @@ class AlertService:
     def stop(self) -> None:
         """Abandon the running attempts, whose reports the next run sends."""
         self._timers.stop()
+        if self._assessing is not None:
+            self._assessing.cancel()
         for channel in self._channels.values():
             channel.cancel()
         self._store()
@@ -158,7 +165,9 @@ class AlertService:
         for outage in outages:  # so that the next run reports it, if this one cannot
             self._note_failure(outage)
         peers = self._peers()
-        situation = self._situation(self._observe(peers, outages), peers)
+        assessed = health(self._node)
+        self._observe(assessed, self._take_changes(), peers, outages)
+        situation = self._situation(assessed, peers)
         attempts = []
         for place, channel in enumerate(self._channels.values()):
             has_successor = bool(peers.senders(place))
@@ -229,10 +238,20 @@ class AlertService:
     def _review(self) -> None:
         self._timers.cancel(self._review)
         self._timers.start(POLL, self._poll)  # first, so that no error ends the reviews
+        if self._assessing is not None and not self._assessing.called:
+            self._changed()  # that review may have missed the reason for this one
+            return
+        began = self._take_changes()
+        steps = health_steps(self._node, self._verdicts)
+        self._assessing = self._node.stepper.run(steps, queue="alerts")
+        self._assessing.addCallback(self._report, began).addErrback(_review_failed)
+
+    def _report(self, assessed: Health, began: float) -> None:
+        """End a review: update the ledgers, and send the reports that are due."""
         peers = self._peers()
-        assessed = self._observe(peers)
+        self._observe(assessed, began, peers)
         if _is_unsettled(self._node.membership, assessed):
-            self._timers.start(UNSETTLED_POLL, self._poll)
+            self._timers.by(self._now() + UNSETTLED_POLL, self._poll)
         situation = None
         for place, channel in enumerate(self._channels.values()):
             due = channel.due(peers.turn(place, channel.ledger))
@@ -245,12 +264,18 @@ class AlertService:
                 self._timers.by(next_review + _LATENESS, self._review)
         self._publish()
 
-    def _observe(self, peers: AlertPeers, extra: Sequence[AlertProblem] = ()) -> Health:
-        """Update the ledgers, and return the health that they now reflect."""
+    def _take_changes(self) -> float:
+        """Count all changes so far as reviewed, and return when a new problem may have begun."""
         now = self._now()
         began = now if self._changed_at is None else max(self._changed_at, now - LONGEST_DELAY)
         self._changed_at = None
-        assessed = health(self._node, self._verdicts)
+        return began
+
+    def _observe(
+        self, assessed: Health, began: float, peers: AlertPeers, extra: Sequence[AlertProblem] = ()
+    ) -> None:
+        """Update the ledgers with the node's health; see `_take_changes` for `began`."""
+        now = self._now()
         classifier = ProblemClassifier(
             self._node, assessed, peers, self.awaits_quorum_until, self.recovers_until
         )
@@ -277,7 +302,6 @@ class AlertService:
             ledger.drop_hearsay(delivering)
             ledger.hear(peer_marks(ledger, peers.marks(place)), now)
             ledger.adopt(peer_marks(ledger, peers.marks_of_forgetful(place)), now)
-        return assessed
 
     def _has_open_problem(self) -> bool:
         return any(channel.ledger.open_problems() for channel in self._channels.values())
@@ -348,6 +372,11 @@ class AlertService:
 
     def _now(self) -> float:
         return self._node.clock.seconds()
+
+
+def _review_failed(failure: Failure) -> None:
+    if not failure.check(CancelledError):  # by `stop`
+        _log.failure("unexpected error while reviewing the alerts", failure)
 
 
 def _is_unsettled(membership: Membership, assessed: Health) -> bool:

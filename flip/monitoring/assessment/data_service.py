@@ -12,6 +12,7 @@ from collections import Counter
 from collections.abc import Mapping
 
 from flip.allocation.topology import TOPOLOGIES
+from flip.base.computed import Computed
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import (
     ExclusionCause,
@@ -33,14 +34,14 @@ def service(
     configured: Layout,
     hosts: Mapping[str, ServerView],
     transitions: Mapping[str, Transitions],
-) -> dict[str, DataStatus]:
-    """Answer only the first two questions of `verdict`, which costs much less."""
+) -> Mapping[str, DataStatus]:
+    """Answer only the first two questions of `verdict`, for each system when it is read."""
     # An outdated configuration (R7) counts only as a risk, not against the present service.
     current = ClusterModel(config, configured, hosts, ignore_outdated=True)
-    return {
-        name: _service(current, system, transitions.get(name, Transitions()))
-        for name, system in {**configured.systems, **config.systems}.items()
-    }
+    systems = {**configured.systems, **config.systems}
+    return Computed(
+        systems, lambda name: _service(current, systems[name], transitions.get(name, Transitions()))
+    )
 
 
 def _service(cluster: ClusterModel, system: System, transitions: Transitions) -> DataStatus:

@@ -16,6 +16,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from flip.base.raised_alarm import Alarm, Code
+from flip.base.steps import Pace, Steps
 from flip.config import Config
 from flip.config.build import Layout
 from flip.monitoring.assessment.cloud_routes import api_failures
@@ -38,14 +39,18 @@ def verdict(
     configured: Layout,
     hosts: Mapping[str, ServerView],
     transitions: Mapping[str, Transitions],
-) -> Assessment:
+) -> Steps[Assessment]:
     """Judge a cluster.
 
     :param config: the active configuration, which has only the members.
     :param configured: the configuration as written, which also has servers that are not members.
     :param hosts: the servers of both.
     """
-    data = service(config, configured, hosts, transitions)
+    pace = Pace()
+    data = {}
+    for name, served in service(config, configured, hosts, transitions).items():
+        data[name] = served
+        yield from pace.after(served["points"])
     server_counts = Counter(
         name for server in configured.servers.values() for name in server.systems
     )
@@ -64,9 +69,11 @@ def verdict(
     if redundant:
         for lost in order:
             after = ClusterModel(config, configured, hosts, lost, ignore_outdated=activating)
+            pace = Pace()
             for system in redundant:
                 if (risk := after.risk(system)) is not None:
                     risks.setdefault((risk.code, risk.system), risk)
+                yield from pace.after(len(system.data))
     failures = [
         *overdue_starts(config, hosts),
         *peer_failures(config, hosts, transitions),

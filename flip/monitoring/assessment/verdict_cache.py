@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 
+from flip.base.steps import Steps
 from flip.config import Config
 from flip.config.build import Layout
 from flip.monitoring.assessment.cluster_model import ServerView
@@ -25,11 +26,11 @@ class VerdictCache:
         configured: Layout,
         hosts: Mapping[str, ServerView],
         transitions: Mapping[str, Transitions],
-    ) -> Assessment:
+    ) -> Steps[Assessment]:
         """See `verdict`. The caller may replace the fields of each system."""
         facts = configured, hosts, transitions
         if config is not self._config or facts != self._facts:
-            self._assessment = verdict(config, configured, hosts, transitions)
+            self._assessment = yield from verdict(config, configured, hosts, transitions)
             self._config = config
             self._facts = facts
         data = {name: system.copy() for name, system in self._assessment.data.items()}

@@ -75,7 +75,10 @@ def _from_verdict(
         return {}
     unverified = {point for view in views for point in _unverified(node.config, view, due_to_pause)}
     outages = {}
-    for name, system in data_status(node).items():
+    suspects = {*raised, *(name for name, _ in impaired)}
+    data = data_status(node)
+    for name in filter(suspects.__contains__, data):
+        system = data[name]
         # No move event reports these, because the node keeps its claim or they are replicas.
         dead = [datum for datum in system["unserved"] if (name, datum) in impaired]
         if name in raised:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from constantly import NamedConstant
 from twisted.logger import LogLevel
@@ -11,6 +12,7 @@ from flip.base.abbreviation import few
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.plurals import portion
+from flip.base.steps import Backlog
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import NOTHING, EventDetails
 from flip.cluster.membership.member import PREVIOUS_RUN, Change, State, counted, describe_votes
@@ -43,6 +45,7 @@ class MembershipLogger:
     """An observer that turns membership changes into log lines and journal events.
 
     :param is_removed: returns whether this node was removed, so that its peers ignore it.
+    :param backlog: for the events that each system gets; without it, all are recorded at once.
     """
 
     def __init__(
@@ -51,10 +54,12 @@ class MembershipLogger:
         membership: Membership,
         journal: Journal,
         is_removed: Callable[[], bool] = lambda: False,
+        backlog: Backlog | None = None,
     ) -> None:
         self._config = config
         self._membership = membership
         self._journal = journal
+        self._backlog = backlog
         self._had_quorum = False  # as last reported
         self._was_ready = False  # as last reported
         self._is_removed = is_removed
@@ -112,6 +117,16 @@ class MembershipLogger:
         _log.emit(level, "{text}", text=text)
         about = EventDetails(system, source=member, routine=routine)
         self._journal.note_event(kind, text, about, defer=True)
+
+    def _note_system(
+        self, member: str, kind: EventKind, text: str, system: str, *, routine: bool = False
+    ) -> None:
+        """Like `_note_member`, for an event that all systems may get at once."""
+        note = partial(self._note_member, member, kind, text, system=system, routine=routine)
+        if self._backlog is None:
+            note()
+        else:
+            self._backlog.add(note)
 
     def _changed(self, change: Change) -> None:
         if change.source == PREVIOUS_RUN:
@@ -200,6 +215,9 @@ class MembershipLogger:
             self._report_eligibility(before, after)
 
     def _report_eligibility(self, before: Record, after: Record) -> None:
+        is_same = (before.ineligible, before.standings) == (after.ineligible, after.standings)
+        if is_same and before.roles == after.roles:
+            return
         for system in sorted({*before.ineligible, *after.ineligible}):
             was = displayed_standing(before, system)
             state = displayed_standing(after, system)
@@ -211,10 +229,10 @@ class MembershipLogger:
                 text = f"{system}: eligibility of {after.member} changed from {then} to {now}"
                 ineligible = after if system in after.ineligible else before
                 routine = exclusion_cause(ineligible, system) in PLANNED_EXCLUSIONS
-                self._note_member(after.member, "standing", text, system=system, routine=routine)
+                self._note_system(after.member, "standing", text, system, routine=routine)
         for system, old, new in penalty_changes(before, after):
             text = f"{system}: the penalty of {after.member} changed from {old} to {new}"
-            self._note_member(after.member, "penalty", text, system=system)
+            self._note_system(after.member, "penalty", text, system)
 
     def _quorum_changed(self) -> None:
         membership = self._membership

@@ -16,6 +16,7 @@ from collections.abc import Sequence
 from twisted.internet.interfaces import IReactorTime
 
 from flip.base.event_kinds import EventKind
+from flip.base.steps import PORTION
 from flip.base.timers import Timers
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import EventDetails
@@ -128,23 +129,25 @@ class LocalMoves(Part):
         """
         limit = self._clock.seconds() - GATHER
         due = [resource for resource, since in self._unreported.items() if since < limit]
-        self._report(self._without_pending(due))
-        if self._unreported:
+        ready = self._without_pending(due)
+        systems = list(dict.fromkeys(system for system, _ in ready))
+        portion = set(systems[:PORTION])
+        self._report([(system, member) for system, member in ready if system in portion])
+        if len(systems) > PORTION:
+            self._timers.start(0, self._expire)
+        elif self._unreported:
             self._timers.ensure(DELAY, self._expire)
 
     def _without_pending(self, resources: Sequence[Resource]) -> list[Resource]:
         """Omit the resources whose move is still to be reported, as on a node that lags."""
         held = self._reconciler.ownership.held
         claims = self._reconciler.claims()
-        pending = {
-            system: self._moves.pending(system, claims.get(system, {}))
-            for system in {system for system, _ in resources}
-        }
+        pending = self._moves.pending(claims)
         ready = []
         for resource in resources:
             system, _ = resource
             datum = held.get(resource, self._reported.get(resource))
-            if datum not in pending[system]:
+            if (system, datum) not in pending:
                 ready.append(resource)
         return ready
 

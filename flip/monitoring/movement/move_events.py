@@ -5,9 +5,11 @@ Until a pending event is flushed, similar moves are merged into it.
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cache
+from functools import cache, partial
+from itertools import chain
 from typing import NamedTuple
 
 from msgspec import structs
@@ -16,6 +18,7 @@ from twisted.logger import LogLevel
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.observers import call_each
+from flip.base.steps import Backlog
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import EventDetails
 from flip.cluster.membership.member import NO_CLAIMS
@@ -78,6 +81,7 @@ class MoveEvents:
         journal: Journal,
         causes: MoveCauses,
         service: Callable[[], Mapping[str, DataStatus]],
+        backlog: Backlog,
     ) -> None:
         self.observers: list[Callable[[EventKind, EventDetails], None]] = []
         self._config = config
@@ -86,7 +90,9 @@ class MoveEvents:
         self._journal = journal
         self._causes = causes
         self._service = service
+        self._backlog = backlog
         self._gathering: dict[_Key, _Move] = {}
+        self._flushed: deque[tuple[_Key, _Move]] = deque()  # complete, but not yet recorded
 
     def __bool__(self) -> bool:
         return bool(self._gathering)
@@ -105,11 +111,10 @@ class MoveEvents:
             _log.info("{text}", text=text)
             self._journal.note_event(kind, text, EventDetails(name, routine=True))
 
-    def pending_data(self, system: str) -> Iterator[str]:
-        """Yield the data points in a system's pending events."""
-        for key, move in self._gathering.items():
-            if key.system == system:
-                yield from move.data
+    def pending_points(self) -> Iterator[tuple[str, str]]:
+        """Yield the system and data point of everything in the pending events."""
+        for key, move in chain(self._flushed, self._gathering.items()):
+            yield from ((key.system, datum) for datum in move.data)
 
     def pending_causes(self) -> set[Cause]:
         """Return the causes of the pending events."""
@@ -204,19 +209,22 @@ class MoveEvents:
         return not coming.isdisjoint(claims.get(key.system, {}).values())
 
     def flush(self) -> None:
-        """Record the pending events."""
+        """Record the pending events; of many, most are recorded in later turns."""
         moves = self._gathering
         self._gathering = {}
+        self._flushed.extend(moves.items())
         service = cache(self._service)
-        for (kind, system, source, target, cause, _), move in moves.items():
-            data = tuple(move.data)
-            members = self._members(system, move.data)
-            about = EventDetails(
-                system, data, source, target, unserved=move.unserved, members=members
-            )
-            if kind == UNSERVED and system in service():
-                cause = cause._replace(text=with_shortages(cause.text, service()[system]))
-            self.record(kind, about, cause, move.release)
+        for _ in moves:
+            self._backlog.add(partial(self._record_oldest, service))
+
+    def _record_oldest(self, service: Callable[[], Mapping[str, DataStatus]]) -> None:
+        (kind, system, source, target, cause, _), move = self._flushed.popleft()
+        data = tuple(move.data)
+        members = self._members(system, move.data)
+        about = EventDetails(system, data, source, target, unserved=move.unserved, members=members)
+        if kind == UNSERVED and system in service():
+            cause = cause._replace(text=with_shortages(cause.text, service()[system]))
+        self.record(kind, about, cause, move.release)
 
     def _members(self, name: str, data: Sequence[str]) -> tuple[str, ...]:
         """Return the resources that data points name, with each group replaced by its members."""

@@ -39,10 +39,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Collection, Container, Iterator, Mapping, Sequence, Sized
 from dataclasses import replace
-from functools import cache
+from functools import cache, partial
 
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.steps import Backlog, Stepper
 from flip.base.timers import Timers
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import EventDetails
@@ -97,6 +98,7 @@ class MoveTracker(Part):
     :param service: returns the health verdict's state of each system.
     :param lease_loss: see `MoveCauses`.
     :param is_removed: returns whether this node was removed, so that its peers ignore it.
+    :param backlog: for events; the one that all parts of the node share.
     :ivar observers: called with the kind and the details of each event.
     :ivar handovers: the planned moves that are under way.
     :ivar last_claims: the last known claims of each member whose current ones are unknown.
@@ -114,8 +116,10 @@ class MoveTracker(Part):
         service: Callable[[], Mapping[str, DataStatus]] = dict,
         lease_loss: Callable[[str], str | None] = lambda system: None,
         is_removed: Callable[[], bool] = lambda: False,
+        backlog: Backlog | None = None,
     ) -> None:
         self._is_removed = is_removed
+        self._backlog = backlog or Backlog(Stepper(clock))
         self._me = config.id
         self._former = config  # before the last switch
         self._config = ConfigHolder(config)
@@ -137,7 +141,7 @@ class MoveTracker(Part):
         has_crashed = previous_run_crashed(journal, config.id)
         self.handovers = Handovers(config, clock, self._losses, has_crashed)
         membership.on_quorum_change(lambda: self.handovers.quorum_changed(membership.has_quorum))
-        self._events = MoveEvents(config, membership, journal, self._causes, service)
+        self._events = MoveEvents(config, membership, journal, self._causes, service, self._backlog)
         self.observers = self._events.observers
         self._gathered = 0.0  # seconds for which the pending events have waited for similar ones
         self._timers = Timers(clock)
@@ -193,15 +197,20 @@ class MoveTracker(Part):
         """Record the pending events and stop tracking."""
         self._timers.stop()
         self._flush()
+        self._backlog.flush()
 
-    def pending(self, system: str, claims: Mapping[str, Phase]) -> set[str]:
-        """Return the data points whose event is being gathered, or awaits a claim update.
+    def pending(self, claims: Claims) -> set[tuple[str, str]]:
+        """Return the data points whose event is yet to be recorded, or awaits a claim update.
 
         :param claims: this node's current claims, which it may not have published yet.
         """
-        published = self._membership.own.claims.get(system, {})
-        unpublished = set(differing(published, claims))
-        return unpublished.union(self._events.pending_data(system))
+        published = self._membership.own.claims
+        unpublished = {
+            (system, datum)
+            for system in published.keys() | claims.keys()
+            for datum in differing(published.get(system, {}), claims.get(system, {}))
+        }
+        return unpublished.union(self._events.pending_points())
 
     def report_released(self, system: str, members: Mapping[str, str]) -> None:
         """Report that this node released resources whose next owner is unknown.
@@ -537,25 +546,30 @@ class MoveTracker(Part):
 
     def _report_unserved(self) -> None:
         """Report the data points that have been unserved for at least `LATE` seconds."""
-        now = self._clock.seconds()
         service = cache(self._service)
+        for system in [system for system, losses in self._losses.items() if losses]:
+            self._backlog.add(partial(self._find_unserved, system, service))
+        self._backlog.add(self._flush)
+
+    def _find_unserved(self, system: str, service: Callable[[], Mapping[str, DataStatus]]) -> None:
+        """Do the work of `_report_unserved` for one system."""
+        if self._timers.stopped:
+            return
+        now = self._clock.seconds()
         is_informed = self._membership.knows_all_owners and not self._is_removed()
-        again = False
-        for system, losses in self._losses.items():
-            ended = [datum for datum, loss in losses.items() if loss.since != STILL_HELD]
-            self._attribute_yielded(system, ended)
-            for loss, data in _grouped(list(losses), list(losses.values())):
-                noticed = loss.noticed
-                if loss.reported or noticed is None or self._is_part_of_shutdown(loss):
-                    continue
-                is_due = noticed + LATE <= now and is_informed
-                unserved = _unexcused(service().get(system), loss, data) if is_due else []
-                again = again or len(unserved) < len(data)
-                if unserved:
-                    self._note_unserved(system, unserved, loss, noticed)
-        self._flush()
-        if again:
-            self._timers.start(LATE, self._report_unserved)
+        losses = self._losses[system]
+        ended = [datum for datum, loss in losses.items() if loss.since != STILL_HELD]
+        self._attribute_yielded(system, ended)
+        for loss, data in _grouped(list(losses), list(losses.values())):
+            noticed = loss.noticed
+            if loss.reported or noticed is None or self._is_part_of_shutdown(loss):
+                continue
+            is_due = noticed + LATE <= now and is_informed
+            unserved = _unexcused(service().get(system), loss, data) if is_due else []
+            if len(unserved) < len(data):
+                self._timers.ensure(LATE, self._report_unserved)
+            if unserved:
+                self._note_unserved(system, unserved, loss, noticed)
 
     def _is_part_of_shutdown(self, loss: OwnerLoss) -> bool:
         is_leaving = self._membership.own.record.status in (Status.LEAVING, Status.LEFT)
@@ -606,6 +620,8 @@ def _transitions(had: Claims, has: Claims, lost: Mapping[str, Sized]) -> Iterato
     for system in {**had, **has}:
         old = had.get(system, {})
         new = has.get(system, {})
+        if old is new or not (old or new):
+            continue
         # A move begins with a change to or from the held phase.
         changed = differing(old, new) if lost.get(system) else differing(old, new, (Phase.HELD,))
         steps = list(zip(map(old.get, changed), map(new.get, changed), strict=True))

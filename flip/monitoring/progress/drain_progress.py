@@ -9,18 +9,21 @@ A drain is not complete while connections finish on the node, or it forwards tho
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from itertools import starmap
 from typing import Literal, NamedTuple
 
 from flip.base.abbreviation import NAMED, few
 from flip.base.alarm_traits import Category
+from flip.base.computed import Computed
 from flip.base.points import Point
+from flip.base.steps import Pace, Steps
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause, is_drained
 from flip.config.declarations import ONE_OWNER
 from flip.monitoring.assessment.failed_stops import stop_remedy
 from flip.monitoring.assessment.headline import describe_drained
+from flip.monitoring.assessment.status_types import DataStatus
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import step_allowance
 from flip.monitoring.progress.handover_progress import (
@@ -32,6 +35,8 @@ from flip.monitoring.progress.handover_progress import (
 from flip.monitoring.reports.availability import data_status, pause_caveat, server_view
 from flip.monitoring.reports.draining_status import awaited_connections, describe_resets
 from flip.monitoring.reports.lease_status import why_kept
+from flip.monitoring.reports.stepwise import in_one_configuration
+from flip.reconciler.cluster.cluster_view import by_system
 
 
 class DrainProgress(NamedTuple):
@@ -47,12 +52,14 @@ class DrainProgress(NamedTuple):
     allowance: float = 0.0
 
 
-def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -> DrainProgress:
+def drain_progress(
+    node: NodeParts, only: Sequence[str] | None, waited: float
+) -> Steps[DrainProgress]:
     """Return the progress of a drain that began `waited` seconds ago.
 
     :param only: the drained systems; None for the whole node, including its former systems.
     """
-    handover = _handover_progress(node, only, waited)
+    handover = yield from in_one_configuration(node, lambda: _handover_progress(node, only, waited))
     connections = awaited_connections(node, only)
     is_complete = connections is None and handover.state == "served"
     if is_complete and (resets := describe_resets(node, only, waited)):
@@ -65,7 +72,9 @@ def drain_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -
     return DrainProgress("moving", text, steps, handover.allowance + connections.drain_time)
 
 
-def _handover_progress(node: NodeParts, only: Sequence[str] | None, waited: float) -> DrainProgress:
+def _handover_progress(
+    node: NodeParts, only: Sequence[str] | None, waited: float
+) -> Steps[DrainProgress]:
     """Return the progress of a drain, apart from connection draining."""
     reconciler = node.reconciler
     # A removed system has a reconciler until it is released, and only its claims count.
@@ -88,7 +97,7 @@ def _handover_progress(node: NodeParts, only: Sequence[str] | None, waited: floa
     vacant = data_of(pending.vacant)
     steps = handover.steps
     longest = max((step_allowance(node.config.systems[name]) for name in names), default=0.0)
-    if blockage := _blockage(node, names, handover):
+    if blockage := (yield from _blockage(node, names, handover)):
         return DrainProgress("blocked", blockage, steps, longest)
     released_but_vacant = vacant and not handover.unreleased
     if released_but_vacant and (peers := _better_informed(node, pending.vacant)):
@@ -99,7 +108,10 @@ def _handover_progress(node: NodeParts, only: Sequence[str] | None, waited: floa
         )
     if awaited := next(_awaited(node, names, handover), None):
         return DrainProgress("moving", f"waiting for {awaited}", steps, longest)
-    return DrainProgress("served", _describe_result(node, names))
+    verdict = data_status(node)
+    if awaited := (yield from _awaited_service(node, names, verdict)):
+        return DrainProgress("moving", f"waiting for {awaited}", steps, longest)
+    return DrainProgress("served", _describe_result(node, names, verdict))
 
 
 def _enabled(node: NodeParts, names: Sequence[str]) -> list[str]:
@@ -118,13 +130,12 @@ def _describe_unready(claimed: Sequence[Point]) -> str:
     )
 
 
-def _describe_result(node: NodeParts, names: Sequence[str]) -> str:
+def _describe_result(node: NodeParts, names: Sequence[str], data: Mapping[str, DataStatus]) -> str:
     """Describe a complete drain, without saying that a service works if it may not."""
     if not _enabled(node, names):
         return f"{few(names, NAMED)} {'is' if len(names) == 1 else 'are'} disabled"
     names = _enabled(node, names)
     systems = few(names, NAMED)
-    data = data_status(node)
     if failing := [name for name in names if data[name]["failing"]]:
         return f"other nodes hold {systems}, but the health check of {few(failing, NAMED)} fails"
     roster = node.membership.roster
@@ -144,10 +155,17 @@ def _claimed(node: NodeParts, only: Sequence[str] | None) -> list[Point]:
     ]
 
 
-def _blockage(node: NodeParts, names: Sequence[str], handover: HandoverProgress) -> str | None:
+def _blockage(
+    node: NodeParts, names: Sequence[str], handover: HandoverProgress
+) -> Steps[str | None]:
     """Describe the first obstacle of each drained system; return None if there is none."""
-    obstacles = {name: next(_obstacles(node, name, handover), None) for name in names}
-    blocked = {name: obstacle for name, obstacle in obstacles.items() if obstacle}
+    failing = by_system(handover.failing_releases.get(node.config.id, ()))
+    blocked = {}
+    pace = Pace()
+    for name in names:
+        if obstacle := next(_obstacles(node, name, failing.get(name, ())), None):
+            blocked[name] = obstacle
+        yield from pace.after(len(node.config.systems[name].data))
     if not blocked:
         return None
     text = "; ".join(blocked.values())
@@ -171,8 +189,11 @@ def _better_informed(node: NodeParts, vacant: Sequence[Point]) -> set[str]:
     return view.ranks.ahead() & view.unknown()  # they outrank it, and their claims are unreadable
 
 
-def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterator[str]:
-    """Yield what keeps a system's drain from completing without an operator."""
+def _obstacles(node: NodeParts, name: str, failing: Sequence[str]) -> Iterator[str]:
+    """Yield what keeps a system's drain from completing without an operator.
+
+    :param failing: the data points whose release was failing in the first step.
+    """
     reconciler = node.reconciler
     system = reconciler.systems[name]
     if not reconciler.eligibility.has(ExclusionCause.DRAINED, name):
@@ -181,8 +202,8 @@ def _obstacles(node: NodeParts, name: str, handover: HandoverProgress) -> Iterat
         yield from _last_resort(node, name)
     if Phase.HELD in system.claims().values() and (reason := why_kept(node, name)):
         yield f"this node keeps serving {name} while {reason}"
-    for failing_system, datum in handover.failing_releases.get(node.config.id, ()):
-        if failing_system == name:
+    for datum in failing:
+        if datum in system.holdings:  # otherwise it has been released since
             yield _describe_failing_release(node, name, datum)
     # A mismatch is no obstacle during a rollout, or while a new placement waits for its `delay`.
     if reconciler.cluster_view.ranks.mismatch_persists and not system.placement.waiting:
@@ -325,7 +346,7 @@ def _waiting_for_replica(
 
 
 def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) -> Iterator[str]:
-    """Yield what has yet to happen; the expensive verdict comes last."""
+    """Yield what has yet to happen, apart from what only the expensive verdict shows."""
     if handover.stage is not HandoverStage.SERVED:
         yield _awaited_step(node, handover)
     yield from _drained_owners(node, names)
@@ -337,21 +358,31 @@ def _awaited(node: NodeParts, names: Sequence[str], handover: HandoverProgress) 
             yield f"a successful retry ({alarm.message})"
     for programs in (node.state_hooks, *node.notifiers):
         yield from programs.pending_in(names)
-    verdict = data_status(node)
+
+
+def _awaited_service(
+    node: NodeParts, names: Sequence[str], verdict: Mapping[str, DataStatus]
+) -> Steps[str | None]:
+    """Return the first thing that the verdict lacks, or None if all systems are served."""
+    pace = Pace()
     for name in _enabled(node, names):
         if name not in verdict:
-            yield "this node to be a member of the cluster"
-        elif unserved := verdict[name]["unserved"] + verdict[name]["moving"]:
-            yield f"other nodes to serve {few(unserved, NAMED)}"
-        elif held_twice := verdict[name]["twice"]:
-            yield f"the split brain of {few(held_twice, NAMED)} to end"
+            return "this node to be a member of the cluster"
+        if unserved := verdict[name]["unserved"] + verdict[name]["moving"]:
+            return f"other nodes to serve {few(unserved, NAMED)}"
+        if held_twice := verdict[name]["twice"]:
+            return f"the split brain of {few(held_twice, NAMED)} to end"
+        yield from pace.after(verdict[name]["points"])
+    return None
 
 
 def _drained_owners(node: NodeParts, names: Sequence[str]) -> Iterator[str]:
     """Yield the handovers that drained peers have yet to begin."""
+    roster = node.membership.roster
+    views = Computed(roster.others, lambda id: server_view(node, roster[id]))
     for name in names:
         for id in _drained_peers(node, name):
-            claims = server_view(node, node.membership.roster[id]).claims.get(name, {})
+            claims = views[id].claims.get(name, {})
             if Phase.HELD in claims.values():
                 yield f"{id}, which is drained too, to hand {name} over (see 'flip status' there)"
 

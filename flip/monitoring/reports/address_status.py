@@ -7,29 +7,33 @@ from collections.abc import Iterator
 from flip.base.abbreviation import few
 from flip.base.alarms import AlarmCode
 from flip.base.raised_alarm import Alarm
+from flip.base.steps import POINTS, Steps
 from flip.monitoring.assessment.status_types import KeptStatus
 from flip.monitoring.parts import NodeParts
 from flip.reconciler.cluster.cluster_view import by_system
 lazy from flip.addresses.neighbours.gate import AnnouncementGate
 
 
-def address_states(node: NodeParts, system: str) -> dict[str, KeptStatus] | None:
+def address_states(node: NodeParts, system: str) -> Steps[dict[str, KeptStatus] | None]:
     """Return the state of a system's addresses by data point, or None if it uses hooks."""
     configured = node.reconciler.systems[system].system  # `node.config` lacks a removed one
     if configured.provider != "address" or node.addresses is None:
         return None
-    return {
-        datum: KeptStatus(
-            interface=state["interface"],
-            left=state["left"],
-            missing=state["missing"],
-            conflict=state["conflict"],
-            verified=state["verified"],
-            unanswered=state["unanswered"],
-        )
-        for datum in configured.data
-        if (state := node.addresses.status(system, datum)) is not None
-    }
+    addresses = node.addresses
+    states = {}
+    for number, datum in enumerate(configured.data, start=1):
+        if (state := addresses.status(system, datum)) is not None:
+            states[datum] = KeptStatus(
+                interface=state["interface"],
+                left=state["left"],
+                missing=state["missing"],
+                conflict=state["conflict"],
+                verified=state["verified"],
+                unanswered=state["unanswered"],
+            )
+        if number % POINTS == 0:
+            yield
+    return states
 
 
 def muted(node: NodeParts) -> list[str]:

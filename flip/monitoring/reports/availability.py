@@ -11,6 +11,8 @@ from typing import NamedTuple
 
 from flip.base.abbreviation import few
 from flip.base.alarms import AlarmCode
+from flip.base.computed import Computed
+from flip.base.steps import Steps
 from flip.cluster.membership.member import Member, State
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.impairments import reported
@@ -36,26 +38,34 @@ class Availability(NamedTuple):
     absent: list[str]
 
 
-def availability(node: NodeParts, cache: VerdictCache | None = None) -> Availability:
-    """Judge the cluster as this node sees it."""
+def availability(node: NodeParts, cache: VerdictCache | None = None) -> Steps[Availability]:
+    """Judge the cluster as this node sees it in the first step."""
     if is_removed_node(node):
         return Availability(Assessment(data={}, risks=[]), absent=[])
     configured, hosts = _servers(node)
-    judge = verdict if cache is None else cache.verdict
-    assessment = judge(node.config, configured, hosts, _transitions(node))
-    _omit_removed(node, assessment.data)
     absent = [id for id in hosts if id not in node.membership.roster]
+    judge = verdict if cache is None else cache.verdict
+    assessment = yield from judge(node.config, configured, hosts, _transitions(node))
+    for name, system in assessment.data.items():
+        _omit_removed(node, name, system)
     return Availability(assessment, absent)
 
 
-def data_status(node: NodeParts) -> dict[str, DataStatus]:
-    """Return what is served, without the cost of judging the loss of each host."""
+def data_status(node: NodeParts) -> Mapping[str, DataStatus]:
+    """Return what is served now, without the cost of judging the loss of each host.
+
+    A system is judged only when it is read, so read only those that matter.
+    """
     if is_removed_node(node):
         return {}
     configured, hosts = _servers(node)
     data = service(node.config, configured, hosts, _transitions(node))
-    _omit_removed(node, data)
-    return data
+
+    def judge(name: str) -> DataStatus:
+        _omit_removed(node, name, data[name])
+        return data[name]
+
+    return Computed(data, judge)
 
 
 def cluster_without(node: NodeParts, lost: str | None) -> ClusterModel:
@@ -89,11 +99,10 @@ def _transitions(node: NodeParts) -> dict[str, Transitions]:
     return {name: node.moves.handovers.of(system) for name, system in node.config.systems.items()}
 
 
-def _omit_removed(node: NodeParts, data: Mapping[str, DataStatus]) -> None:
+def _omit_removed(node: NodeParts, name: str, system: DataStatus) -> None:
     """Omit the data points that a later revision has removed, which are not meant to be served."""
     is_removed = node.reconciler.cluster_view.newest.is_removed
-    for name, system in data.items():
-        system["unserved"] = [datum for datum in system["unserved"] if not is_removed(name, datum)]
+    system["unserved"] = [datum for datum in system["unserved"] if not is_removed(name, datum)]
 
 
 def server_view(node: NodeParts, member: Member) -> ServerView:

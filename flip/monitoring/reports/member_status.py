@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Mapping
 
-from flip.cluster.membership.member import Claims, Member
+from flip.base.computed import Computed
+from flip.cluster.membership.member import Member
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import (
     EligibilityState,
@@ -26,7 +27,10 @@ from flip.monitoring.parts import NodeParts
 
 
 def member_status(node: NodeParts, member: Member, now: float) -> MemberStatus:
-    """Return a member's self-reported state and its reachability from this node."""
+    """Return a member's self-reported state and its reachability from this node.
+
+    The caller fills in `systems`, from `claimed_by_system`.
+    """
     membership = node.membership
     server = node.config.servers[member.id]
     record = member.record
@@ -51,15 +55,33 @@ def member_status(node: NodeParts, member: Member, now: float) -> MemberStatus:
         "revision": (active_revision(record) or 0) if record else None,
         "claims_known": is_me or member.claims is not None,
         "paused": bool(node.reconciler.pauses) if is_me else reported(record).paused,
-        # The local record lags until the reconciliation pass ends, so use the live claims.
-        "systems": _claimed_by_system(
-            node.reconciler.claims() if is_me else member.claims,
-            listed=server.systems,
-            record=record,
-            roles=node.reconciler.roles.states.keys() & server.systems,
-            failing=_failing_checks(node, member),
-        ),
+        "systems": {},
     }
+
+
+def claimed_by_system(node: NodeParts, member: Member) -> Mapping[str, Claimed]:
+    """Return a member's present eligibility and claims, each described when it is read."""
+    # The local record lags until the reconciliation pass ends, so use the live claims.
+    is_me = member.id == node.config.id
+    claims = (node.reconciler.claims() if is_me else member.claims) or {}
+    record = member.record
+    listed = node.config.servers[member.id].systems
+    with_role = node.reconciler.roles.states.keys() & listed
+    failing = _failing_checks(node, member)
+
+    def describe(name: str) -> Claimed:
+        phases = claims.get(name, {})
+        return {
+            "eligible": eligibility_state(record, name) is EligibilityState.FIT,
+            "standing": displayed_standing(record, name),
+            "penalty": check_penalty(record, name),
+            "check_failing": name in failing,
+            "role": role_report(record, name).role.name.lower() if name in with_role else None,
+            "held": held_data(phases),
+            "claims": {datum: phase.name.lower() for datum, phase in phases.items()},
+        }
+
+    return Computed(dict.fromkeys(sorted({*listed, *claims})), describe)
 
 
 def _failing_checks(node: NodeParts, member: Member) -> set[str]:
@@ -99,34 +121,6 @@ def _compare(record: Record | None, digest: bytes) -> str:
     if record is None:
         return "unknown"
     return "same" if record.config_digest == digest else "differs"
-
-
-def _claimed_by_system(
-    claims: Claims | None,
-    listed: tuple[str, ...],
-    record: Record | None,
-    roles: Container[str],
-    failing: Container[str],
-) -> dict[str, Claimed]:
-    """Return a member's eligibility and claims for each system.
-
-    :param listed: the systems that the configuration gives to the member.
-    :param roles: those of them that have a role check.
-    :param failing: those in which a check fails.
-    """
-    claims = claims or {}
-    return {
-        name: {
-            "eligible": eligibility_state(record, name) is EligibilityState.FIT,
-            "standing": displayed_standing(record, name),
-            "penalty": check_penalty(record, name),
-            "check_failing": name in failing,
-            "role": role_report(record, name).role.name.lower() if name in roles else None,
-            "held": held_data(claims.get(name, {})),
-            "claims": {datum: phase.name.lower() for datum, phase in claims.get(name, {}).items()},
-        }
-        for name in sorted({*listed, *claims})
-    }
 
 
 def held_data(phases: Mapping[str, Phase]) -> list[str]:

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from flip.allocation.preferences import preferences_of
 from flip.allocation.topology import TOPOLOGIES
+from flip.base.steps import Pace, Steps
 from flip.cluster.wire.claims import Phase
 from flip.config import Config, System
 from flip.config.declarations import ONE_OWNER
@@ -14,14 +15,20 @@ from flip.monitoring.assessment.status_types import ArrivalFields, OwnershipFiel
 from flip.monitoring.movement.move_messages import is_takeover
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports.availability import cluster_without, data_status
+from flip.monitoring.reports.stepwise import in_one_configuration
 from flip.monitoring.reports.system_status import why_waiting
 
 MOST = 10_000  # data points per response
 RECENT = 2000  # events to search; more would stall the event loop
 
 
-def where(node: NodeParts, name: str) -> WhereAnswer:
+def where(node: NodeParts, name: str) -> Steps[WhereAnswer]:
     """Return the ownership of the named data point, or of those of the named system or server."""
+    return in_one_configuration(node, lambda: _where(node, name))
+
+
+def _where(node: NodeParts, name: str) -> Steps[WhereAnswer]:
+    """Read the claims in one step, and then judge them."""
     config = node.config
     cluster_view = node.reconciler.cluster_view
     own_claims = node.reconciler.claims()
@@ -55,24 +62,27 @@ def where(node: NodeParts, name: str) -> WhereAnswer:
                 "broken": [],
             }
         )
-    _mark_broken(node, points)
+    in_touch = node.membership.has_quorum
+    yield from _mark_broken(node, points)
     if len(points) == 1:
         _add_details(node, config.systems[points[0]["system"]], points[0])
     is_server_or_system = name in config.servers or name in config.systems
     return {
-        "in_touch": node.membership.has_quorum,
+        "in_touch": in_touch,
         "points": points,
         "more": more,
         "known": is_server_or_system,
     }
 
 
-def _mark_broken(node: NodeParts, points: list[OwnershipFields]) -> None:
+def _mark_broken(node: NodeParts, points: list[OwnershipFields]) -> Steps[None]:
     """Add the reachable owners of the data points that the verdict counts as an outage."""
-    outages = {
-        name: {*system["unserved"], *failing_data(system)}
-        for name, system in data_status(node).items()
-    }
+    data = data_status(node)
+    outages = {}
+    pace = Pace()
+    for name in data.keys() & {point["system"] for point in points}:
+        yield from pace.after(len(node.config.systems[name].data))
+        outages[name] = {*data[name]["unserved"], *failing_data(data[name])}
     for point in points:
         if point["datum"] in outages.get(point["system"], ()):
             holders = (id for id, phase in point["servers"].items() if phase == "held")

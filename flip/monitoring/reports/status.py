@@ -7,6 +7,7 @@ each field.
 from __future__ import annotations
 
 import flip
+from flip.base.steps import Pace, Steps, at_once
 from flip.cluster.membership.service import Membership
 from flip.cluster.wire.messages import Status
 from flip.monitoring.assessment.alarm_fields import add_health
@@ -20,30 +21,65 @@ from flip.monitoring.assessment.status_types import (
 from flip.monitoring.assessment.verdict_cache import VerdictCache
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.reports import address_status, lease_status
-from flip.monitoring.reports.availability import Availability, availability
+from flip.monitoring.reports.availability import availability
 from flip.monitoring.reports.draining_status import draining_status
-from flip.monitoring.reports.member_status import age, member_status
+from flip.monitoring.reports.member_status import age, claimed_by_system, member_status
+from flip.monitoring.reports.stepwise import in_one_configuration
 from flip.monitoring.reports.system_status import system_status
 
 EVENTS = 20  # recent events in the document
 
 
 def status(node: NodeParts) -> NodeStatus:
+    """Return the node's status document at once, which a large node must not do."""
+    return at_once(status_steps(node))
+
+
+def status_steps(node: NodeParts) -> Steps[NodeStatus]:
     """Return the node's status document; `NodeStatus` documents the fields."""
-    judged = availability(node)
-    document = _facts(node, judged)
-    add_health(document, Health.of(document, node.alarms.active(), judged.verdict.risks))
+    document, assessed = yield from in_one_configuration(node, lambda: _assess(node, None))
+    add_health(document, assessed)
     return document
 
 
-def health(node: NodeParts, cache: VerdictCache | None = None) -> Health:
+def health(node: NodeParts) -> Health:
+    """Return the result of `health_steps` at once."""
+    return at_once(health_steps(node))
+
+
+def health_steps(node: NodeParts, cache: VerdictCache | None = None) -> Steps[Health]:
     """Return the problems that `status` would list, as alarms."""
-    judged = availability(node, cache)
-    return Health.of(_facts(node, judged), node.alarms.active(), judged.verdict.risks)
+    _, assessed = yield from in_one_configuration(node, lambda: _assess(node, cache))
+    return assessed
 
 
-def _facts(node: NodeParts, judged: Availability) -> NodeStatus:
-    """Return the status document, except the fields that `add_health` fills in."""
+def _assess(node: NodeParts, cache: VerdictCache | None) -> Steps[tuple[NodeStatus, Health]]:
+    """Return the status document, except the fields that `add_health` fills in, and its health.
+
+    The verdict, the members and the alarms are all those of the first step, so they agree. Only the
+    local details of each system, in `systems`, may be newer.
+    """
+    document = _facts(node)
+    alarms = node.alarms.active()
+    claimed = {member.id: claimed_by_system(node, member) for member in node.membership.roster}
+    judged = yield from availability(node, cache)
+    document["absent"] = judged.absent
+    document["data"] = judged.verdict.data
+    for id, systems in claimed.items():
+        pace = Pace()
+        for name, fields in systems.items():
+            document["members"][id]["systems"][name] = fields
+            yield from pace.after(len(fields["claims"]))
+    pace = Pace()
+    for name in list(node.reconciler.systems):
+        reconciler = node.reconciler.systems[name]
+        document["systems"][name] = yield from system_status(node, reconciler)
+        yield from pace.after(len(reconciler.system.data))
+    return document, Health.of(document, alarms, judged.verdict.risks)
+
+
+def _facts(node: NodeParts) -> NodeStatus:
+    """Return the status document, without the verdict and the fields of each system."""
     config = node.config
     membership = node.membership
     reconciler = node.reconciler
@@ -75,12 +111,10 @@ def _facts(node: NodeParts, judged: Availability) -> NodeStatus:
         "uptime": round(now - node.started, 3),
         "witness": _witness(membership, now),
         "members": members,
-        "absent": judged.absent,
-        "data": judged.verdict.data,
+        "absent": [],
+        "data": {},
         "risks": [],
-        "systems": {
-            name: system_status(node, system) for name, system in reconciler.systems.items()
-        },
+        "systems": {},
         "muted": address_status.muted(node),
         "voting": lease_status.voting(node),
         "guard": _guard(node),

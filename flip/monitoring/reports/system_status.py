@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from flip.base.steps import Steps
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import (
     EligibilityState,
@@ -26,9 +27,10 @@ from flip.reconciler.per_system.system import SystemReconciler
 UNIT_JOBS = {Activity.ALIVE: "starting", Activity.DOWN: "stopping"}
 
 
-def system_status(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus:
+def system_status(node: NodeParts, reconciler: SystemReconciler) -> Steps[SystemStatus]:
     """Return the desired and the actual state of one system on this node."""
     name = reconciler.system.name
+    addresses = yield from address_status.address_states(node, name)
     held = frozenset(held_data(reconciler.claims()))
     record = node.membership.roster[node.config.id].record
     points = reconciler.system.data
@@ -72,7 +74,7 @@ def system_status(node: NodeParts, reconciler: SystemReconciler) -> SystemStatus
             for check, results in node.health.results(name)
         ],
         "grants": lease_status.claimed(node, name),
-        "addresses": address_status.address_states(node, name),
+        "addresses": addresses,
     }
 
 

@@ -15,7 +15,7 @@ from flip.cluster.wire.activity import SystemActivity
 from flip.config import Config, System
 from flip.config.changes.disabled import DISABLED, flags_of
 from flip.config.changes.withdrawn import withdrawn_in
-from flip.config.resources import resources_by_system, sources
+from flip.config.resources import lost_slots, resources_by_system, sources
 from flip.errors import CannotAgree
 from flip.monitoring.assessment.failed_stops import blames_mount, stop_remedy
 from flip.units.findings import name_strays, stray_remedy
@@ -46,9 +46,15 @@ def unasked_switches(
 
 def _switches(before: Config, after: Config) -> Iterator[tuple[str, str]]:
     """Yield the old and the new system of the resources that get a different flag."""
-    old = resources_by_system(before.systems)
-    for name, origins in sources(old, resources_by_system(after.systems), among=old).items():
-        for origin in dict.fromkeys((name, *origins)):
+    gaining = {
+        name: system
+        for name, system in after.systems.items()
+        if lost_slots(system, before.systems.get(name))  # in reverse, those that it gains
+    }
+    old = resources_by_system(before.systems) if gaining else {}
+    origins = sources(old, resources_by_system(gaining), among=old)
+    for name in after.systems:
+        for origin in dict.fromkeys((name, *origins.get(name, ()))):
             former = before.systems.get(origin)
             if former is not None and former.disabled != after.systems[name].disabled:
                 yield origin, name

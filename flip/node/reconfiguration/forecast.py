@@ -27,6 +27,7 @@ from typing import Any, NamedTuple
 from msgspec import structs
 from twisted.internet.defer import Deferred
 
+from flip.base.steps import Pace, Steps
 from flip.cluster.consensus.active_config import ActiveConfig
 from flip.cluster.consensus.host import HostAccess
 from flip.cluster.consensus.unsafe_setups import evident_setups
@@ -44,6 +45,7 @@ from flip.config.resources import system_origins
 from flip.config.unsafe import UnsafeSetup
 from flip.kernel.blocking import one_listing
 from flip.monitoring.parts import NodeParts
+from flip.monitoring.reports.stepwise import in_one_configuration
 from flip.monitoring.unit_watch import excludes
 from flip.node.reconfiguration.forecast_checks import (
     FailingCheck,
@@ -135,7 +137,10 @@ async def foresee(
         findings = findings._replace(unsafe=await in_thread(evident_setups, host, after))
     failed = await failing_checks(parts, after, findings.links, prober, PROBE_LIMIT)
     unservable = tuple(_unservable(before, after, findings, failed))
-    return unservable, _Forecaster(parts, loaded, findings, failed).forecast()
+    steps = in_one_configuration(
+        parts, lambda: _Forecaster(parts, loaded, findings, failed).forecast()
+    )
+    return unservable, await parts.stepper.run(steps, queue="review")
 
 
 def with_warnings(forecast: Forecast, warnings: Mapping[str, str]) -> Forecast:
@@ -243,6 +248,12 @@ class _Exclusions:
         running = {name: reconciler.system for name, reconciler in self._reconciler.systems.items()}
         # By new system, the running ones whose history it continues, such as its former name.
         self.origins = system_origins(running, _own_systems(loaded.config))
+        # Each system is compared with each of these, and a drained node has one per system.
+        self._present = {
+            exclusion: message
+            for exclusion, message in self._reconciler.eligibility.exclusions.items()
+            if exclusion.cause.state > EligibilityState.DRAINED
+        }
 
     def of(self, system: System) -> Iterator[_Excluded]:
         """Yield all exclusions. Among those with the worst state, the preview shows the first."""
@@ -313,7 +324,7 @@ class _Exclusions:
 
     def _lasting(self, system: System) -> Iterator[_Excluded]:
         """Yield the present exclusions, from whichever system, that would apply to a new one."""
-        for exclusion, message in self._reconciler.eligibility.exclusions.items():
+        for exclusion, message in self._present.items():
             if self._lasts(exclusion, system):
                 yield _Excluded(exclusion.cause, message)
 
@@ -418,9 +429,10 @@ class _Forecaster:
             if name not in with_faulty_interface and failed_starts(running)
         ]
 
-    def forecast(self) -> Forecast:
+    def forecast(self) -> Steps[Forecast]:
         """Return the host's forecast."""
-        outlooks = self._own_outlooks() | self._foreign_outlooks()
+        outlooks = yield from self._own_outlooks()
+        outlooks |= self._foreign_outlooks()
         dormant = {
             name: tuple(dormant_data(running, self._findings.faults_before))
             for name, running in self._running.items()
@@ -432,15 +444,18 @@ class _Forecaster:
         )
         return Forecast(outlooks, self._findings.outdated, dormant, stuck, self._findings.subnets)
 
-    def _own_outlooks(self) -> dict[str, Outlook]:
+    def _own_outlooks(self) -> Steps[dict[str, Outlook]]:
         """Return the outlook of each system of which this node would be a server."""
         failback = self._reconciler.failback
-        standings = self._standings()
+        standings = yield from self._standings()
+        yield
         undrained = failback.drains.escapes(self._systems)
         own_health = {name: standing.for_failback() for name, standing in standings.items()}
         incumbents = failback.foresee(self._systems, own_health)  # the peers that it would defer to
         outlooks = {}
+        pace = Pace()
         for name, system in self._systems.items():
+            yield from pace.after(len(system.data))
             state, penalty = standings[name].gossiped()
             fails_back = failback.is_ended_by(self._after, name)  # the change is a `flip move` here
             outlooks[name] = Outlook(
@@ -466,9 +481,13 @@ class _Forecaster:
                 outlooks[name] = Outlook(run_times=times)
         return outlooks
 
-    def _standings(self) -> dict[str, _Standing]:
+    def _standings(self) -> Steps[dict[str, _Standing]]:
         demoted = self._parts.acquire_failures.foresee(self._after)
-        health = {name: self._health(system, demoted) for name, system in self._systems.items()}
+        health = {}
+        pace = Pace()
+        for name, system in self._systems.items():
+            health[name] = self._health(system, demoted)
+            yield from pace.after(len(system.data))
         drained = self._reconciler.failback.drains.foresee(self._systems)
         with_host_setting = {name for name in self._systems if self._host_setting_lasts(name)}
         if self._parts.addresses is not None:

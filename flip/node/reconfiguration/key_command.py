@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -43,8 +43,13 @@ class KeyCommand:
     """Commits a revision that has only the current key."""
 
     def __init__(
-        self, clock: IReactorTime, membership: Membership, commands: ConfigCommands
+        self,
+        clock: IReactorTime,
+        membership: Membership,
+        commands: ConfigCommands,
+        in_thread: Callable[..., Deferred[Any]],
     ) -> None:
+        self._in_thread = in_thread
         self._clock = clock
         self._membership = membership
         self._commands = commands
@@ -74,11 +79,12 @@ class KeyCommand:
         if not reviewed.sealing:
             raise CannotAgree(f"The new key is not active on {', '.join(away)}; see the log there.")
         if not (away or force):
-            await self._require_delivery(without_old_key(reviewed, encode(reviewed)))
+            successor = await self._in_thread(without_old_key, reviewed, encode(reviewed))
+            await self._require_delivery(successor)
         if dry:
             return {"outcome": NOT_ASKED, "revision": consensus.number, "away": away}
         if away and not force:
-            successor = without_old_key(reviewed, document=b"")  # never committed
+            successor = await self._in_thread(without_old_key, reviewed, b"")  # never committed
             raise refusal([*map(Objection, effects.lockouts(reviewed, successor, away))])
 
         def amend(now: Revision, document: bytes) -> Revision | None:

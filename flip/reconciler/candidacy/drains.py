@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
+from flip.base.steps import Backlog
 from flip.cluster.journal.grant_store import DrainScope
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import EventDetails
@@ -89,7 +90,10 @@ class DrainState(msgspec.Struct, frozen=True):
 class Drains:
     """Stores this node's drains in the journal, and imposes their exclusions."""
 
-    def __init__(self, me: str, eligibility: Eligibility, journal: Journal) -> None:
+    def __init__(
+        self, me: str, eligibility: Eligibility, journal: Journal, backlog: Backlog
+    ) -> None:
+        self._backlog = backlog
         self._me = me
         self._eligibility = eligibility
         self._journal = journal
@@ -185,5 +189,8 @@ class Drains:
                     self._eligibility.remove(ExclusionCause.DRAINED, name)
 
     def _note(self, kind: EventKind, text: str, about: EventDetails) -> None:
-        _log.info("{text}", text=text)
-        self._journal.note_event(kind, text, about)
+        def report() -> None:
+            _log.info("{text}", text=text)
+            self._journal.note_event(kind, text, about)
+
+        self._backlog.add(report)

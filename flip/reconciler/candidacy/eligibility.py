@@ -57,6 +57,7 @@ class Eligibility:
 
     :param systems: all systems configured for this node.
     :ivar exclusions: the current exclusions, each with its message for operators.
+    :ivar version: increases with every change of an exclusion or a penalty.
     :ivar failing_for: returns the seconds since a system's service last passed the checks that now
         fail, or None if that is unknown. The health checks set it.
     """
@@ -69,6 +70,7 @@ class Eligibility:
         systems: Iterable[str],
     ) -> None:
         self.clock = clock
+        self.version = 0
         self._scheduler = scheduler
         self._membership = membership
         self._systems = tuple(systems)
@@ -176,6 +178,7 @@ class Eligibility:
         if amount > before:
             self.declare()
         if amount != before:
+            self.version += 1
             self._scheduler.ask()
 
     def reasons(self, system: str) -> str | None:
@@ -312,6 +315,7 @@ class Eligibility:
         self._update_standing(exclusion.system)
 
     def _update_standing(self, system: str) -> None:
+        self.version += 1
         if causes := self._causes(system):
             state = max(cause.advertised for cause in causes)
             self._standings[system] = _Standing(state, self.advertised_cause(system))

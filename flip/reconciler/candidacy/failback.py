@@ -28,6 +28,7 @@ from twisted.internet.defer import Deferred
 
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
+from flip.base.steps import Backlog
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import EventDetails
 from flip.cluster.membership.member import Change
@@ -95,8 +96,11 @@ class Failback:
         cluster_view: ClusterView,
         journal: Journal,
         membership: ClusterMembership,
-        claims: Callable[[str], Mapping[str, Phase]] = lambda system: {},
+        claims: Callable[[str], Mapping[str, Phase]],
+        backlog: Backlog,
     ) -> None:
+        self._backlog = backlog
+        self._updated_for: object = None  # the `_own_state` after the last `update`
         self._me = config.id
         self._revision = config.revision
         self._systems = {name: config.systems[name] for name in systems}
@@ -105,7 +109,7 @@ class Failback:
         self._journal = journal
         self._membership = membership
         self._claims = claims
-        self.drains = Drains(config.id, eligibility, journal)
+        self.drains = Drains(config.id, eligibility, journal, backlog)
         self.damping = Damping(
             config, self._systems, eligibility, cluster_view, journal, membership
         )
@@ -259,15 +263,29 @@ class Failback:
                 self._advance(name, FailbackEvent.VOTED_DOWN)
         self._impose()
 
-    def update(self) -> None:
-        """Follow this node's health and its peers; call once per pass."""
+    def update(self, systems: Iterable[str]) -> None:
+        """Follow this node's health and its peers; call once per pass, with the systems of that.
+
+        A change of the node itself updates all systems, or its peers would see it as eligible for
+        those that wait for a later pass.
+        """
         self.damping.update_crashes()
-        for name, state in self.states.items():
-            self.damping.update(name, is_starting=state.stage is FailbackStage.STARTING)
+        names = [name for name in systems if name in self.states]
+        if self._own_state() != self._updated_for:
+            names = list(self.states)
+        for name in names:
+            self.damping.update(name, is_starting=self.states[name].stage is FailbackStage.STARTING)
             self._advance(name)
         if self._membership.ready and self._cluster_view.ranks.planning():
             self._node = FailbackStage.ELIGIBLE
-        self._impose()
+        self._impose(names)
+        self._updated_for = self._own_state()
+
+    def _own_state(self) -> object:
+        """Return a value that differs after any change in this node's health or readiness."""
+        is_up_to_date = self._cluster_view.ranks.planning()
+        crashes = self.damping.crashes.count
+        return self._eligibility.version, self._membership.ready, is_up_to_date, crashes
 
     def drain(self, systems: Iterable[str] | None = None) -> Deferred[bool]:
         """Make this node a last resort for these systems, or for any system, until `undrain`.
@@ -416,10 +434,15 @@ class Failback:
         held = (datum for datum, phase in self._claims(name).items() if phase is Phase.HELD)
         return any(not cluster.present_claimants(name, datum) for datum in held)
 
-    def _impose(self) -> None:
-        """Derive the exclusions from the states and the present settings."""
+    def _impose(self, names: Iterable[str] | None = None) -> None:
+        """Derive the exclusions from the states and the present settings; None means all."""
+        with self._eligibility.batch():
+            self._impose_on(self.states if names is None else names)
+
+    def _impose_on(self, names: Iterable[str]) -> None:
         now = self._eligibility.clock.seconds()
-        for name, state in self.states.items():
+        for name in names:
+            state = self.states[name]
             length = self._wait_length(name, state)
             end = excluded_until(state, length, self._view(name, state))
             if now >= end - EARLY:
@@ -470,5 +493,8 @@ class Failback:
         return None  # the time has passed, or the incumbents no longer serve anything
 
     def _note(self, system: str, kind: EventKind, text: str) -> None:
-        _log.info("{text}", text=text)
-        self._journal.note_event(kind, text, EventDetails(system))
+        def report() -> None:
+            _log.info("{text}", text=text)
+            self._journal.note_event(kind, text, EventDetails(system))
+
+        self._backlog.add(report)

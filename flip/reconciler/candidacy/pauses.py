@@ -15,6 +15,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.base.event_kinds import EventKind
 from flip.base.log import Logger
 from flip.base.observers import call_each
+from flip.base.steps import Backlog
 from flip.base.timers import Timers
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import EventDetails
@@ -42,12 +43,18 @@ class Pauses:
     """
 
     def __init__(
-        self, me: str, systems: Mapping[str, System], clock: IReactorTime, journal: Journal
+        self,
+        me: str,
+        systems: Mapping[str, System],
+        clock: IReactorTime,
+        journal: Journal,
+        backlog: Backlog,
     ) -> None:
         self._me = me
         self._systems = systems
         self._clock = clock
         self._journal = journal
+        self._backlog = backlog
         self._ends: dict[str, float] = {}
         self._ended: dict[str, float] = {}  # when the last pause was over
         self._timers = Timers(clock)
@@ -75,8 +82,9 @@ class Pauses:
     def begin(self, systems: Iterable[str] | None = None, seconds: float = DEFAULT) -> list[str]:
         """Pause these systems, or all, for `seconds` from now on; return their names."""
         names = list(self._systems if systems is None else systems)
+        end = self._clock.seconds() + seconds
         for name in names:
-            self._ends[name] = self._clock.seconds() + seconds
+            self._ends[name] = end
             self._note("paused", name, f"paused on {self._me} for {seconds:g} s")
         self._changed()
         return names
@@ -121,13 +129,16 @@ class Pauses:
 
     def _changed(self) -> None:
         self._timers.clear()
-        for name, end in self._ends.items():
-            self._timers.by(end, self._expire, name)
+        for end in self._ends.values():
+            self._timers.by(end, self._expire, end)
         call_each(self._observers)
 
-    def _expire(self, system: str) -> None:
-        self.end((system,), "the pause has expired")
+    def _expire(self, end: float) -> None:
+        self.end([name for name in self._ends if self._ends[name] == end], "the pause has expired")
 
     def _note(self, kind: EventKind, system: str, message: str) -> None:
-        _log.info("{system}: {what}", system=system, what=message)
-        self._journal.note_event(kind, f"{system}: {message}", EventDetails(system))
+        def report() -> None:
+            _log.info("{system}: {what}", system=system, what=message)
+            self._journal.note_event(kind, f"{system}: {message}", EventDetails(system))
+
+        self._backlog.add(report)

@@ -46,7 +46,7 @@ from flip.cluster.wire.claims import Phase, differing
 from flip.cluster.wire.eligibility import EligibilityState, eligibility_state
 from flip.cluster.wire.messages import Record, Status
 from flip.config import Config
-from flip.config.resources import ResourceSlot, exclusive_slots, slots
+from flip.config.resources import ResourceSlot, exclusive_slots, lost_slots
 from flip.process.memories import Memory
 from flip.reconciler.cluster.cluster_view import by_system
 from flip.reconciler.cluster.membership import ClusterMembership
@@ -454,8 +454,8 @@ def _ended(before: Config, after: Config) -> dict[str, set[ResourceSlot]]:
     for name, system in before.systems.items():
         successor = after.systems.get(name)
         if not system.exclusive and system != successor:
-            kept = () if successor is None or successor.exclusive else slots(successor)
-            if ended := set(slots(system)).difference(kept):
+            keeps_any = successor is not None and not successor.exclusive
+            if ended := lost_slots(system, successor if keeps_any else None):
                 ended_by_system[name] = ended
     return ended_by_system
 

@@ -238,6 +238,7 @@ class PassScheduler:
     :param take: runs one pass.
     :param pause: returns the minimum seconds between two passes.
     :param start_hooks: starts the hooks that an earlier pass queued.
+    :ivar requests: the number of passes that have begun because of `ask`.
     """
 
     def __init__(
@@ -253,11 +254,16 @@ class PassScheduler:
         self._clock = clock
         self._take = take
         self._timers = Timers(clock)
+        self.requests = 0
 
     def ask(self) -> None:
         """Schedule a pass as soon as the pause allows, unless one is pending."""
         if not self._timers.pending(self._begin):
             self._timers.by(self._last + self.pause(), self._begin)
+
+    def proceed(self) -> None:
+        """Schedule a pass without a pause, for the systems that the last one has left out."""
+        self._timers.ensure(0, self._continue)
 
     def hurry(self) -> None:
         """Schedule a pass; if it has to wait, start the queued hooks in the meantime."""
@@ -271,8 +277,15 @@ class PassScheduler:
         self._timers.stop()
 
     def _begin(self) -> None:
+        self._timers.cancel(self._continue)
         self._last = self._clock.seconds()
+        self.requests += 1
         self._take()
+
+    def _continue(self) -> None:
+        due = self._timers.deadline(self._begin)
+        if due is None or due > self._clock.seconds():  # otherwise that pass does both
+            self._take()
 
 
 class UniqueQueue:

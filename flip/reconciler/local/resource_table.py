@@ -28,6 +28,7 @@ its program is missing.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 
 from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import Held
@@ -219,7 +220,7 @@ class ResourceTable:
         """
         before = self.system
         # These must be taken before `_configure` replaces the settings that they record.
-        records = [self._active_record(datum) for datum in self.holdings]
+        records = [self._active_record(datum) for datum in self._affected(system, hooks)]
         new_alive = self.hooks["alive"].recorded != hooks["alive"].recorded
         # The kernel lifetime of the addresses counts as a part of the hooks.
         same_hooks = _commands(self.hooks) == _commands(hooks) and _lease(before) == _lease(system)
@@ -233,6 +234,19 @@ class ResourceTable:
             self._apply(effect, record, before, new_alive=new_alive)
         if not leaving:
             self._suspect_added(before)
+
+    def _affected(self, system: System, hooks: Mapping[str, Hook]) -> list[str]:
+        """Return the holdings that a change may affect; one of the data list alone affects few."""
+        before = self.system
+        only_data = replace(before, data=system.data, homes=system.homes) == system
+        if not (only_data and hooks == self.hooks and self.equipped):
+            return list(self.holdings)
+        stays = set(before.data).intersection(system.data) - ended_by_barrier(system)
+        return [
+            datum
+            for datum, holding in self.holdings.items()
+            if datum not in stays or holding.outdated is not None
+        ]
 
     def _configure(self, system: System, hooks: Mapping[str, Hook]) -> None:
         """Make a configuration the active one, without touching any holding."""

@@ -115,6 +115,11 @@ class SystemPlacement:
         return self._timers.pending(self._delayed)
 
     @property
+    def is_due(self) -> bool:
+        """True if the next `update` places anew, whichever nodes are eligible."""
+        return self._due or (self._eligible is None and self._topology.single_owner)
+
+    @property
     def without_me(self) -> bool:
         """True if this node is a candidate but the current placement does not include it yet."""
         before = self._eligible

@@ -19,8 +19,6 @@ This class takes the steps, and its parts do the rest. A data point passes throu
 4. `_event`, which therefore decides again when the hook's turn comes.
 5. `_dispatcher`, which runs the hook.
 6. `HookOutcomes`, which records the result and marks the data point again.
-
-`_gates` says whether this node may act at all, or must release everything.
 """
 
 from __future__ import annotations
@@ -263,6 +261,11 @@ class SystemReconciler:
     def crowded(self) -> bool:
         """True if enough hook processes are running or queued to batch the claim updates."""
         return self.system.runs_programs and self._hook_queue.exceeds(MANY)
+
+    @property
+    def is_busy(self) -> bool:
+        """True if the next pass is known to have work in this system."""
+        return bool(self._due or self._hook_queue.outstanding or self.placement.is_due)
 
     def claims(self) -> Mapping[str, Phase]:
         """Return this node's claims in this system."""

@@ -17,6 +17,7 @@ from hamcrest import (
 from twisted.internet.task import deferLater
 
 from flip.base.alarms import AlarmCode
+from flip.base.steps import at_once
 from flip.cli.inspection.overview import show
 from flip.cli.inspection.owners import show_owners
 from flip.cli.page import Page
@@ -181,7 +182,7 @@ class DisabledOutputTests(DisabledReportCase):
         document = status(parts)
         assert_that(document["data"]["ip"], has_entries(disabled=True, stopping={}, unserved=[]))
         assert_that(document["systems"]["ip"], has_entries(disabled=True, wanted=[], waiting={}))
-        answer = where(parts, VIP)
+        answer = at_once(where(parts, VIP))
         assert_that(answer["points"][0], has_entries(disabled=True, servers={}, next=None))
         assert_that(status_line(parts), ends_with("holds 0 resources; ip is disabled"))
         metrics = {'flip_disabled{system="ip"}': 1, 'flip_unserved{system="ip"}': 0}

@@ -17,6 +17,7 @@ from hamcrest import (
 )
 from twisted.logger import LogLevel, capturedLogs
 
+from flip.base.steps import at_once
 from flip.monitoring.assessment.headline import healthy_summary
 from flip.monitoring.movement.outage_starts import OutageStarts
 from flip.monitoring.progress.drain_progress import drain_progress
@@ -77,8 +78,12 @@ class SeverityTests(OutageCase):
         self.play("fail-check n1", "drain n1", seconds=5)
         self.play("fail-check n0", seconds=5)
         standby = self.world["n1"].running_node.parts
-        assert_that(where(standby, ONE)["points"], contains_exactly(has_entries(broken=["n0"])))
-        assert_that(drain_progress(standby, None, 10).text, contains_string("check of ip fails"))
+        assert_that(
+            at_once(where(standby, ONE))["points"], contains_exactly(has_entries(broken=["n0"]))
+        )
+        assert_that(
+            at_once(drain_progress(standby, None, 10)).text, contains_string("check of ip fails")
+        )
 
     def test_outage_after_an_undetected_crash_gets_its_event(self):
         self.start(described(hook_timeout=30000))

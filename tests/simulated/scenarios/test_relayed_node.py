@@ -2,6 +2,7 @@
 
 from hamcrest import assert_that, calling, contains_string, empty, equal_to, is_in, raises
 
+from flip.base.steps import at_once
 from flip.cluster.wire.claims import Phase
 from flip.monitoring.progress.drain_progress import drain_progress
 from flip.reconciler.per_system.system_gates import GivingWay
@@ -160,9 +161,13 @@ class GivingWayTests(RelayedCase):
         self.outage()
         self.expect_no_move()
         self.parts().reconciler.failback.drain()
-        assert_that(drain_progress(self.parts(), None, 0).text, contains_string("not released"))
+        assert_that(
+            at_once(drain_progress(self.parts(), None, 0)).text, contains_string("not released")
+        )
         self.await_owner("n1", 1)
-        assert_that(drain_progress(self.parts(), None, 1).text, contains_string("claims nothing"))
+        assert_that(
+            at_once(drain_progress(self.parts(), None, 1)).text, contains_string("claims nothing")
+        )
 
     def test_unhealthy_owner_hands_over(self):
         self.serving(check=CHECK)

@@ -5,6 +5,7 @@ import itertools
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_entries, matches_regexp
 
+from flip.base.steps import at_once
 from flip.kernel.interface import Address
 from flip.monitoring.assessment.cluster_model import ADD_VOTE
 from flip.monitoring.reports.availability import availability
@@ -353,8 +354,8 @@ class ServiceTests(VerdictCase):
 
     def test_node_without_data_points_differs_from_an_unknown_one(self):
         node = self.healthy(system())["flip"].running_node.parts
-        assert_that(where(node, "flip2"), has_entries(points=[], known=True))
-        assert_that(where(node, "flip3"), has_entries(points=[], known=False))
+        assert_that(at_once(where(node, "flip2")), has_entries(points=[], known=True))
+        assert_that(at_once(where(node, "flip3")), has_entries(points=[], known=False))
 
 
 class HandoverTests(VerdictCase):
@@ -465,7 +466,7 @@ class HandoverTests(VerdictCase):
 
         def look():
             for machine in world.machines.values():
-                found = availability(machine.running_node.parts).verdict.data["ip"]
+                found = at_once(availability(machine.running_node.parts)).verdict.data["ip"]
                 seen.update(key for key in ("unserved", "twice", "incomplete") if found[key])
             return world.now >= end
 

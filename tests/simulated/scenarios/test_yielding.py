@@ -11,6 +11,7 @@ from hamcrest import assert_that, empty, equal_to, has_item
 from flip.addresses.neighbours.conflicts import REPORT_DELAY
 from flip.addresses.peers.yielding import MISSES
 from flip.base.alarms import Severity
+from flip.base.steps import at_once
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.cluster.wire.proofs import OwnerRank
 from flip.monitoring.progress.drain_progress import drain_progress
@@ -191,7 +192,9 @@ class GivingWayTests(PairCase):
         for config in ({}, {"wait_for_lease": True}):
             parts = self.split(config)[STANDBY].node.parts
             self.assertNotIn("unserved", [event.kind for event in parts.journal.events(100)])
-            assert_that(where(parts, FOUR)["points"][0]["servers"], equal_to({OWNER: "held"}))
+            assert_that(
+                at_once(where(parts, FOUR))["points"][0]["servers"], equal_to({OWNER: "held"})
+            )
 
     def test_restart_of_the_standby_moves_nothing(self):
         world = self.split()
@@ -406,7 +409,9 @@ class DrainWaitTests(PairCase):
         states = []
         while world.now < began + seconds:
             world.run(0.4)
-            states.append(drain_progress(world[id].node.parts, None, world.now - began).state)
+            states.append(
+                at_once(drain_progress(world[id].node.parts, None, world.now - began)).state
+            )
         return [state for state, _ in groupby(states)]
 
     def test_handover_over_the_link_ends_as_served(self):

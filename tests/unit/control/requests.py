@@ -4,7 +4,9 @@ from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.defer import Deferred
+from twisted.trial.unittest import SynchronousTestCase
 
+from flip.base.steps import Computation
 from flip.control.commands import commands
 from flip.simulation.world import World
 
@@ -14,4 +16,8 @@ def ask(world: World, id: str, command: str, **request: Any) -> Any:
     node = world[id].node
     assert node is not None
     parts = node.parts
-    return commands(SimpleNamespace(parts=parts), Deferred)[command](request)
+    result = commands(SimpleNamespace(parts=parts), Deferred)[command](request)
+    # Steps take no virtual time, so a report has finished.
+    return (
+        SynchronousTestCase().successResultOf(result) if isinstance(result, Computation) else result
+    )

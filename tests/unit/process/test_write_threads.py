@@ -17,6 +17,10 @@ class Reactor:
     def __init__(self):
         self.running = True
         self.calls = SimpleQueue()
+        self.now = 0.0
+
+    def seconds(self):
+        return self.now
 
     def callFromThread(self, *call):
         self.calls.put(partial(*call))
@@ -37,6 +41,14 @@ class WriteThreadsTests(SynchronousTestCase):
         thawed.set()
         self.reactor.calls.get(timeout=LONG)()
         assert_that(self.successResultOf(blocked))
+
+    def test_caller_does_not_wait_during_a_burst(self):
+        self.patch(write_threads, "BRIEF", LONG)
+        for _ in range(write_threads.BURST):
+            self.successResultOf(self.threads.run(int))
+        self.assertNoResult(self.threads.run(int))
+        self.reactor.now += write_threads.BURST_TIME
+        self.successResultOf(self.threads.run(int))
 
     def test_write_blocks_before_the_reactor_runs(self):
         self.reactor.running = False

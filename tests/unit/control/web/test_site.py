@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from functools import partial
 from itertools import pairwise
 from types import SimpleNamespace
 from typing import Any
@@ -12,6 +13,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionDone
 from twisted.internet.task import Clock
 
+from flip.base.steps import Stepper, Steps, at_once
 from flip.control.web.response import BRIEF, SHARE, AnswerQueue, Response, TimedCache
 from flip.monitoring.reports.status import status
 from tests.simulated.scenarios.case import ClusterTestCase
@@ -114,32 +116,38 @@ class SiteTests(ClusterTestCase):
             assert_that(get(site, "/v1/ready", host=host).code, equal_to(code), str(host))
 
 
+def one_step(make):
+    yield from ()
+    return make()
+
+
 class TimedCacheTests(ClusterTestCase):
     """Clients that poll continuously."""
 
     def test_slow_response_is_cached_in_proportion_to_its_cost(self) -> None:
         clock, made = Clock(), []
 
-        def make() -> Response:
+        def make() -> Steps[Response]:
             clock.advance(0.1)
+            yield
             made.append(clock.seconds())
             return Response(b"")
 
         page = TimedCache(clock, make)
         for _ in range(100):
-            page()
+            at_once(page.steps())
             clock.advance(0.01)
         assert_that(made, has_length(1))
         clock.advance(SHARE * 0.1)
-        page()
+        at_once(page.steps())
         assert_that(made, has_length(2))
 
     def test_fast_response_is_cached_only_briefly(self) -> None:
         clock = Clock()
-        page = TimedCache(clock, lambda: Response(str(clock.seconds()).encode()))
-        page()
+        page = TimedCache(clock, lambda: one_step(lambda: Response(str(clock.seconds()).encode())))
+        at_once(page.steps())
         clock.advance(BRIEF)
-        assert_that(page().body, equal_to(str(BRIEF).encode()))
+        assert_that(at_once(page.steps()).body, equal_to(str(BRIEF).encode()))
         clock.advance(BRIEF)
         assert_that(clock.calls, equal_to([]))
 
@@ -149,7 +157,7 @@ class AnswerQueueTests(ClusterTestCase):
 
     def test_responses_are_paced_and_abandoned_requests_are_skipped(self) -> None:
         clock, made, delivered = Clock(), [], []
-        queue = AnswerQueue(clock)
+        queue = AnswerQueue(clock, partial(Stepper(clock).run, queue="where"))
 
         def make() -> Response:
             clock.rightNow += 0.1
@@ -159,7 +167,7 @@ class AnswerQueueTests(ClusterTestCase):
         requests = [Deferred[None]() for _ in range(4)]
         for request in requests:
             asked: Any = SimpleNamespace(notifyFinish=lambda request=request: request)
-            queue.answer(asked, make).addCallback(delivered.append)
+            queue.answer(asked, one_step(make)).addCallback(delivered.append)
         assert_that((len(made), len(delivered)), equal_to((1, 1)))
         requests[1].errback(ConnectionDone())
         clock.pump([0.05] * 100)
@@ -169,9 +177,9 @@ class AnswerQueueTests(ClusterTestCase):
 
     def test_failed_response_does_not_block_the_next(self) -> None:
         clock = Clock()
-        queue = AnswerQueue(clock)
+        queue = AnswerQueue(clock, partial(Stepper(clock).run, queue="where"))
         asked: Any = SimpleNamespace(notifyFinish=Deferred)
-        self.failureResultOf(queue.answer(asked, lambda: 1 / 0), ZeroDivisionError)
-        answer = queue.answer(asked, lambda: Response(b""))
+        self.failureResultOf(queue.answer(asked, one_step(lambda: 1 / 0)), ZeroDivisionError)
+        answer = queue.answer(asked, one_step(lambda: Response(b"")))
         clock.advance(0)
         self.successResultOf(answer)

@@ -5,9 +5,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.base.time_slicer import LONGEST_SLICE, SLICE, TimeSlicer
 from flip.kernel.addressing.call_queue import CallQueue
 from flip.kernel.interface import AddAddress, RemoveAddress, Renewal
-from flip.kernel.readers import LONGEST_SLICE, SLICE, TimeSlicer
 from tests.unit.kernel.case import ADDRESS, OTHER
 
 ANCHOR = "127.128.0.1"

@@ -20,13 +20,13 @@ print(*(name for name in sys.modules if "flip.monitoring.alerts." in name))
 class CostTests(AlertCase):
     def count_reviews(self):
         reviews = []
-        health = service.health
+        health = service.health_steps
 
         def counted(node, *args):
             reviews.append(node.config.id)
             return health(node, *args)
 
-        self.patch(service, "health", counted)
+        self.patch(service, "health_steps", counted)
         return reviews
 
     def test_idle_node_reviews_twice_a_minute(self):

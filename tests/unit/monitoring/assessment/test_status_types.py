@@ -10,6 +10,7 @@ from hamcrest import assert_that, contains_string, equal_to, greater_than
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.alarms import AlarmCode
+from flip.base.steps import at_once
 from flip.cli.inspection.overview import show
 from flip.cli.page import Page
 from flip.errors import OldNode, UnknownAnswer
@@ -115,7 +116,9 @@ class DeclarationTests(DrainingCase):
             parts = world["flip"].running_node.parts
             parts.alarms.set(AlarmCode.HOOK_FAILED, "failed", "ip")
             status = ask(world, "flip")
-            seen |= check_fields(status, NodeStatus) | check_fields(where(parts, TWO), WhereAnswer)
+            seen |= check_fields(status, NodeStatus) | check_fields(
+                at_once(where(parts, TWO)), WhereAnswer
+            )
             assert_that(read(status), equal_to(status))
         self.draining()
         for id in ("n0", "n1"):

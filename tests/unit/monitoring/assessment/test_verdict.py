@@ -3,6 +3,7 @@
 from hamcrest import assert_that, empty, equal_to
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.base.steps import at_once
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState, ExclusionCause
 from flip.cluster.wire.impairments import Impairments
@@ -29,7 +30,9 @@ def judge(*views, transitions=Transitions(), system=None, **settings):  # noqa: 
         del described["alive"], described["down"]
     config = validated(description)
     hosts = {f"n{number}": view for number, view in enumerate(views)}
-    found = verdict(config, Layout(config.servers, config.systems), hosts, {"ip": transitions})
+    found = at_once(
+        verdict(config, Layout(config.servers, config.systems), hosts, {"ip": transitions})
+    )
     return found.data["ip"], [alarm.code for alarm in found.risks]
 
 
@@ -49,7 +52,9 @@ class VerdictTests(SynchronousTestCase):
         written = validated(description)
         del description["servers"]["n2"]
         hosts = {"n0": OWNER, "n1": DOWN, "n2": ServerView("is absent")}
-        found = verdict(validated(description), Layout(written.servers, written.systems), hosts, {})
+        found = at_once(
+            verdict(validated(description), Layout(written.servers, written.systems), hosts, {})
+        )
         assert_that(found.risks[0].message.rpartition(": ")[2], equal_to("n1 is down"))
 
     def test_unhealthy_node_is_no_standby(self):

@@ -248,6 +248,7 @@ class MovesTests(MovesCase):
         self.moves.switch(config(system(data="bc")))
         self.others.publish("flip1", digest=b"another")
         assert_that(self.summaries(), equal_to([("released", "a", "flip1", None, "configuration")]))
+        self.clock.advance(0)
         assert_that(self.clock.getDelayedCalls(), empty())
 
     def test_replicas_are_acquired_and_released_but_never_moved(self) -> None:

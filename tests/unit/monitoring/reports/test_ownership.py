@@ -7,6 +7,7 @@ from typing import Any
 
 from hamcrest import assert_that, contains_string, empty, equal_to
 
+from flip.base.steps import at_once
 from flip.cluster.journal.store import EventDetails
 from flip.monitoring.reports.ownership import where
 from flip.simulation.world import World
@@ -18,7 +19,9 @@ def ask(world: World, id: str, name: str) -> dict[str, Any]:
     """Return a node's `where` response after a JSON round trip."""
     node = world[id].node
     assert node is not None
-    answer: dict[str, Any] = json.loads(json.dumps(where(node.parts, name), allow_nan=False))
+    answer: dict[str, Any] = json.loads(
+        json.dumps(at_once(where(node.parts, name)), allow_nan=False)
+    )
     return answer
 
 

@@ -148,7 +148,7 @@ class BrokenCheckTests(ReconfigurationCase):
         outlooks = forecast._Forecaster._own_outlooks
 
         def without_list_on_n2(forecaster):
-            found = outlooks(forecaster)
+            found = yield from outlooks(forecaster)
             if forecaster._after.id == "n2":
                 found = {name: replace(one, failing_checks=None) for name, one in found.items()}
             return found
