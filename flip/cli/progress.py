@@ -20,6 +20,9 @@ from flip.monitoring.history.wording import without_countdown
 # By final state. Only `flip disable` has "stopped", and "unverified" if it cannot ask a node.
 EXIT_STATUSES = {"served": 0, "stopped": 0, "unknown": 3, "unverified": 3, "failed": 5}
 POLL = 0.1  # seconds between requests for the progress
+# A large node's answer is expensive, so the pause is this multiple of its time, up to a limit.
+PAUSE_FACTOR = 10
+LONGEST_PAUSE = 2.0  # seconds
 REMINDER = 10.0  # seconds after which an unchanged progress is printed again
 REFRESH = 2.0  # seconds after which a terminal gets the new figures of a countdown
 PATIENCE = 30.0  # seconds for which the node may be silent or without quorum, as in a restart
@@ -54,7 +57,7 @@ def follow(
 
     :param name: begins each printed line.
     :param ask: requests the progress, given the seconds since the wait began.
-    :param interval: the seconds between requests; by default, `POLL`.
+    :param interval: the fewest seconds between requests; by default, `POLL`.
     """
     began = time.monotonic()
     last_known_at = began
@@ -62,9 +65,12 @@ def follow(
     printed_text = ""
     stall = _Stall()
     while True:
+        pause = interval or POLL
         try:
             waited = time.monotonic() - began
             progress = stall.check(ask(waited), waited)
+            took = time.monotonic() - began - waited
+            pause = max(pause, min(PAUSE_FACTOR * took, LONGEST_PAUSE))
             text = progress["text"]
         except ControlUnavailable as error:
             progress = {"state": "unknown", "text": str(error)}
@@ -80,7 +86,7 @@ def follow(
             print(escape_line(f"{name}: {text} ({printed_at - began:.1f} s)"), flush=True)
         if progress["state"] in ("served", "stopped"):
             return progress
-        time.sleep(interval or POLL)
+        time.sleep(pause)
 
 
 def _is_due(text: str, printed: str, age: float) -> bool:
