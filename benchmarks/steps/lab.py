@@ -59,7 +59,10 @@ def many_systems(count: int) -> Settings:
 
 def checked_systems(count: int) -> Settings:
     """Return `count` systems with one VIP and two health checks each."""
-    checks = [{"tcp": 2280, "interval": 30_000}, {"link": True}]
+    checks = [
+        {"name": "port", "tcp": "127.0.0.1:2280", "interval": 30_000, "shared": True},
+        {"name": "link", "link": "eth0"},
+    ]
     return {name: system | {"check": checks} for name, system in many_systems(count).items()}
 
 
