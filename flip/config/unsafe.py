@@ -93,7 +93,8 @@ class UnsafeSetup(NamedTuple):
     @property
     def system(self) -> str:
         """The system that it belongs to; empty if it concerns the whole node."""
-        return str(self.path[2]) if self.path[:2] == ("cluster", "system") else ""
+        is_in_system = self.path[:2] == ("cluster", "system") and self.kind not in _OF_CLUSTER
+        return str(self.path[2]) if is_in_system else ""
 
     @property
     def text(self) -> str:

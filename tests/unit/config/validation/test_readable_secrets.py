@@ -80,3 +80,11 @@ class ReadableSecretTests(ConfigurationCase):
         assert_that(setup.text, is_not(contains_string("Xq7")))
         self.description["cluster"]["accept_unsafe"] = ["readable-secret"]
         assert_that(file_setups(host, self.load()), empty())
+
+    def test_cluster_accepts_the_secret_of_a_check_too(self):
+        self.systems["ip"]["check"] = {"tcp": "127.0.0.1:6379", "send": "AUTH Xq7\r\n"}
+        host = LocalHost(str(self.path))
+        (setup,) = file_setups(host, self.load())
+        assert_that(setup.text, contains_string('["readable-secret"] to "cluster"'))
+        self.description["cluster"]["accept_unsafe"] = ["readable-secret"]
+        assert_that(file_setups(host, self.load()), empty())
