@@ -5,7 +5,8 @@ this at a start or a failover, when the cluster already has the VIP.
 
 Two kinds of responder do not count. One is the host of a server, which answers for the server's
 address too. The other is a proxy, such as a router or a hypervisor, which leaves no address around
-the VIP unanswered.
+the VIP unanswered. A server's host may have a VIP that was added by hand, so each node only looks
+for its own host's address among the new VIPs.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from flip.cluster.consensus.active_config import ActiveConfig
 from flip.cluster.consensus.host import HostAccess
 from flip.config import Config
 from flip.config.locations import ValidationIssue
+from flip.config.resources import sets_addresses
 from flip.errors import AddressError
 from flip.kernel.interface import Address
 from flip.kernel.subnets import Subnets
@@ -59,14 +61,15 @@ def used_vips(host: HostAccess, before: Config | None, after: Config) -> UsedVip
 
     :param before: None for a new cluster.
     """
+    own = tuple(_own_addresses(host, before, after))
     vips = _new_vips(host, before, after)
     warnings = {vip.system: _unprobed(f"they are more than {MOST:,}") for vip in vips[MOST:]}
     try:
         users = _foreign_users(host, after, vips[:MOST])
     except AddressError as error:
         reason = str(error).removesuffix(".")
-        return UsedVips(warnings={vip.system: _unprobed(reason) for vip in vips})
-    return UsedVips(tuple(_issues(users)), warnings)
+        return UsedVips(own, {vip.system: _unprobed(reason) for vip in vips})
+    return UsedVips((*own, *_issues(users)), warnings)
 
 
 def with_plain_hook_names(loaded: ActiveConfig) -> Config:
@@ -83,6 +86,27 @@ def _unprobed(reason: str) -> str:
         f"not all new VIPs could be probed ({reason}); make sure that no other host uses them,"
         " because flip would take them away"
     )
+
+
+def _own_addresses(
+    host: HostAccess, before: Config | None, after: Config
+) -> Iterator[ValidationIssue]:
+    """Yield an issue for each new VIP that is this host's only address in a subnet."""
+    former = {} if before is None else before.systems
+    known = {ip for system in former.values() for ip, _ in data_of(system)}
+    systems = (system for system in after.systems.values() if sets_addresses(system))
+    new = {ip: system.name for system in systems for ip, _ in data_of(system) if ip not in known}
+    here = [ip for ip in new if ip != after.me.ip and host.has_address(ip)]  # that one is unsafe
+    if not here:
+        return
+    with_them = host.subnets(known)
+    without_them = host.subnets({*known, *here})
+    if with_them is None or without_them is None:
+        return
+    for ip in here:
+        if with_them.around(ip) and not without_them.around(ip):
+            message = f"{ip} is the own address of {after.id}'s host, which would lose its clients"
+            yield ValidationIssue(("cluster", "system", new[ip], "data"), message)
 
 
 def _new_vips(host: HostAccess, before: Config | None, after: Config) -> list[_NewVip]:

@@ -2,8 +2,11 @@
 
 from hamcrest import assert_that, contains_string, empty, equal_to, has_item, has_length
 
+from flip.kernel.interface import Address
+from flip.kernel.subnets import Subnets
 from flip.node.reconfiguration import used_vips
 from flip.process.programs.hooks import OWN
+from flip.simulation.host import SimulatedHost
 from tests.unit.node.reconfiguration.case import (
     ReconfigurationCase,
     addresses,
@@ -55,6 +58,21 @@ class UsedVipTests(ReconfigurationCase):
 
     def test_host_of_a_server_does_not_count(self):
         self.neighbours[self.world["n2"].address] = MAC
+        assert_that(self.refusals(self.added), empty())
+
+    def test_only_address_of_a_server_in_a_subnet_counts(self):
+        self.neighbours.clear()
+        own = [Address("eth1", USED, 24)]
+        self.patch(
+            SimulatedHost, "has_address", lambda host, ip: ip in (USED, host._machine.address)
+        )
+        self.patch(
+            SimulatedHost,
+            "subnets",
+            lambda host, vips, routed=(): Subnets([one for one in own if one.ip not in vips]),
+        )
+        assert_that(self.refusals(self.added), has_item(contains_string("is the own address of")))
+        own.append(Address("eth1", "192.0.2.200", 24))  # so the other one is a VIP added by hand
         assert_that(self.refusals(self.added), empty())
 
     def test_own_virtual_mac_does_not_count(self):
