@@ -20,6 +20,7 @@ from flip.addresses.assignment.maintainer import AddressMaintainer, PointObserve
 from flip.addresses.assignment.provider import AddressProvider, Results
 from flip.addresses.assignment.renewals import RenewalScheduler
 from flip.addresses.vips.detection import InterfaceDetector
+from flip.addresses.vips.evidence import LinkEvidence
 from flip.addresses.vips.lifetimes import Lifetimes
 from flip.addresses.vips.managed import ManagedAddresses, ManagedPoint
 from flip.base.alarms import AlarmCode
@@ -27,7 +28,7 @@ from flip.base.points import Point
 from flip.base.raised_alarm import ReportAlarm
 from flip.config import System
 from flip.guard.interface import CommonDeadline, Deadline, ForcedRelease, GuardHealth
-from flip.kernel.interface import Kernel, can_probe
+from flip.kernel.interface import Kernel
 from flip.process.programs.call import HookCall, HookResult
 
 
@@ -170,7 +171,7 @@ class HostAddresses:
         self.managed = managed = ManagedAddresses()
         self.detector = InterfaceDetector(clock, kernel, systems, managed, observers.detected)
         self.lifetimes = lifetimes = Lifetimes(
-            systems, rng, kernel.has_own_ipv4, lambda name: can_probe(kernel.links().get(name))
+            systems, rng, kernel.has_own_ipv4, partial(LinkEvidence.of, kernel)
         )
         self.provider = AddressProvider(
             clock,

@@ -57,6 +57,7 @@ from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.eligibility import ExclusionCause
 from flip.cluster.wire.impairments import Defects
 from flip.config import Config, System
+from flip.kernel.addressing.narrowing import is_advertisable
 from flip.kernel.interface import Address
 from flip.process.memories import RememberingObjects
 from flip.reconciler.outdated.whole_systems import SERVING
@@ -131,6 +132,7 @@ class AddressService:
         self._timers = Timers(clock)
         self._view = view = ViewHolder(config, systems)
         self._left_muted: MutedVips | None = None
+        self._permanent_prefixes: set[Address] = set()  # found at the start
         self._wanted = wanted = _WantedPoints(reconciler, host.detector)
 
         # Announcements, which all pass the gate.
@@ -156,6 +158,7 @@ class AddressService:
         )
         self._restoration = Restoration(
             clock,
+            kernel,
             held_vips or MemoryRecord(),
             managed,
             host.lifetimes.exemptions,
@@ -417,6 +420,21 @@ class AddressService:
         self._conflicts.acquired(filter(self._has_one_owner, points))
         self._duplicates.sweep_soon()
         self._restoration.held_changed()
+        if self._permanent_prefixes:
+            self._repeat_narrowed(points)
+
+    def _repeat_narrowed(self, points: Sequence[Point]) -> None:
+        """Announce the adopted data points again whose first lease has replaced an address.
+
+        Linux has then dropped what referred to it, such as the source of a route. An adoption runs
+        no `on_acquire`, which would put that back, but an announcement does.
+        """
+        for held in filter(None, map(self._managed.by_point.get, points)):
+            found = self._permanent_prefixes.intersection(held.assignment.addresses)
+            self._permanent_prefixes -= found
+            if found and held.term.ends is not None:
+                system, datum = held.point
+                self._reconciler.systems[system].announce((datum,))
 
     def released(self, point: Point) -> None:
         """Stop reporting another host that answers for a data point."""
@@ -467,6 +485,12 @@ class AddressService:
         self._set_alarm(AlarmCode.KERNEL_UNAVAILABLE, None)
         self._host.renewals.start()
         self._reminders.start(self._host.systems)
+        self._permanent_prefixes = {
+            address
+            for address, assigned in self._kernel.addresses().items()
+            if is_advertisable(address) and assigned.until is None
+            if address.ip in self._view.current.vips
+        }
         self._restoration.start()
         self.provider.open()  # last, so that the queued calls find everything else running
 

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
     from flip.kernel.draining.interface import DrainingKernel
     from flip.kernel.fib.routing import Routing
+    from flip.kernel.subnets import Network
 
 # The mark on flip's IPv4 and IPv6 addresses (IFA_PROTO, since Linux 5.18). Values up to 3 are
 # reserved for the kernel; see iproute2's rt_addrprotos.
@@ -421,6 +422,9 @@ class Kernel(Protocol):
 
         Do not wait inside it.
         """
+
+    def subnets_on(self, interface: str) -> frozenset[Network]:
+        """Return the subnets to which the host's own addresses attach an interface."""
 
     def has_own_ipv4(self, interface: str) -> bool:
         """Return whether an interface has an IPv4 address that is neither a VIP nor flip's."""

@@ -62,6 +62,7 @@ from flip.kernel.netlink.exchange import KernelRequests
 from flip.kernel.netlink.rtnetlink import pack
 from flip.kernel.readers import Reader
 from flip.kernel.sockets import HostSockets, Sockets, socket_error
+from flip.kernel.subnets import Network, attached_subnets
 
 if TYPE_CHECKING:
     from flip.kernel.draining.arp import ArpChanges
@@ -352,6 +353,10 @@ class LinuxKernel:
             yield
         finally:
             self._sysctl, self._route_exists = before
+
+    def subnets_on(self, interface: str) -> frozenset[Network]:
+        """Return the subnets to which the host's own addresses attach an interface."""
+        return attached_subnets(interface, self._table.addresses, self._vips)
 
     def has_own_ipv4(self, interface: str) -> bool:
         """Return whether an interface has an IPv4 address that is neither a VIP nor flip's."""

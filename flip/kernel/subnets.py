@@ -42,6 +42,17 @@ def attaches(address: Address, assigned: Assigned, vips: Container[str]) -> bool
     return not (single or assigned.marked or address.ip in vips)
 
 
+def attached_subnets(
+    interface: str, addresses: Mapping[Address, Assigned], vips: Container[str]
+) -> frozenset[Network]:
+    """Return the subnets of an interface's addresses for which `attaches` is true."""
+    return frozenset(
+        _network(address)
+        for address, assigned in addresses.items()
+        if address.interface == interface and attaches(address, assigned, vips)
+    )
+
+
 def attachments(
     addresses: Mapping[Address, Assigned], links: Mapping[str, Link], vips: Container[str]
 ) -> frozenset[Address]:

@@ -15,6 +15,7 @@ import zlib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
+from ipaddress import ip_network
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
@@ -36,6 +37,7 @@ from flip.kernel.interface import (
     RemoveAddress,
 )
 from flip.kernel.netlink.rtnetlink import pack
+from flip.kernel.subnets import Network
 from flip.simulation.machine import Machine
 from flip.simulation.reactor import VirtualReactor
 from flip.simulation.stack import Stack
@@ -44,6 +46,7 @@ AT_ONCE = 50  # changes per system call
 PROBE_LIMIT = 0.2  # seconds to wait for a reply to an address probe
 OWN_MAC = "02:00:00:00:00:00"  # answers for the address of any machine
 
+_EVERY_SUBNET = frozenset({ip_network("0.0.0.0/0"), ip_network("::/0")})
 _Results = list[AddressError | None]
 
 
@@ -198,6 +201,9 @@ class StackClient:
 
     def cached_settings(self) -> AbstractContextManager[None]:
         return nullcontext()
+
+    def subnets_on(self, interface: str) -> frozenset[Network]:
+        return _EVERY_SUBNET  # all machines share each link, so no VIP is routed
 
     def has_own_ipv4(self, interface: str) -> bool:
         return True  # the machine's own address is not modelled

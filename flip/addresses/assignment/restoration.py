@@ -15,10 +15,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import cache, partial
 
 import msgspec
 from twisted.internet.interfaces import IReactorTime
 
+from flip.addresses.vips.evidence import LinkEvidence
 from flip.addresses.vips.exemptions import LeaseExemptions
 from flip.addresses.vips.managed import Assignment, ManagedAddresses
 from flip.base.abbreviation import few
@@ -27,7 +29,7 @@ from flip.base.log import Logger
 from flip.base.points import Point
 from flip.base.timers import Timers
 from flip.errors import HookFailed
-from flip.kernel.interface import Address
+from flip.kernel.interface import Address, Kernel
 from flip.reconciler.per_system.system import SystemReconciler
 
 INTERVAL = 1.0  # seconds between two reviews of the waiting data points
@@ -49,6 +51,7 @@ class Restoration:
     def __init__(
         self,
         clock: IReactorTime,
+        kernel: Kernel,
         record: BootRecord,
         managed: ManagedAddresses,
         exemptions: LeaseExemptions,
@@ -58,6 +61,7 @@ class Restoration:
         assignment_of: Callable[[Point], Assignment],
         look_for: Callable[[Iterable[Address]], None],
     ) -> None:
+        self._kernel = kernel
         self._record = record
         self._managed = managed
         self._exemptions = exemptions
@@ -167,13 +171,19 @@ class Restoration:
             self._timers.start(INTERVAL, self._review)
 
     def _restorable_addresses(self) -> dict[Point, Sequence[Address]]:
-        """Return the addresses to probe for each waiting data point that has a lease."""
+        """Return the addresses to probe for each waiting data point that probes can bring back."""
         addresses: dict[Point, Sequence[Address]] = {}
         self._exemptions.update()
+        evidence_on = cache(partial(LinkEvidence.of, self._kernel))
         for point in self._waiting:
+            name, _ = point
+            system = self._systems[name].system
             with suppress(HookFailed):  # its interface is not detected at present
                 assignment = self._assignment_of(point)
-                if not self._exemptions.covers(point, assignment):
+                is_permitted = evidence_on(assignment.interface).permits_restoring(
+                    system, assignment
+                )
+                if is_permitted and not self._exemptions.covers(point, assignment):
                     addresses[point] = assignment.probed
         return addresses
 

@@ -214,7 +214,11 @@ class AnnouncementGate:
     def heard(self, interface: str, ip: str, claimed: bool) -> None:
         """Handle a neighbour's claim or request; see `flip.kernel.interface.Kernel.overhear`."""
         link = self._passive_links.get(interface)
-        if link is None or ip not in self._view.current.vips:
+        if link is None:
+            return
+        if ip not in self._view.current.vips:
+            if claimed:
+                link.neighbours.overheard(ip)
             return
         for address in self._kernel.places(ip):
             if parent_of(address.interface, self._kernel.links()) != interface:

@@ -13,6 +13,7 @@ answer until that host has missed `SILENT` checks. `flip.addresses.neighbours.ga
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Collection, Iterable, Sequence
 from itertools import islice
 from random import Random
@@ -58,8 +59,8 @@ class OwnerObserver(Protocol):
 class NeighbourCheck:
     """Tests whether a link works in both directions, by asking neighbours for their own addresses.
 
-    The neighbours are its gateways, the peers, and the hosts in the kernel's cache. A VIP must not
-    appear as the source of a request.
+    The neighbours are its gateways, the peers, the hosts in the kernel's cache, and those that it
+    has overheard. A VIP must not appear as the source of a request.
     """
 
     def __init__(self, kernel: Kernel, interface: str, view: ViewHolder) -> None:
@@ -68,6 +69,12 @@ class NeighbourCheck:
         self._view = view
         self._responder: str | None = None
         self._asked: dict[str, None] = {}  # in the order in which they were last asked
+        self._overheard: deque[str] = deque(maxlen=NEIGHBOURS)
+
+    def overheard(self, ip: str) -> None:
+        """Note a host that has sent a frame; Linux caches none that asks for an absent VIP."""
+        if ip not in self._overheard:
+            self._overheard.append(ip)
 
     async def ask(self) -> bool:
         """Return whether a neighbour answers now; the last one that did is asked alone.
@@ -90,7 +97,7 @@ class NeighbourCheck:
         cached = await self._kernel.neighbours_on(self._interface)
         config = self._view.current.config
         peers = (server.ip for id, server in config.servers.items() if id != config.id)
-        candidates = dict.fromkeys([*cached, *peers])
+        candidates = dict.fromkeys([*self._overheard, *cached, *peers])
         # An IP with `places` is on this host, and so is no neighbour.
         new = [ip for ip in candidates if ip not in self._asked and not self._kernel.places(ip)]
         order = [*new, *(ip for ip in self._asked if ip in candidates)]
@@ -143,11 +150,11 @@ class PassiveLink:
     ) -> None:
         self.contested: dict[Address, int] = {}
         self.deaf = False
+        self.neighbours = neighbours
         self._clock = clock
         self._kernel = kernel
         self._rng = rng
         self._interface = interface
-        self._neighbours = neighbours
         self._vips = vips
         self._changed = changed
         self._observers = observers
@@ -294,7 +301,7 @@ class PassiveLink:
         """
         began = self._clock.seconds()
         probes_sent = [self._probe(address) for address in addresses]
-        neighbour_answered = Deferred.fromCoroutine(self._neighbours.ask())
+        neighbour_answered = Deferred.fromCoroutine(self.neighbours.ask())
         requests = [*probes_sent, neighbour_answered]
         results = await gatherResults([request.addErrback(self._failed) for request in requests])
         return all(results) and self._clock.seconds() - began < FRESH

@@ -4,8 +4,8 @@ A `kernel_lease` that the configuration sets covers every VIP. The default one s
 
 - An IPv4 VIP on an interface that has no IPv4 address of the host. When its last address expires,
   Linux deletes the host's routes through it.
-- A VIP for whose hooks the provider acts, on a link that cannot be probed. The hooks would have
-  kept it through a stall without quorum, and R13 could not restore it.
+- A VIP for whose hooks the provider acts, if R13 could not restore it on its link; see
+  `flip.addresses.vips.evidence`. The hooks would have kept it through a stall without quorum.
 
 The members of a group share one lifetime, so one such member exempts the whole group.
 """
@@ -13,35 +13,32 @@ The members of a group share one lifetime, so one such member exempts the whole 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import NamedTuple
 
+from flip.addresses.vips.evidence import LinkEvidence
 from flip.addresses.vips.managed import Assignment
 from flip.base.points import Point
 from flip.config import System
-
-
-class _Interface(NamedTuple):
-    is_numbered: bool
-    is_probed: bool
 
 
 class LeaseExemptions:
     """The data points that the default kernel lease does not cover.
 
     :param has_own_ipv4: returns whether the host has an IPv4 address of its own on an interface.
-    :param is_probed: returns whether a node without quorum can probe an interface's link.
+    :param evidence_on: examines an interface.
     :ivar revision: incremented when a held data point may have become exempt, or ceased to be.
     """
 
     def __init__(
-        self, has_own_ipv4: Callable[[str], bool], is_probed: Callable[[str], bool]
+        self, has_own_ipv4: Callable[[str], bool], evidence_on: Callable[[str], LinkEvidence]
     ) -> None:
         self.revision = 0
         self._has_own_ipv4 = has_own_ipv4
-        self._is_probed = is_probed
+        self._evidence_on = evidence_on
         self._systems: set[str] = set()  # those with the default lease
-        self._replacing: set[str] = set()  # those that would lose what their hooks would hold
-        self._interfaces: dict[str, _Interface] = {}  # as of the last `update`
+        self._replacing: dict[str, System] = {}  # those whose hooks would hold without quorum
+        # By interface, as of the last `update`.
+        self._numbered: dict[str, bool] = {}
+        self._evidence: dict[str, LinkEvidence] = {}
 
     def switch(self, systems: Mapping[str, System]) -> None:
         """Apply a new configuration."""
@@ -51,7 +48,7 @@ class LeaseExemptions:
             if system.addressing is not None and system.addressing.has_default_lease
         }
         replacing = {
-            name
+            name: system
             for name, system in systems.items()
             if system.replaces_hooks and system.on_isolation == "hold"
         }
@@ -61,25 +58,30 @@ class LeaseExemptions:
 
     def update(self) -> None:
         """Examine the interfaces again; call before each batch of lifetimes."""
-        interfaces = {name: self._examine(name) for name in self._interfaces}
-        if interfaces != self._interfaces:
-            self._interfaces = interfaces
+        numbered = {interface: self._has_own_ipv4(interface) for interface in self._numbered}
+        evidence = {interface: self._evidence_on(interface) for interface in self._evidence}
+        if (numbered, evidence) != (self._numbered, self._evidence):
+            self._numbered = numbered
+            self._evidence = evidence
             self.revision += 1
 
     def covers(self, point: Point, assignment: Assignment) -> bool:
         """Return whether a data point's addresses must have no lifetime."""
-        system, _ = point
-        if system not in self._systems or assignment.macvlan is not None:
+        name, _ = point
+        if name not in self._systems or assignment.macvlan is not None:
             return False  # a macvlan has none of the host's routes, and `ip_up` makes none
-        name = assignment.interface
-        if name not in self._interfaces:
-            self._interfaces[name] = self._examine(name)
-        interface = self._interfaces[name]
-        if system in self._replacing and not interface.is_probed:
+        if name in self._replacing and not self._is_restorable(self._replacing[name], assignment):
             return True
-        if interface.is_numbered:
-            return False
-        return any(address.version == 4 for address in assignment.addresses)
+        has_ipv4 = any(address.version == 4 for address in assignment.addresses)
+        return has_ipv4 and not self._is_numbered(assignment.interface)
 
-    def _examine(self, name: str) -> _Interface:
-        return _Interface(self._has_own_ipv4(name), self._is_probed(name))
+    def _is_restorable(self, system: System, assignment: Assignment) -> bool:
+        interface = assignment.interface
+        if interface not in self._evidence:
+            self._evidence[interface] = self._evidence_on(interface)
+        return self._evidence[interface].permits_restoring(system, assignment)
+
+    def _is_numbered(self, interface: str) -> bool:
+        if interface not in self._numbered:
+            self._numbered[interface] = self._has_own_ipv4(interface)
+        return self._numbered[interface]

@@ -27,6 +27,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from ipaddress import IPv4Network
 from typing import NamedTuple
 
+from flip.addresses.vips.evidence import LinkEvidence
 from flip.addresses.vips.exemptions import LeaseExemptions
 from flip.base.points import Point
 from flip.cluster.leases.lease import LeaseTerms
@@ -70,7 +71,7 @@ class Lifetimes:
     :param systems: the systems that use this provider, by name.
     :param rng: picks anchors. They are random so that this process does not renew addresses of an
         earlier run or of a different cluster.
-    :param has_own_ipv4: see `LeaseExemptions`, also for `is_probed`.
+    :param has_own_ipv4: see `LeaseExemptions`, also for `evidence_on`.
     :ivar exemptions: the data points whose lifetime is infinite, whatever `valid` returns.
     :ivar anchors: the anchor address of each system with `shared_lease`.
     :ivar unshared: the systems whose addresses must not use their anchor, because the host's
@@ -84,10 +85,10 @@ class Lifetimes:
         systems: Mapping[str, System],
         rng: random.Random,
         has_own_ipv4: Callable[[str], bool] = lambda interface: True,
-        is_probed: Callable[[str], bool] = lambda interface: True,
+        evidence_on: Callable[[str], LinkEvidence] = lambda interface: LinkEvidence(is_probed=True),
     ) -> None:
         self._rng = rng
-        self.exemptions = LeaseExemptions(has_own_ipv4, is_probed)
+        self.exemptions = LeaseExemptions(has_own_ipv4, evidence_on)
         self.anchors: dict[str, str] = {}
         self.unshared: set[str] = set()
         self.until = -math.inf

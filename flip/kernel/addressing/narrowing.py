@@ -16,7 +16,7 @@ from flip.kernel.interface import AddAddress, Address, Assigned, is_link_local
 from flip.kernel.netlink.rtnetlink import AddressMessage
 
 
-def _is_advertisable(address: Address) -> bool:
+def is_advertisable(address: Address) -> bool:
     """Return whether an address has a prefix that a router could advertise."""
     return address.version == 6 and address.prefix < 128 and not is_link_local(address.ip)
 
@@ -70,4 +70,4 @@ class NarrowedAddresses:
 
 
 def _needs_narrowing(change: AddAddress) -> bool:
-    return change.valid is not None and _is_advertisable(change.address)
+    return change.valid is not None and is_advertisable(change.address)

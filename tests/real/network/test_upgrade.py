@@ -32,6 +32,8 @@ class ReleasedLan(AddressLan):
             del self.system["provider"]
             data = [FOUR[0], f"{FOUR[1]}/24", SIX[0], f"{SIX[1]}/64"]
             self.system.update(alive="ip_up", down="ip_down", data=data)
+            self.acquired = self.root / "acquired"
+            self.system["on_acquire"] = self.hook("note", f'echo "$FLIP_DATA" >> {self.acquired}')
         else:
             del self.system["config"]
 
@@ -159,8 +161,10 @@ class HookUpgradeTests(UpgradeCase):
         lan = self.lan
         assert_that(self.having("dynamic"), empty())
         pings = self.start_pings()
+        lan.acquired.write_text("")
         self.restart_all(ROOT, flip.__version__)
         self.await_leased()
+        lan.wait(lambda: SIX[1] in lan.acquired.read_text(), 10, "on_acquire runs for the new /128")
         *unchanged, narrowed = pings  # Linux cannot give an address a new prefix length in place
         self.assert_no_lost_ping(unchanged)
         self.await_replies([narrowed])

@@ -59,6 +59,13 @@ class DefaultLeaseTests(ClusterTestCase):
         self.world.run(1.1)
         assert_that((self.leased(), self.owner.held()), equal_to((set(), {VIP})))
 
+    def test_routed_vip_of_those_hooks_has_no_lifetime_if_a_program_reroutes_it(self):
+        self.patch(StackClient, "subnets_on", lambda kernel, interface: frozenset())
+        file = with_hooks(described([VIP, PREFIXED]))
+        file["cluster"]["system"]["ip"]["on_acquire"] = "route"
+        self.start(file)
+        assert_that(self.leased(), equal_to({"2001:db8::2"}))
+
     def test_false_keeps_every_vip(self):
         self.start(described([VIP, SINGLE], kernel_lease=False))
         assert_that(self.left_by_hung_owner(), equal_to(self.data))

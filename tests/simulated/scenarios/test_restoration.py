@@ -5,6 +5,7 @@ from hamcrest import assert_that, empty, equal_to, less_than
 from flip.addresses.neighbours.passive_link import AT_ONCE
 from flip.cluster.wire.claims import Phase
 from flip.kernel.interface import Address
+from flip.simulation.kernel import StackClient
 from tests.simulated.scenarios.case import ADDRESSES, SETTLING, ClusterTestCase, holdings, larger
 from tests.support.marks import first_tier
 
@@ -123,6 +124,20 @@ class SoleOwnerTests(RestorationCase):
         self.owner.held_vips.save(b'[["ip", 1')
         self.restart(self.owner)
         self.expect_absent(self.owner)
+
+    def test_vip_in_a_subnet_of_its_link_returns_and_runs_on_acquire(self):
+        self.isolate_all(described(on_acquire="start"))
+        self.stall(self.owner)
+        self.expect_restored(self.owner)
+
+    def test_routed_vip_returns_only_if_no_program_could_reroute_it(self):
+        self.patch(StackClient, "subnets_on", lambda kernel, interface: frozenset())
+        self.isolate_all(described(on_acquire="route"))
+        self.stall(self.owner)
+        self.expect_absent(self.owner)
+        self.isolate_all()
+        self.stall(self.owner)
+        self.expect_restored(self.owner)
 
     def test_system_with_wait_for_lease_is_exempt(self):
         self.isolate_all(described(config={"kernel_lease": 3000, "wait_for_lease": True}))

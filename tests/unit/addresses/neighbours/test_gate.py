@@ -106,6 +106,18 @@ class ReportTests(GateCase):
         assert_that(levels, equal_to([LogLevel.warn, LogLevel.info]))
 
 
+class NeighbourTests(GateCase):
+    def test_host_that_was_overheard_counts_as_a_neighbour(self):
+        host = Host(self.clock)
+        host.cached = {}
+        host.gate.announce(host.vips)
+        self.run_for()
+        assert_that(host.drawn(), equal_to(set()))
+        host.gate.heard("eth0", GATEWAY, claimed=True)
+        self.run_for()
+        assert_that(host.drawn(), equal_to({FOUR, SIX}))
+
+
 @slow
 class RuleTests(GateCase):
     """Random histories of quorum, other owners, reception and requests."""
