@@ -56,7 +56,7 @@ SOURCE = ("192.0.2.1", 4711)
 
 # Bytes; from this length of its ID, `largest_record` with the longest name of a system does not fit
 # the smallest packet, unless its two versions have only 32 bits.
-OVERSIZED_ID = 61
+OVERSIZED_ID = 60
 
 OWN_LIST = data_digest(system().data)
 

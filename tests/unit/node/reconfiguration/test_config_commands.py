@@ -51,11 +51,12 @@ class RequestTests(ReconfigurationCase):
             assert_that(error.problems[0].place, starts_with(*change))
 
     def test_invited_server_is_validated_before_it_joins(self):
-        self.running(larger(3, 3, quorum=2))
+        self.running(larger(3, 3))
         answer = self.apply(with_servers(self.file, n3=N3), dry=True)
         assert_that(answer["changes"], has_item("servers: n3 joins when it starts"))
         assert_that(answer["changes"], has_item(f'servers.n3.ip: (not set) -> "{N3["ip"]}"'))
-        assert_that(answer["doubts"], has_item(starts_with("quorum: 2 of 4")))
+        error = self.refused(self.apply, with_servers(self.file, n3=N3) | {"quorum": 2})
+        assert_that(error, contains_string("2 of 4 is not a majority"))
         error = self.refused(self.apply, with_servers(self.file, n3=N3 | {"ip": "10.0.0.300"}))
         assert_that(error, contains_string("servers.n3.ip"))
         self.apply(with_servers(self.file, n3=N3))
