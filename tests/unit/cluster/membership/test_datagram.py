@@ -57,6 +57,7 @@ SOURCE = ("192.0.2.1", 4711)
 # Bytes; from this length of its ID, `largest_record` with the longest name of a system does not fit
 # the smallest packet, unless its two versions have only 32 bits.
 OVERSIZED_ID = 60
+OVERSIZED_ID_32 = 64  # the same if they have
 
 OWN_LIST = data_digest(system().data)
 
@@ -572,6 +573,8 @@ class PacketSizeTests(SynchronousTestCase):
             own = largest_record(id, body, systems)
             if max_packet == 512 and len(id.encode()) >= OVERSIZED_ID and systems:
                 own = with_32_bit_versions(own)
+                if len(id.encode()) >= OVERSIZED_ID_32:
+                    own = msgspec.structs.replace(own, config_version=2**16 - 1)
             voters = tuple(data.draw(st.sets(st.sampled_from(ids))))
             node.roster.merge((Update(id, own, body, own.incarnation, voters),), id)
         for _ in range(20):
@@ -605,14 +608,15 @@ class PacketSizeTests(SynchronousTestCase):
         """This tries every length of an ID, because a sample can miss those near the limit."""
         claims = bytes(500)
         for length in range(1, 65):
-            own = largest_record("y" * length, claims, ("s" * 64,))
-            oversized = [
-                (type(message), [update.record for update in message.updates])
-                for message in self.oversized_messages(own, claims)
-            ]
-            expected = [(Gossip, [own])] if length >= OVERSIZED_ID else []
-            assert_that(oversized, equal_to(expected), f"an ID of {length} bytes")
-            assert_that(self.oversized_messages(with_32_bit_versions(own), claims), empty())
+            largest = largest_record("y" * length, claims, ("s" * 64,))
+            limits = {largest: OVERSIZED_ID, with_32_bit_versions(largest): OVERSIZED_ID_32}
+            for own, limit in limits.items():
+                oversized = [
+                    (type(message), [update.record for update in message.updates])
+                    for message in self.oversized_messages(own, claims)
+                ]
+                expected = [(Gossip, [own])] if length >= limit else []
+                assert_that(oversized, equal_to(expected), f"an ID of {length} bytes")
 
     def test_largest_record_is_sent_despite_the_smallest_packet(self) -> None:
         me, peer, third = (letter * 64 for letter in "xyz")
