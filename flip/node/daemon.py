@@ -29,6 +29,7 @@ from msgspec.structs import replace
 from twisted.application.service import MultiService
 from twisted.internet.defer import Deferred
 from twisted.internet.error import ReactorNotRunning
+from twisted.internet.task import deferLater
 from twisted.internet.threads import deferToThreadPool
 from twisted.python.failure import Failure
 
@@ -351,9 +352,13 @@ class Daemon(MultiService):
             self._signalled_reload.stop()
 
     async def _before_switch(self, loaded: ActiveConfig) -> None:
-        """Wait for the disks to which `_switching` writes in the event loop."""
+        """Wait for the disks to which `_switching` writes, and for the next turn of the event loop.
+
+        A switch cannot be divided, so the work before it and after it should not share its turn.
+        """
         for directory in self.control.written_by_moving(loaded.config.control):
             await self._in_thread(wait_until_thawed, directory)
+        await deferLater(self._reactor, 0)
 
     @contextmanager
     def _switching(self, loaded: ActiveConfig) -> Iterator[None]:

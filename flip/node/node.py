@@ -171,9 +171,9 @@ class Node(OrderedService):
             failed_config, failure = self._failed_switch
             if failed_config == loaded.config:
                 failure.raiseException()  # retries would keep switching back and forth
+        self._equipment.try_out(loaded)
         if self._env.before_switch is not None:
             await self._env.before_switch(loaded)
-        self._equipment.try_out(loaded)
         before = self.parts.reload.loaded
         membership = self.parts.membership
         with self._env.switching(loaded):

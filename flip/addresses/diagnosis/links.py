@@ -307,6 +307,8 @@ class LinkMonitor:
 
         New systems and interfaces are not examined here: the caller must call `evaluate` later.
         """
+        if systems is self._systems:
+            return
         disabled = [name for name, system in self._systems.items() if system.disabled]
         self._users = _users(systems)
         self._systems = systems

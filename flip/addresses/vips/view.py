@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import suppress
 from functools import cached_property
 from ipaddress import ip_address
 from socket import AF_INET, inet_pton
@@ -112,11 +111,14 @@ def data_of(system: System) -> Iterator[tuple[str, ConfiguredVip]]:
         members = (datum,) if special is None else special.members
         for member in members:
             ip = member.partition("/")[0]
-            with suppress(ValueError, OSError):  # only the provider's data must be addresses
-                if system.provider is None and ":" not in ip:
-                    inet_pton(AF_INET, ip)  # raises, and so skips it, if it is no address
-                canonical = str(ip_address(ip)) if ":" in ip else ip
-                yield canonical, (system, datum, member)
+            try:
+                if ":" in ip:
+                    ip = str(ip_address(ip))
+                elif system.provider is None:
+                    inet_pton(AF_INET, ip)
+            except ValueError, OSError:  # only the provider's data must be addresses
+                continue
+            yield ip, (system, datum, member)
 
 
 def listings(

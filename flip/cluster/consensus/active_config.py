@@ -193,6 +193,29 @@ def with_former_programs(loaded: ActiveConfig, before: ActiveConfig) -> ActiveCo
     return loaded._replace(hooks=hooks)
 
 
+def sharing_unchanged(loaded: ActiveConfig, before: ActiveConfig) -> ActiveConfig:
+    """Return a configuration that has the very objects of `before` for all that is unchanged.
+
+    A switch then compares them by identity, and their cached properties stay. This may take long.
+    """
+    config = loaded.config
+    systems = _reusing(config.systems, before.config.systems)
+    servers = _reusing(config.servers, before.config.servers)
+    return loaded._replace(
+        config=replace(config, systems=systems, servers=servers),
+        hooks=_reusing(loaded.hooks, before.hooks),
+    )
+
+
+def _reusing[Value](new: Mapping[str, Value], old: Mapping[str, Value]) -> dict[str, Value]:
+    return {name: old[name] if _same(old.get(name), new[name]) else new[name] for name in new}
+
+
+def _same(old: object, new: object) -> bool:
+    """Compare strictly: `==` ignores the order of keys, `Point.own_config`, and 1 against true."""
+    return old == new and repr(old) == repr(new)
+
+
 def _rejoining(host: HostAccess, id: str, file: Values, revision: Revision) -> Values:
     """Return minimal settings with which a removed node holds nothing and asks to rejoin."""
     if id not in file.get("servers", {}):

@@ -43,7 +43,7 @@ class ClaimEncoder:
         self._data = data
         self._names = names
         self._fits = fits
-        self._former: dict[str, DataList] = {}  # the former list of each system
+        self._former: dict[str, tuple[str, ...]] = {}  # the former list of each system
         self._still_configured: set[str] = set()  # systems whose former list is in `data`
 
     def switch(self, data: Lists, names: Lists, claims: Claims) -> None:
@@ -52,11 +52,10 @@ class ClaimEncoder:
         # was configured until now becomes the former one.
         releasing = unlisted(claims, self._data)
         kept = {system: former for system, former in self._former.items() if system in releasing}
-        until_now = {system: DataList.of(listed) for system, listed in self._names.items()}
-        self._former = until_now | kept
+        self._former = {**self._names, **kept}
         configured = set(data.values())
         self._still_configured = {
-            system for system, former in self._former.items() if former.points in configured
+            system for system, former in self._former.items() if former in configured
         }
         self._data = data
         self._names = names
@@ -88,13 +87,12 @@ class ClaimEncoder:
 
     def _is_renamed(self, system: str, points: Mapping[str, Phase]) -> bool:
         """Return whether a system's former list is still configured, and has all `points`."""
-        return system in self._still_configured and self._former[system].covers(points)
+        return system in self._still_configured and DataList.of(self._former[system]).covers(points)
 
     def _covering(self, system: str, points: Mapping[str, Phase]) -> DataList:
         """Return a list with all `points`, if possible the one that the peers have."""
         former = self._former.get(system)
-        if former is None or not former.covers(points):
-            former = DataList.of(tuple(sorted(points)))
-            self._former[system] = former
+        if former is None or not DataList.of(former).covers(points):
+            former = self._former[system] = tuple(sorted(points))
             self._still_configured.discard(system)
-        return former
+        return DataList.of(former)

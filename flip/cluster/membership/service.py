@@ -522,7 +522,7 @@ def _names(config: Config) -> dict[str, tuple[str, ...]]:
 
 def _lists(config: Config) -> dict[bytes, tuple[str, ...]]:
     """Return the data lists with which this configuration can decode claims, by digest."""
-    lists = (*_names(config).values(), *_data(config).values())
+    lists = dict.fromkeys((*_names(config).values(), *_data(config).values()))
     return {data_digest(points): points for points in lists}
 
 

@@ -281,7 +281,7 @@ class Quarantine:
         """Return whether a new configuration still lists all members of the failed data points."""
         members = {member for datum in failed for member in self._system.points[datum].members}
         listed = (member for point in system.points.values() for member in point.members)
-        return members.issubset(listed)
+        return not members or members.issubset(listed)
 
     def _runs_the_same(self, failed: list[str], system: System, hooks: Mapping[str, Hook]) -> bool:
         """Return whether the failed data points keep their hooks and config, timeout aside."""

@@ -14,6 +14,7 @@ from hamcrest import (
     equal_to,
     has_items,
     not_,
+    same_instance,
     string_contains_in_order,
 )
 from twisted.internet.defer import Deferred, maybeDeferred
@@ -87,6 +88,21 @@ class ReloadTests(ClusterTestCase):
         self.write()
         assert_that(self.successResultOf(self.reload.reload()), empty())
         assert_that(self.switched, empty())
+
+    def test_unchanged_system_keeps_its_object(self):
+        self.begin()
+        before = self.reload.loaded.config.systems["ip"]
+        self.write(ping_timeout=700)
+        self.successResultOf(self.reload.reload())
+        assert_that(self.switched[0].config.systems["ip"], same_instance(before))
+
+    def test_system_with_an_equal_value_of_another_type_is_replaced(self):
+        self.description["cluster"]["config"] = {"interface": "eth0", "flag": 1}
+        self.begin()
+        self.description["cluster"]["config"] = {"interface": "eth0", "flag": True}
+        self.write(ping_timeout=700)
+        self.successResultOf(self.reload.reload())
+        assert_that(self.switched[0].config.systems["ip"].config["flag"], same_instance(True))
 
     def test_change_is_applied_reported_and_recorded_as_an_event(self) -> None:
         self.begin()
@@ -171,7 +187,7 @@ class ReloadTests(ClusterTestCase):
         self.reload.in_thread = in_thread
         file = self.description | {"ping_timeout": 700}
         one, other = self.reload.take(file), self.reload.take(file)
-        for _ in ("build", "look for unsafe set-ups"):
+        for _ in ("build", "look for unsafe set-ups", "list the changes"):
             assert_that(len(waiting), equal_to(1))
             waiting.pop().callback(None)
         assert_that(self.successResultOf(one), equal_to(["ping_timeout: 1500 -> 700"]))
