@@ -22,6 +22,7 @@ EXIT_STATUSES = {"served": 0, "stopped": 0, "unknown": 3, "unverified": 3, "fail
 POLL = 0.1  # seconds between requests for the progress
 # A large node's answer is expensive, so the pause is this multiple of its time, up to a limit.
 PAUSE_FACTOR = 10
+FASTEST_STEP = 0.0001  # seconds; the pause is also the least time that the remaining steps take
 LONGEST_PAUSE = 2.0  # seconds
 REMINDER = 10.0  # seconds after which an unchanged progress is printed again
 REFRESH = 2.0  # seconds after which a terminal gets the new figures of a countdown
@@ -70,7 +71,8 @@ def follow(
             waited = time.monotonic() - began
             progress = stall.check(ask(waited), waited)
             took = time.monotonic() - began - waited
-            pause = max(pause, min(PAUSE_FACTOR * took, LONGEST_PAUSE))
+            remaining = FASTEST_STEP * progress.get("steps", 0)
+            pause = max(pause, min(max(PAUSE_FACTOR * took, remaining), LONGEST_PAUSE))
             text = progress["text"]
         except ControlUnavailable as error:
             progress = {"state": "unknown", "text": str(error)}
