@@ -26,6 +26,8 @@ POINTS = 500  # data points that cost about as much
 # seconds. The limit is for a host that is short of CPU time, where every turn is long.
 SHARE = 0.4
 LONGEST_SLICE = 0.25
+QUIET_TURN = 0.015  # seconds; the longest turn of the event loop that is a lull
+MOST_TURNS = 4  # that work waits for a lull
 
 type Steps[Result] = Generator[None, None, Result]
 
@@ -129,6 +131,29 @@ class Stepper:
         del self._queues[name]
         if queue:
             self._queues[name] = queue
+
+
+class Lull:
+    """Finds a turn of the event loop with little other work, for work that cannot be divided.
+
+    Otherwise one turn can have that work, the results of its previous round and a peer's reply.
+    """
+
+    def __init__(self, clock: IReactorTime) -> None:
+        self._clock = clock
+        self._turns = 0  # that the work has waited
+        self._asked = 0.0  # when, in the last of them
+
+    def has_come(self) -> bool:
+        """Return whether to work now; if not, ask again in the next turn."""
+        now = self._clock.seconds()
+        is_quiet = self._turns > 0 and now - self._asked < QUIET_TURN
+        if is_quiet or self._turns == MOST_TURNS:
+            self._turns = 0
+            return True
+        self._turns += 1
+        self._asked = now
+        return False
 
 
 class Backlog:

@@ -48,7 +48,7 @@ from flip.reconciler.per_system.active_units import UnitQuery
 from flip.reconciler.per_system.claim_conflicts import Question
 from flip.reconciler.per_system.system import SystemReconciler
 from flip.reconciler.restart_ticket import RestartTicket
-from flip.reconciler.visits import Visits
+from flip.reconciler.visits import Visits, needs_several_passes
 
 PASS_SCALE = 30  # servers; beyond this, the pause between passes grows with their cost
 
@@ -92,7 +92,11 @@ class Reconciler:
         self._journal = journal
         self._grants = grants
         self._scheduler = PassScheduler(
-            clock, self._run_pass, lambda: pass_pause(self._config, membership), self._start_hooks
+            clock,
+            self._run_pass,
+            lambda: pass_pause(self._config, membership),
+            self._start_hooks,
+            lambda: waits_for_lull(self._config),
         )
         self._claim_batcher = ClaimBatcher(clock, self._scheduler)
         self._timers = Timers(clock)
@@ -493,4 +497,13 @@ def pass_pause(config: Config, membership: ClusterMembership) -> float:
         return 0.0
     pause = max(membership.backoff(), 0.0 if membership.ready else BACKOFF)
     pause *= max(1.0, len(config.servers) / PASS_SCALE)
-    return 0.0 if any(config.systems[name].exclusive for name in config.me.systems) else pause
+    return 0.0 if _has_leases(config) else pause
+
+
+def waits_for_lull(config: Config) -> bool:
+    """Return whether passes are long, and have no lease's deadline to keep."""
+    return needs_several_passes(config.me.systems) and not _has_leases(config)
+
+
+def _has_leases(config: Config) -> bool:
+    return any(config.systems[name].exclusive for name in config.me.systems)

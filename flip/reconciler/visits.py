@@ -9,7 +9,7 @@ earlier turn of the event loop.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sized
 from itertools import islice
 
 from flip.base.steps import weight
@@ -21,6 +21,11 @@ from flip.reconciler.per_system.system import SystemReconciler
 BUSY_SYSTEMS = 40
 IDLE_SYSTEMS = 300  # systems per pass if none is known to have work
 LONGEST_WAITING = 20  # systems that a pass also visits, so that busy ones cannot keep them waiting
+
+
+def needs_several_passes(systems: Sized) -> bool:
+    """Return whether these are too many systems for one pass, however small each is."""
+    return len(systems) > BUSY_SYSTEMS
 
 
 class Visits:

@@ -1,11 +1,22 @@
 """Interrupts stepwise work on virtual time, in which it would otherwise never use up its slice."""
 
-from twisted.internet.task import deferLater
+from twisted.internet.task import Clock, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base import steps
 
 TURN = 0.0001  # seconds
+
+
+class TurnClock(Clock):
+    """A clock on which work takes time, and which runs one turn of the event loop at a time."""
+
+    def turn(self):
+        for call in list(self.calls):
+            if call.active():
+                self.calls.remove(call)
+                call.called = 1
+                call.func(*call.args)
 
 
 class _OneStep:

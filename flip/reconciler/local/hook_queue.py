@@ -20,6 +20,7 @@ from itertools import islice
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
+from flip.base.steps import Lull
 from flip.base.timers import Timers
 from flip.cluster.wire.claims import Claims, Phase, differing
 from flip.config import System
@@ -238,6 +239,7 @@ class PassScheduler:
     :param take: runs one pass.
     :param pause: returns the minimum seconds between two passes.
     :param start_hooks: starts the hooks that an earlier pass queued.
+    :param is_long: returns whether a pass takes so long that it should wait for a `Lull`.
     :ivar requests: the number of passes that have begun because of `ask`.
     """
 
@@ -247,8 +249,11 @@ class PassScheduler:
         take: Callable[[], None],
         pause: Callable[[], float] = lambda: 0.0,
         start_hooks: Callable[[], None] = lambda: None,
+        is_long: Callable[[], bool] = lambda: False,
     ) -> None:
         self.pause = pause
+        self._is_long = is_long
+        self._lull = Lull(clock)
         self._start_hooks = start_hooks
         self._last = -math.inf
         self._clock = clock
@@ -278,14 +283,24 @@ class PassScheduler:
 
     def _begin(self) -> None:
         self._timers.cancel(self._continue)
+        if self._must_wait():
+            self._timers.start(0, self._begin)
+            return
         self._last = self._clock.seconds()
         self.requests += 1
         self._take()
 
     def _continue(self) -> None:
         due = self._timers.deadline(self._begin)
-        if due is None or due > self._clock.seconds():  # otherwise that pass does both
+        if due is not None and due <= self._clock.seconds():
+            return  # that pass does both
+        if self._must_wait():
+            self.proceed()
+        else:
             self._take()
+
+    def _must_wait(self) -> bool:
+        return self._is_long() and not self._lull.has_come()
 
 
 class UniqueQueue:

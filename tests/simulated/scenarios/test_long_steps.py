@@ -20,7 +20,7 @@ from flip.monitoring.progress.drain_progress import drain_progress
 from flip.monitoring.reports.ownership import where
 from flip.monitoring.reports.status import status, status_steps
 from flip.reconciler import visits
-from flip.reconciler.reconciler import Reconciler
+from flip.reconciler.reconciler import Reconciler, waits_for_lull
 from flip.simulation.world import World
 from tests.simulated.scenarios.case import ADDRESSES, SETTLING, ClusterTestCase, larger
 from tests.support.marks import first_tier
@@ -138,6 +138,15 @@ class PassTests(SmallStepsCase):
         for name in SYSTEMS:
             kinds = [event.kind for event in events if event.about.system == name]
             assert_that(kinds, equal_to(["drained", "taken"]), name)
+
+    def test_only_many_systems_without_leases_wait_for_a_lull(self):
+        self.start()
+        config = self.parts().config
+        assert self.parts().reconciler._scheduler._must_wait()
+        exclusive = replace(config.systems["s5"], exclusive=True)
+        assert not waits_for_lull(replace(config, systems={**config.systems, "s5": exclusive}))
+        self.patch(visits, "BUSY_SYSTEMS", len(SYSTEMS))
+        assert not waits_for_lull(config)
 
     def test_busy_systems_do_not_keep_the_others_waiting(self):
         self.start()

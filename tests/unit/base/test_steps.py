@@ -4,21 +4,11 @@ from functools import partial
 
 from hamcrest import assert_that, equal_to, has_length, less_than
 from twisted.internet.defer import CancelledError
-from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from flip.base.steps import LONGEST_SLICE, POINTS, PORTION, Backlog, Pace, Stepper
 from flip.base.time_slicer import SLICE
-
-
-class TurnClock(Clock):
-    """A clock on which work takes time, and which runs one turn of the event loop at a time."""
-
-    def turn(self):
-        for call in list(self.calls):
-            self.calls.remove(call)
-            call.called = 1
-            call.func(*call.args)
+from tests.support.steps import TurnClock
 
 
 class StepperCase(SynchronousTestCase):

@@ -9,7 +9,9 @@ from twisted.internet.defer import Deferred, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.base.steps import MOST_TURNS, QUIET_TURN
 from flip.reconciler.local.hook_queue import TIME_SLICE, HookPriority, HookQueue, PassScheduler
+from tests.support.steps import TurnClock
 
 
 class HookQueueTests(SynchronousTestCase):
@@ -217,3 +219,50 @@ class PauseTests(SynchronousTestCase):
         self.scheduler.hurry()
         self.scheduler.stop()
         assert_that(self.clock.getDelayedCalls(), empty())
+
+
+class LullTests(SynchronousTestCase):
+    """A scheduler of long passes, on an event loop that has other work."""
+
+    def setUp(self):
+        self.clock = TurnClock()
+        self.is_long = True
+        self.passes = []
+        self.turns = 0
+        self.scheduler = PassScheduler(
+            self.clock, lambda: self.passes.append(self.turns), is_long=lambda: self.is_long
+        )
+
+    def turn(self, count=1, other_work=0.0):
+        for _ in range(count):
+            self.turns += 1
+            self.clock.rightNow += other_work
+            self.clock.turn()
+
+    def test_short_pass_does_not_wait(self):
+        self.is_long = False
+        self.scheduler.ask()
+        self.turn(2, other_work=2 * QUIET_TURN)
+        assert_that(self.passes, equal_to([1]))
+
+    def test_long_pass_runs_in_the_first_quiet_turn(self):
+        for request in (self.scheduler.ask, self.scheduler.proceed):
+            request()
+            self.turn(2, other_work=2 * QUIET_TURN)
+            self.turn(8)
+        assert_that(self.passes, equal_to([3, 13]))
+
+    def test_busy_event_loop_and_further_requests_cannot_hold_a_pass_back(self):
+        self.scheduler.proceed()
+        for _ in range(2 * (MOST_TURNS + 1)):
+            self.scheduler.ask()
+            self.turn(other_work=2 * QUIET_TURN)
+        assert_that(self.passes, equal_to([MOST_TURNS + 1, 2 * (MOST_TURNS + 1)]))
+        assert_that(self.scheduler.requests, equal_to(2))
+
+    def test_stop_cancels_a_waiting_pass(self):
+        self.scheduler.ask()
+        self.turn()
+        self.scheduler.stop()
+        self.turn(MOST_TURNS)
+        assert_that(self.passes, empty())
