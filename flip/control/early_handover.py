@@ -62,7 +62,8 @@ def hand_over(
     _exclude(node, [system.name for system in systems if _is_idle_service(node, system)])
     if not is_host_stopping:
         return _progress(node, names, waited)
-    others = [system for system in systems if system not in covered and not system.disabled]
+    uncovered = (system for system in systems if not _is_covered(system, is_host_stopping))
+    others = [system for system in uncovered if not system.disabled]
     if not any(node.config.systems[name].drains_connections for name in names):
         others = [system for system in others if not _is_plain(system)]  # see `_is_covered`
     exposed = [system for system in others if _is_exposed(node, system, ordered)]
@@ -98,7 +99,8 @@ def _move_exposed(node: NodeParts, systems: list[System]) -> EarlyHandover | Non
     The shutdown releases without a successor, and gives a failing release up, so both end the wait.
     """
     names = _give_up(node, systems)
-    kept = [system.name for system in systems if system.name not in names and not _is_plain(system)]
+    given_up = set(names)
+    kept = [system.name for system in systems if not (system.name in given_up or _is_plain(system))]
     if kept:
         text = f"no peer can take over {few(kept, NAMED)}, whose service may have stopped"
         return EarlyHandover("done", f"cut short, because {text}")

@@ -165,13 +165,11 @@ class LocalMoves(Part):
                 released[system][member] = self._reported[resource]
         for system, members in released.items():
             self._moves.report_released(system, members)
-            # A group that only lost a member is still held, but the event names the whole group.
-            data = set(members.values())
-            kept[system] |= {
-                member: datum
-                for (name, member), datum in held.items()
-                if name == system and datum in data
-            }
+        # A group that only lost a member is still held, but the event names the whole group.
+        reduced = {(system, datum) for system in released for datum in released[system].values()}
+        for (system, member), datum in held.items():
+            if (system, datum) in reduced:
+                kept[system][member] = datum
         for system, members in kept.items():
             if members:
                 self._moves.report_kept(system, members)

@@ -631,12 +631,13 @@ def _transitions(had: Claims, has: Claims, lost: Mapping[str, Sized]) -> Iterato
 
 def _grouped[T](data: Sequence[str], marks: Sequence[T]) -> Iterator[tuple[T, Sequence[str]]]:
     """Group data points by their marks, preserving order; fast if all marks are equal."""
-    distinct = dict.fromkeys(marks)
-    if len(distinct) == 1:
+    if len(set(marks)) == 1:
         yield marks[0], data
         return
-    for shared in distinct:
-        yield shared, [datum for datum, mark in zip(data, marks, strict=True) if mark == shared]
+    groups: defaultdict[T, list[str]] = defaultdict(list)
+    for datum, mark in zip(data, marks, strict=True):
+        groups[mark].append(datum)
+    yield from groups.items()
 
 
 def _unexcused(service: DataStatus | None, loss: OwnerLoss, data: Sequence[str]) -> list[str]:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from flip.base.abbreviation import few
 from flip.base.points import Point
-from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.claims import Claims, Phase
 from flip.monitoring.parts import NodeParts
 from flip.monitoring.progress.arrivals import Arrivals, arrivals
 from flip.monitoring.reports.availability import server_view
@@ -121,31 +121,37 @@ def judge_handover(
         if id == node.config.id:
             claims = {**node.reconciler.claims(), **claims}  # the view omits removed systems
         claimed = [(name, datum) for name, datum in points if datum in claims.get(name, ())]
-        releasing = {
-            (name, datum) for name, datum in claimed if claims[name][datum] is Phase.RELEASING
-        }
+        failing = view.impairments.defects.failing.intersection(claimed)
         _add(progress.unreleased, id, claimed)
-        _add(progress.failing_releases, id, sorted(releasing & view.impairments.defects.failing))
+        _add(progress.failing_releases, id, _in_phase(Phase.RELEASING, claims, failing))
     vacant = set(pending.vacant)
     for id in owners:
         view = server_view(node, node.membership.roster[id])
         defects = view.impairments.defects
-        held = {
-            (name, datum)
-            for name, datum in vacant
-            if view.claims.get(name, {}).get(datum) is Phase.HELD
-        }
         _add(progress.conflicts, id, sorted(vacant & defects.blocked))
         _add(progress.failing_starts, id, sorted(vacant & (defects.failing | defects.missing)))
         _add(progress.unanswered, id, sorted(vacant & defects.unanswered))
-        _add(progress.unrouted, id, sorted(held & defects.without_route))
-        _add(progress.unfinished, id, sorted(held & defects.unfinished))
+        _add(
+            progress.unrouted,
+            id,
+            _in_phase(Phase.HELD, view.claims, vacant & defects.without_route),
+        )
+        _add(
+            progress.unfinished, id, _in_phase(Phase.HELD, view.claims, vacant & defects.unfinished)
+        )
     return progress
 
 
 def data_of(points: Iterable[Point]) -> list[str]:
     """Return the data points without their systems."""
     return [datum for _, datum in points]
+
+
+def _in_phase(phase: Phase, claims: Claims, points: Iterable[Point]) -> list[Point]:
+    """Return those of some data points whose claims have a phase, sorted."""
+    return sorted(
+        (name, datum) for name, datum in points if claims.get(name, {}).get(datum) is phase
+    )
 
 
 def _add(by_node: PointsByNode, id: str, points: list[Point]) -> None:

@@ -83,8 +83,9 @@ def _defects(node: NodeParts) -> Defects:
     missing: set[Point] = set()
     failing: set[Point] = set()
     leftover: set[Point] = set()
-    claimants = node.reconciler.cluster_view.present_claimants
+    view = node.reconciler.cluster_view
     for name, system in node.reconciler.systems.items():
+        claimed_by_peers = view.claimed_in(name)
         for datum, holding in system.holdings.items():
             if holding.hook.failures is not None:
                 failing.add((name, datum))
@@ -94,8 +95,9 @@ def _defects(node: NodeParts) -> Defects:
                 if gone or (name, datum) in addresses.missing:
                     missing.add((name, datum))
                 continue
-            may_be_leftover = _is_unreleased(holding) and system.single_owner
-            if may_be_leftover and Phase.HELD in claimants(name, datum).values():
+            is_shared = datum in claimed_by_peers  # first, because it rules most of a drain out
+            may_be_leftover = is_shared and _is_unreleased(holding) and system.single_owner
+            if may_be_leftover and Phase.HELD in view.present_claimants(name, datum).values():
                 leftover.add((name, datum))
     starts = _unconfirmed_starts(node)
     routes = Defects() if node.cloud is None else node.cloud.defects()

@@ -198,6 +198,10 @@ class Eligibility:
         """Return whether a cause without a subject currently excludes this node from a system."""
         return Exclusion(system, cause) in self.exclusions
 
+    def excluded_by(self, cause: ExclusionCause) -> set[str]:
+        """Return the systems from which a cause currently excludes this node."""
+        return {exclusion.system for exclusion in self.exclusions if exclusion.cause is cause}
+
     def is_silent(self, system: str) -> bool:
         """Return whether a system's role check gets no answer."""
         return ExclusionCause.NO_ANSWER in self._causes(system)
