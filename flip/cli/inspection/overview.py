@@ -307,7 +307,7 @@ def _show_check(name: str, check: Any, page: Page) -> None:
         page.paragraph(Cell(f"{name} {title(check)}:", "dim"), check["reason"])
         return
     penalty = demotion(check)  # None if the failure makes the node ineligible
-    effect = "unhealthy" if penalty is None else f"penalty {penalty}"
+    effect = {None: "unhealthy", 0: "failing without effect"}.get(penalty, f"penalty {penalty}")
     # "fit" lags behind the results; "for" is the time since it last changed.
     health = "still healthy" if check["fit"] else f"{effect} for {lasted(check['for'])}"
     if (remaining := check["changes_in"]) is not None:

@@ -16,6 +16,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 from flip.base.points import Point
+from flip.cluster.wire.eligibility import ACQUIRE_PENALTY, check_penalty
 from flip.cluster.wire.messages import Record
 
 Voters = tuple[str, ...]
@@ -27,6 +28,7 @@ _NO_GRANTS = 2
 _FAILED_PROGRAM = 4
 _PAUSED = 8
 _NO_CLOUD = 16
+_ACQUIRE_PENALTY = 32
 _NO_VOTERS = 255  # the kind of an entry that is no defect
 _HEADER = 2  # bytes
 _ENTRY = 4  # bytes
@@ -97,6 +99,7 @@ class Impairments(NamedTuple):
     :ivar no_voters: the lists of lease voters of which no majority answers it. `reported` leaves
         this empty; see `lacks_voters`.
     :ivar no_cloud: it cannot use the API of a cloud.
+    :ivar acquire_penalty: it has the penalty for a failing `on_acquire` in some system.
     """
 
     no_witness: bool = False
@@ -107,6 +110,7 @@ class Impairments(NamedTuple):
     paused: bool = False
     no_voters: frozenset[Voters] = frozenset()
     no_cloud: bool = False
+    acquire_penalty: bool = False
 
     def encode(self, servers: Iterable[str]) -> bytes:
         """Return the field as docs/internals/protocol.md defines it; empty if nothing is wrong."""
@@ -118,6 +122,7 @@ class Impairments(NamedTuple):
             _FAILED_PROGRAM: self.failed_program,
             _PAUSED: self.paused,
             _NO_CLOUD: self.no_cloud,
+            _ACQUIRE_PENALTY: self.acquire_penalty,
         }
         flags = sum(flag for flag, applies in conditions.items() if applies)
         entries = [
@@ -153,6 +158,7 @@ def reported(
         defects=defects,
         paused=bool(flags & _PAUSED),
         no_cloud=bool(flags & _NO_CLOUD),
+        acquire_penalty=bool(flags & _ACQUIRE_PENALTY),
     )
 
 
@@ -200,6 +206,12 @@ def lacks_voters(record: Record | None, voters: Voters) -> bool:
 def withholds_grants(record: Record | None) -> bool:
     """Return `Impairments.no_grants`, without decoding the rest."""
     return bool(record and record.impairments and record.impairments[0] & _NO_GRANTS)
+
+
+def has_acquire_penalty(record: Record | None, system: str) -> bool:
+    """Return whether a member's penalty in a system is only that for a failing `on_acquire`."""
+    has_any = record and record.impairments and record.impairments[0] & _ACQUIRE_PENALTY
+    return bool(has_any) and check_penalty(record, system) == ACQUIRE_PENALTY
 
 
 def fails_cloud(record: Record | None) -> bool:

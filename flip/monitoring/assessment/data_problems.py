@@ -8,6 +8,7 @@ from flip.base.abbreviation import NAMED, few
 from flip.base.alarms import AlarmCode
 from flip.base.raised_alarm import Alarm
 from flip.cluster.wire.overloads import RELIEF
+from flip.monitoring.assessment.data_service import HOOK_DOUBT
 from flip.monitoring.assessment.status_queries import (
     absent_members,
     doubtful_data,
@@ -55,11 +56,12 @@ def describe_doubt(name: str, system: DataStatus) -> Alarm:
         return _overload(name, overloaded)._replace(data=data)
     owners = few(list(system["doubtful"]), NAMED)
     text = f"{name}: {system['doubt']} on {owners}, which keeps {few(data, NAMED)}"
-    is_hook = bool(system.get("unannounced"))
+    is_hook = system["doubt"] == HOOK_DOUBT
+    is_overdue = bool(system.get("unannounced"))
     remedy = (
         f"Repair the {'hook' if is_hook else 'service'}; 'flip status' on {owners} has the error"
     )
-    return Alarm(AlarmCode.SERVICE_DOUBTFUL, text, name, remedy, data=data, is_escalated=is_hook)
+    return Alarm(AlarmCode.SERVICE_DOUBTFUL, text, name, remedy, data=data, is_escalated=is_overdue)
 
 
 def _overload(name: str, by_owner: dict[str, list[str]]) -> Alarm:

@@ -28,6 +28,8 @@ from flip.monitoring.assessment.failed_stops import failed_stops, peer_remedy
 from flip.monitoring.assessment.status_types import DataStatus
 from flip.monitoring.assessment.transitions import Transitions, has_parts
 
+HOOK_DOUBT = "on_acquire fails"
+
 
 def service(
     config: Config,
@@ -213,7 +215,7 @@ def _doubt(cluster: ClusterModel, system: System, served: Mapping[str, set[str]]
     owners = [host for id, host in cluster.hosts.items() if served[id]]
     if any(fails_checks(host.record, system) for host in owners):
         return "no health check passes"
-    return "on_acquire fails" if any(_unannounced(host, system) for host in owners) else ""
+    return HOOK_DOUBT if any(_unannounced(host, system) for host in owners) else ""
 
 
 def _overloaded(

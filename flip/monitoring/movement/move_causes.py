@@ -194,7 +194,7 @@ class MoveCauses:
         member = after.member
         for system, old, new in penalty_changes(before, after):
             if new > old:
-                is_hook = new - old == ACQUIRE_PENALTY and reported(after).failed_program
+                is_hook = new - old == ACQUIRE_PENALTY and reported(after).acquire_penalty
                 failing = "on_acquire" if is_hook else "health check"
                 text = f"a failing {failing} raised the penalty of {member} to {new}"
                 cause = Cause("penalty", text)

@@ -56,6 +56,7 @@ def impairments(node: NodeParts) -> Impairments:
         indirect=indirect,
         no_voters=node.voter_watch.lacking,
         no_cloud=node.cloud is not None and node.cloud.is_failing,
+        acquire_penalty=bool(node.acquire_failures.demoted),
     )
 
 
@@ -164,6 +165,7 @@ class ImpairmentReporter(Part):
         self._node.membership.roster.subscribe(self._changed)
         self._node.reconciler.pauses.on_change(self.soon)
         self._node.voter_watch.lacking_changed = self.update
+        self._node.acquire_failures.penalty_changed = self.update
         self.run()
 
     def switch(self, config: Config) -> None:

@@ -16,7 +16,7 @@ from flip.cluster.wire.eligibility import (
     is_silent,
     penalties,
 )
-from flip.cluster.wire.impairments import reported
+from flip.cluster.wire.impairments import has_acquire_penalty, reported
 from flip.cluster.wire.messages import Record, Status, active_revision
 from flip.cluster.wire.roles import role_report
 from flip.monitoring.assessment.status_types import (
@@ -89,7 +89,8 @@ def _failing_checks(node: NodeParts, member: Member) -> set[str]:
     record = member.record
     if record is None or not node.membership.roster.present(member.id):
         return set()
-    failing = {name for name in penalties(record) if check_penalty(record, name)}
+    penalized = (name for name in penalties(record) if check_penalty(record, name))
+    failing = {name for name in penalized if not has_acquire_penalty(record, name)}
     failing.update(
         name
         for name in record.ineligible

@@ -19,12 +19,12 @@ from flip.cluster.consensus.proposer import Outcome
 from flip.cluster.consensus.revision import Revision
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import (
-    ACQUIRE_PENALTY,
     EligibilityState,
     ExclusionCause,
     exclusion_cause,
     is_silent,
 )
+from flip.cluster.wire.impairments import has_acquire_penalty
 from flip.cluster.wire.messages import Record, active_revision
 from flip.cluster.wire.roles import role_report
 from flip.config.build import layout
@@ -287,11 +287,8 @@ def _eligibility_obstacle(
     only_awaits_failback = state is EligibilityState.RETURNED and not demoted
     if only_awaits_failback and (not begun or is_failing_back(node.config, record, system)):
         return None
-    may_be_hook = penalty == ACQUIRE_PENALTY and node.config.systems[system].on_acquire
-    if is_healthy and not only_awaits_failback and may_be_hook:
-        return (
-            "a failure of on_acquire or of a check demotes it. 'flip health' there has the remedy"
-        )
+    if is_healthy and not only_awaits_failback and has_acquire_penalty(record, system):
+        return "a failure of on_acquire demotes it. 'flip health' there has the remedy"
     if is_healthy and not only_awaits_failback:
         return (
             f"a failing health check demotes it by a penalty of {penalty}."

@@ -33,7 +33,12 @@ from flip.cluster.journal.journal import Journal
 from flip.cluster.journal.store import EventDetails
 from flip.cluster.membership.member import Change
 from flip.cluster.wire.claims import Phase
-from flip.cluster.wire.eligibility import SETTING_PENALTY, EligibilityState, ExclusionCause
+from flip.cluster.wire.eligibility import (
+    SETTING_PENALTY,
+    SILENCE_PENALTY,
+    EligibilityState,
+    ExclusionCause,
+)
 from flip.cluster.wire.messages import Status, active_revision
 from flip.config import Config, System
 from flip.config.resources import system_origins
@@ -114,7 +119,7 @@ class Failback:
             config, self._systems, eligibility, cluster_view, journal, membership
         )
         self.stays = Stays(
-            self._systems, eligibility, cluster_view, membership, self.damping, claims, self._impose
+            self._systems, eligibility, cluster_view, membership, self.damping, claims, self._follow
         )
         self.states = dict.fromkeys(self._systems, FailbackState(FailbackStage.STARTING))
         self._node = FailbackStage.STARTING  # the stage in which an added system begins
@@ -327,6 +332,14 @@ class Failback:
                 self.stays.retry(name)
         self._impose()
 
+    def _follow(self, name: str) -> None:
+        """Follow a change in a system's trial, which no pass may notice."""
+        if name not in self.states:
+            return
+        if self.states[name].stage is FailbackStage.WAITING:
+            self._advance(name)
+        self._impose((name,))
+
     def _damped_until(self, name: str) -> float:
         return max(self.damping.end(name), self.stays.wait_end(name))
 
@@ -386,7 +399,12 @@ class Failback:
         usable = cluster.fit(name) | stand_ins
         if is_on_trial:
             usable |= returned & self._predecessors(name)
-        fit = (id for id in usable if cluster.penalty(id, name) <= state.penalty)
+        fit = (
+            id
+            for id in usable
+            if cluster.penalty(id, name) <= state.penalty
+            or (is_on_trial and self._deserves_trial(id, name))
+        )
         waiting = state.stage is FailbackStage.WAITING
         serving = frozenset[str]()
         # A wait can last for months, and does not need this scan of all claims.
@@ -405,6 +423,11 @@ class Failback:
             equals=returned if returned and self._stands_in(name, waiting) else frozenset(),
             is_damped=now < self._damped_until(name),
         )
+
+    def _deserves_trial(self, id: str, name: str) -> bool:
+        """Return whether a peer with a higher penalty is tried. Otherwise no stay could begin."""
+        can_serve = self._cluster_view.penalty(id, name) < SILENCE_PENALTY
+        return can_serve and self.stays.deserves_trial(id, name)
 
     def _predecessors(self, name: str) -> frozenset[str]:
         """Return the servers that come before this node in a `failover` system.

@@ -87,7 +87,8 @@ class Peers(msgspec.Struct, frozen=True):
 
     :ivar failback: the seconds to wait: 0 for "auto" without damping, infinity for "manual".
     :ivar able: whether this node is known to be able to serve.
-    :ivar fit: the eligible peers and stand-ins whose penalty is not higher than this node's.
+    :ivar fit: the eligible peers and stand-ins whose penalty is not higher than this node's, or
+        that are on trial (R14).
     :ivar serving: the peers that serve, or may.
     :ivar senior: the peers that were active before this run joined.
     :ivar equals: the returned peers, if this node is a stand-in. They may be waiting for it, so it

@@ -13,8 +13,10 @@ silence count here; a refusal or any other answer has its usual effect.
 
 The last peer thus hands the resources back instead of keeping them. It may be frozen, whereas a
 relieved node has shown that it works without the load. A relief expires, because a service can also
-freeze during a stay. An outage that all nodes share begins no stay: the check of a standby is not
-suspect, and that of the last owner passes while it still has the resources.
+freeze during a stay. It ends early once the node has borne the load for the length of a trial.
+
+An outage that a standby shares begins no stay: its check is not suspect, and that of the last owner
+passes while it still has the resources. Shards have no standby, so such an outage can relieve them.
 
 `flip.reconciler.candidacy.stays` feeds `step`, and applies the result.
 """
@@ -53,7 +55,7 @@ class LoadView(NamedTuple):
     :ivar is_unshared: whether some peer has done better throughout this node's failure.
     :ivar tried_peers: None while this node cannot rely on the records of its peers.
     :ivar successors: the peers that would take over from this node.
-    :ivar is_peer_staying: whether a peer stays that has all of the system's data points.
+    :ivar is_divided: whether the system spreads its data points, and so the load, among nodes.
     """
 
     now: float
@@ -66,6 +68,7 @@ class LoadView(NamedTuple):
     tried_peers: frozenset[str] | None = frozenset()
     successors: frozenset[str] = frozenset()
     is_peer_staying: bool = False
+    is_divided: bool = False
 
 
 class StayState(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -77,6 +80,7 @@ class StayState(msgspec.Struct, frozen=True, omit_defaults=True):
     :ivar trial_ends: the time before which this node does not fail back.
     :ivar defers: whether it does not fail back after that either, because a peer stays.
     :ivar may_stay: whether timeouts have no effect now.
+    :ivar bears_since: since when this node has served without a failure, here or on a peer.
     """
 
     suspects: frozenset[str] = frozenset()
@@ -86,6 +90,7 @@ class StayState(msgspec.Struct, frozen=True, omit_defaults=True):
     trial_ends: float = 0.0
     defers: bool = False
     may_stay: bool = False
+    bears_since: float | None = None
 
     @property
     def report(self) -> Overload:
@@ -110,6 +115,7 @@ class StayState(msgspec.Struct, frozen=True, omit_defaults=True):
 def step(state: StayState, view: LoadView) -> StayState:
     """Return the state that follows a probe."""
     state = _after_turn(replace(state, times_out=view.times_out), view)
+    state = _after_bearing(state, view)
     if state.relieved_at is None or view.now >= state.relieved_at + RELIEF:
         return state.unrelieved() if state.suspects else StayState()
     if view.tried_peers is None:
@@ -121,7 +127,7 @@ def step(state: StayState, view: LoadView) -> StayState:
     return replace(
         state,
         tried_peers=view.tried_peers,
-        defers=is_waiting and view.is_peer_staying,
+        defers=is_waiting and view.is_peer_staying and not view.is_divided,
         may_stay=view.is_owner and is_move_futile,
     )
 
@@ -144,6 +150,15 @@ def _after_turn(state: StayState, view: LoadView) -> StayState:
             return cleared
         case _:
             return state
+
+
+def _after_bearing(state: StayState, view: LoadView) -> StayState:
+    """End a relief when the overload is over, so that the next hang fails over."""
+    if not view.is_owner or state.suspects or view.times_out or view.is_peer_staying:
+        return replace(state, bears_since=None)
+    if state.bears_since is None:
+        return replace(state, bears_since=view.now)
+    return state.unrelieved() if view.now >= state.bears_since + TRIAL else state
 
 
 def _relieved(state: StayState, view: LoadView) -> StayState:

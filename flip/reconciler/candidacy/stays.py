@@ -15,6 +15,7 @@ from flip.base.timers import Timers
 from flip.cluster.candidates import least_penalized
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.eligibility import EligibilityState
+from flip.cluster.wire.impairments import reported
 from flip.cluster.wire.overloads import Overload, encode_overloads, overload_of
 from flip.cluster.wire.silences import Silence, silence_of
 from flip.config import System
@@ -42,7 +43,7 @@ class Stays:
 
     :param systems: all systems configured for this node.
     :param claims: returns this node's claims in a system.
-    :param wait_changed: is called when a probe has changed `wait_end`.
+    :param follow_wait: is called with a system after a probe that may have changed its trial.
     :ivar observers: are called with a system whose `may_stay` or report has changed.
     """
 
@@ -54,7 +55,7 @@ class Stays:
         membership: ClusterMembership,
         damping: Damping,
         claims: Callable[[str], Mapping[str, Phase]],
-        wait_changed: Callable[[], None],
+        follow_wait: Callable[[str], None],
     ) -> None:
         self.observers: list[Callable[[str], None]] = []
         self._systems = systems
@@ -64,7 +65,7 @@ class Stays:
         self._membership = membership
         self._damping = damping
         self._claims = claims
-        self._wait_changed = wait_changed
+        self._follow_wait = follow_wait
         self._states: dict[str, StayState] = {}  # without the untroubled ones
 
     def memory(self) -> StaysMemory:
@@ -132,8 +133,15 @@ class Stays:
         waited_until = self.wait_end(name)
         view = self._view(name, check, turn, times_out=times_out())
         self._change(name, step(self._states.get(name, _UNTROUBLED), view))
-        if self.wait_end(name) != waited_until:
-            self._timers.ensure(0, self._wait_changed)
+        if self.wait_end(name) != waited_until or view.now < waited_until:
+            self._timers.ensure(0, self._follow_wait, name)
+
+    def deserves_trial(self, id: str, name: str) -> bool:
+        """Return whether a peer with a higher penalty may keep the resources during a trial."""
+        record = self._membership.roster[id].record
+        points = ((name, datum) for datum in self._systems[name].data)
+        lacks_hook = reported(record, points=points).defects.unannounced
+        return not (overload_of(record, name) or lacks_hook)
 
     def end_wait(self, name: str) -> None:
         """End a system's trial, because an operator wants the resources back."""
@@ -171,7 +179,6 @@ class Stays:
         reports = {id: overload_of(roster[id].record, name) for id in peers}
         # After a restart the records are yet to come, and during a change a system's name may vary.
         is_reliable = self._membership.ready and peers.isdisjoint(cluster.ranks.differing())
-        is_undivided = self._systems[name].type == "failover"  # shards still spread the load
         return LoadView(
             self._now(),
             check,
@@ -182,7 +189,8 @@ class Stays:
             is_unshared=self._damping.is_blamed(name),
             tried_peers=frozenset(id for id in peers if reports[id]) if is_reliable else None,
             successors=self._successors(name, peers),
-            is_peer_staying=is_undivided and Overload.STAYING in reports.values(),
+            is_peer_staying=Overload.STAYING in reports.values(),
+            is_divided=self._systems[name].type != "failover",
         )
 
     def _successors(self, name: str, peers: Iterable[str]) -> frozenset[str]:

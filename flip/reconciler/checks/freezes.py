@@ -80,7 +80,7 @@ class FreezeWatch(Part):
         for name in names:
             if not self._paused(name):
                 _log.warn(
-                    "{system}: the service leaves the requests of its clients unread, so it is"
+                    "{system}: the service ignores its clients and serves none, so it is"
                     " frozen rather than full; timeouts move the resources again",
                     system=name,
                 )

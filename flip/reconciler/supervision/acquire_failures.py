@@ -17,7 +17,9 @@ from flip.base.alarms import AlarmCode
 from flip.base.points import Point
 from flip.base.raised_alarm import Alarm
 from flip.base.timers import Timers
+from flip.cluster.membership.roster import Roster
 from flip.cluster.wire.eligibility import ACQUIRE_PENALTY
+from flip.cluster.wire.impairments import has_acquire_penalty
 from flip.config import Config, System
 from flip.config.resources import system_origins
 from flip.process.memories import Memory, RememberingObjects
@@ -43,6 +45,8 @@ class AcquireFailures(Part):
     """Follows the failures of `on_acquire` in each system.
 
     :param paused: returns whether this node does not react to failures in a system.
+    :ivar demoted: the systems in which this node has the penalty.
+    :ivar penalty_changed: is called before peers learn of a change in `demoted`.
     """
 
     def __init__(
@@ -51,17 +55,20 @@ class AcquireFailures(Part):
         clock: IReactorTime,
         state_hooks: StateHooks,
         eligibility: Eligibility,
+        roster: Roster,
         paused: Callable[[str], bool],
     ) -> None:
         self._config = config
         self._clock = clock
         self._state_hooks = state_hooks
         self._eligibility = eligibility
+        self._roster = roster
         self._paused = paused
         self._timers = Timers(clock)
         self._movable = _movable_systems(config)
         self._since: dict[str, float] = {}  # the first of the present failures, by system
-        self._demoted: frozenset[str] = frozenset()  # the systems that have the penalty
+        self.demoted: frozenset[str] = frozenset()
+        self.penalty_changed: Callable[[], None] = lambda: None
 
     def remembering(self) -> RememberingObjects:
         """Return this part, under the name of its memory."""
@@ -69,16 +76,16 @@ class AcquireFailures(Part):
 
     def memory(self) -> AcquireFailuresMemory:
         """Return the current state."""
-        return AcquireFailuresMemory(dict(self._since), self._demoted)
+        return AcquireFailuresMemory(dict(self._since), self.demoted)
 
     def resume(self, memory: AcquireFailuresMemory) -> None:
         """Let `start` continue with the previous run's failures."""
         self._since = dict(memory.since)
-        self._demoted = memory.demoted & self._movable
+        self.demoted = memory.demoted & self._movable
 
     def start(self) -> None:
         """Impose the resumed penalties, and follow the calls."""
-        self._demote(self._demoted)
+        self._demote(self.demoted)
         self._state_hooks.observers.append(self._called)
         for name in list(self._since):
             self._called(name)
@@ -98,11 +105,11 @@ class AcquireFailures(Part):
 
     def foresee(self, config: Config) -> frozenset[str]:
         """Return the systems that would have the penalty after `switch`."""
-        if not self._demoted:
+        if not self.demoted:
             return frozenset()
         origins = _unchanged_origins(self._config, config)
         movable = _movable_systems(config)
-        return frozenset(name for name in movable if not self._demoted.isdisjoint(origins[name]))
+        return frozenset(name for name in movable if not self.demoted.isdisjoint(origins[name]))
 
     def stop(self) -> None:
         """Cancel the timers."""
@@ -110,22 +117,28 @@ class AcquireFailures(Part):
 
     def retry(self, system: str | None = None) -> None:
         """End the penalty in one system, or in all."""
-        self._demote(frozenset() if system is None else self._demoted - {system})
+        self._demote(frozenset() if system is None else self.demoted - {system})
 
     def overdue(self) -> frozenset[Point]:
-        """Return the held data points whose `on_acquire` has kept failing."""
+        """Return the held data points whose `on_acquire` has kept failing, here or before."""
         now = self._clock.seconds()
         return frozenset(
             (name, datum)
             for name, since in self._since.items()
-            if now >= since + PATIENCE
+            if now >= since + PATIENCE or self._has_failed_before(name)
             for datum in self._state_hooks.failing_acquisitions(name)
         )
 
+    def _has_failed_before(self, name: str) -> bool:
+        """Return whether the hook has demoted a server, so that clients have waited already."""
+        present = filter(self._roster.present, self._config.servers_of(name))
+        records = (self._roster[id].record for id in present)
+        return name in self.demoted or any(has_acquire_penalty(one, name) for one in records)
+
     def alarms(self) -> Iterator[Alarm]:
         """Yield an alarm for each system in which this node has the penalty."""
-        for name in sorted(self._demoted):
-            text = f"{name}: on_acquire has kept failing on this node, so it gives way to its peers"
+        for name in sorted(self.demoted):
+            text = f"{name}: on_acquire has kept failing on this node, which has a penalty for that"
             action = f"Fix the hook, then run 'flip retry {name}' on {self._config.id}"
             yield Alarm(AlarmCode.ON_ACQUIRE_FAILED, text, name, action)
 
@@ -140,14 +153,16 @@ class AcquireFailures(Part):
     def _give_way(self, name: str) -> None:
         may_move = name in self._movable and not self._paused(name)
         if may_move and name in self._since and self._state_hooks.failing_acquisitions(name):
-            self._demote(self._demoted | {name})
+            self._demote(self.demoted | {name})
 
     def _demote(self, systems: frozenset[str]) -> None:
         """Have the penalty in exactly these systems."""
+        before, self.demoted = self.demoted, systems
+        if systems != before:
+            self.penalty_changed()
         with self._eligibility.batch():
-            for name in sorted(self._demoted | systems):
+            for name in sorted(before | systems):
                 self._eligibility.penalize(name, SUBJECT, ACQUIRE_PENALTY if name in systems else 0)
-        self._demoted = systems
 
 
 def _movable_systems(config: Config) -> frozenset[str]:

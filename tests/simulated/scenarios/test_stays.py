@@ -159,6 +159,12 @@ class StayTests(OverloadCase):
         self.do("hang-check n0", then=FAILOVER)
         self.expect_moves("n1")
 
+    def test_standby_with_a_penalty_is_tried_too(self):
+        self.begin(check=[HTTP, HTTP | {"name": "minor", "http": "http://[::1]/", "penalty": 50}])
+        self.do("fail-check n1/ip/minor", then=FAILOVER)
+        self.do("overload-check n0,n1/ip/web", then=2 * ROUND)
+        self.expect_moves("n1", "n0")
+
     def test_system_with_a_role_check_is_never_tried(self):
         self.begin(check=[HTTP, HTTP | {"name": "primary", "role": True}])
         self.do("overload-check n0/ip/web", then=FAILOVER)
@@ -233,6 +239,13 @@ class FurtherStayTests(OverloadCase):
             self.world.run(RELIEF + 5)
             self.expect_moves("n1", "n2", "n0")
             assert_that(self.problems("n0"), equal_to([("service-overloaded", "critical")]))
+
+    def test_hang_after_the_overload_has_ended_fails_over(self):
+        self.begin()
+        self.do("overload-check n0,n1/ip", then=ROUND + TRIAL + FAILOVER, lasting=ROUND)
+        self.expect_moves("n1", "n0")
+        self.do("hang-check n0", then=FAILOVER)
+        self.expect_moves("n1")
 
     def test_pause_keeps_the_resources_beyond_the_relief(self):
         self.shorten_relief()
@@ -317,6 +330,8 @@ class OnAcquireTests(OnAcquireCase):
         self.restart("n0")
         self.expect_moves()
         assert_that(self.problems("n0"), has_item(("on-acquire-failed", "warning")))
+        seen = self.status("n1")["members"]["n0"]["systems"]["ip"]
+        assert_that(seen, has_entries(penalty=1, check_failing=False))
         self.world["n0"].faults.failing_hooks.clear()
         self.retry("n0")
         self.world.run(2)
@@ -329,6 +344,12 @@ class OnAcquireTests(OnAcquireCase):
         self.expect_moves("n1", "n0")
         for id in self.world.machines:
             assert_that(self.problems(id), has_item(("service-doubtful", "critical")))
+
+    def test_health_stays_critical_while_the_next_node_fails_too(self):
+        self.begin()
+        self.break_hook("n0", "n1", then=13)
+        self.expect_moves("n1")
+        assert_that(self.problems("n2"), has_item(("service-doubtful", "critical")))
 
     def test_exclusive_vip_and_one_with_units_stay_and_are_critical(self):
         for settings in ({"exclusive": True}, {"units": ["web.service"]}):
@@ -368,6 +389,16 @@ class FurtherOnAcquireTests(OnAcquireCase):
         self.break_hook("n0", then=12)
         self.world["n1"].faults.checks.silent.add("ip")
         self.world.run(5)
+        self.expect_moves("n1", "n0")
+
+    def test_trial_does_not_wait_for_a_peer_whose_hook_fails(self):
+        self.begin(check=[HTTP])
+        self.do("drain n0", then=1, lasting=14)
+        self.break_hook("n1", then=0)
+        self.world["n1"].running_node.parts.reconciler.reannounce()
+        self.world.run(16)
+        self.expect_moves("n1", "n0")
+        self.do("hang-check n0", then=3 + 2 * FAILOVER, lasting=3)
         self.expect_moves("n1", "n0")
 
     def test_rename_keeps_the_penalty_and_a_different_hook_ends_it(self):

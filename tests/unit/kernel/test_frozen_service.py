@@ -13,6 +13,7 @@ IDLE_SESSION = ConnectionActivity(
     is_accepted=True, unread=0, was_answered=True, sent_ago=IDLE, received_ago=IDLE
 )
 IGNORED = IDLE_SESSION._replace(unread=10)
+QUEUED = IGNORED._replace(is_accepted=False, was_answered=False)
 ADDRESS = "127.0.77.1"  # that no other test uses
 
 
@@ -24,11 +25,16 @@ class FreezeTests(SynchronousTestCase):
     def test_idle_queued_and_new_requests_show_none(self):
         for connection in (
             IDLE_SESSION,
-            IGNORED._replace(is_accepted=False),
+            QUEUED._replace(received_ago=IDLE - 1),
+            IGNORED._replace(is_abandoned=True),
             IGNORED._replace(was_answered=False),
             IGNORED._replace(received_ago=IDLE - 1),
         ):
             assert_that(shows_freeze([connection]), equal_to(False), str(connection))
+
+    def test_old_queue_shows_a_freeze_unless_a_session_may_fill_the_service(self):
+        assert_that(shows_freeze([QUEUED, IGNORED._replace(is_abandoned=True)]), equal_to(True))
+        assert_that(shows_freeze([QUEUED, IDLE_SESSION]), equal_to(False))
 
     def test_any_progress_refutes_it(self):
         for progress in ({"sent_ago": IDLE - 1}, {"received_ago": IDLE - 1}):
@@ -63,3 +69,7 @@ class KernelTests(SynchronousTestCase):
         recent = {"sent_ago": less_than(60), "received_ago": less_than(60)}
         unread = has_properties(is_accepted=True, was_answered=True, unread=7, **recent)
         assert_that(self.connections(), contains_exactly(unread))
+        server.recv(7)
+        client.shutdown(socket.SHUT_WR)
+        select.select([server], [], [], 10)
+        assert_that(self.connections(), contains_exactly(has_properties(is_abandoned=True)))

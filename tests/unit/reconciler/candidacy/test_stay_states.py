@@ -54,6 +54,15 @@ class StayTests(SynchronousTestCase):
         state = after(staying(), ProbeTurn.NONE, tried_peers=PEER, successors=PEER | {"c"})
         assert_that(state.may_stay, equal_to(False))
 
+    def test_relief_ends_when_the_owner_has_borne_the_load_and_no_peer_stays(self):
+        for is_peer_staying, expected in ((False, Overload.NONE), (True, Overload.TRIED)):
+            view = {"times_out": False, "is_peer_staying": is_peer_staying}
+            state = after(staying(), ProbeTurn.RECOVERY, **view)
+            state = after(state, ProbeTurn.PASS, now=99 + TRIAL, **view)
+            assert_that(state.report, equal_to(Overload.TRIED))
+            state = after(state, ProbeTurn.PASS, now=100 + TRIAL, **view)
+            assert_that(state.report, equal_to(expected))
+
     def test_answer_ends_a_stay(self):
         state = after(staying(), ProbeTurn.DENIAL, tried_peers=PEER, successors=PEER)
         assert_that(state, equal_to(StayState()))
