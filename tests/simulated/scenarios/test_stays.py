@@ -160,7 +160,8 @@ class StayTests(OverloadCase):
         self.expect_moves("n1")
 
     def test_standby_with_a_penalty_is_tried_too(self):
-        self.begin(check=[HTTP, HTTP | {"name": "minor", "http": "http://[::1]/", "penalty": 50}])
+        minor = HTTP | {"name": "minor", "http": "http://[::1]/", "penalty": 50}
+        self.begin(check=[HTTP | {"fall": 5, "rise": 1}, minor])
         self.do("fail-check n1/ip/minor", then=FAILOVER)
         self.do("overload-check n0,n1/ip/web", then=2 * ROUND)
         self.expect_moves("n1", "n0")
