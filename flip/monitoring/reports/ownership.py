@@ -20,6 +20,7 @@ from flip.monitoring.reports.system_status import why_waiting
 
 MOST = 10_000  # data points per response
 RECENT = 2000  # events to search; more would stall the event loop
+_PHASE_NAMES = {phase: phase.name.lower() for phase in Phase}
 
 
 def where(node: NodeParts, name: str) -> Steps[WhereAnswer]:
@@ -32,14 +33,11 @@ def _where(node: NodeParts, name: str) -> Steps[WhereAnswer]:
     config = node.config
     cluster_view = node.reconciler.cluster_view
     own_claims = node.reconciler.claims()
+    reachable = node.membership.quorum_tracker.reachable
     points: list[OwnershipFields] = []
     more = 0  # matches beyond `MOST`
     for system, datum in _named(config, name):
-        claims = {
-            id: phase
-            for id, phase in cluster_view.claimants(system.name, datum).items()
-            if node.membership.roster.present(id)
-        }
+        claims = dict(cluster_view.present_claimants(system.name, datum))
         # The peer of a pair proves on the link that it holds these, although gossip fails (R12).
         if (system.name, datum) in cluster_view.yielded and node.membership.has_quorum:
             claims |= dict.fromkeys(node.membership.roster.others, Phase.HELD)
@@ -55,10 +53,8 @@ def _where(node: NodeParts, name: str) -> Steps[WhereAnswer]:
                 "system": system.name,
                 "datum": datum,
                 "disabled": system.disabled,
-                "servers": {id: phase.name.lower() for id, phase in claims.items()},
-                "unreached": [
-                    id for id in claims if node.membership.quorum_tracker.reachable.get(id) is False
-                ],
+                "servers": {id: _PHASE_NAMES[phase] for id, phase in claims.items()},
+                "unreached": [id for id in claims if reachable.get(id) is False],
                 "broken": [],
             }
         )
@@ -66,6 +62,7 @@ def _where(node: NodeParts, name: str) -> Steps[WhereAnswer]:
     yield from _mark_broken(node, points)
     if len(points) == 1:
         _add_details(node, config.systems[points[0]["system"]], points[0])
+    yield from Pace().after(len(points))  # encoding the answer is a step of its own
     is_server_or_system = name in config.servers or name in config.systems
     return {
         "in_touch": in_touch,
