@@ -18,11 +18,12 @@ from flip.errors import AddressError
 from flip.kernel.arp_ndp.frames import BROADCAST
 
 if TYPE_CHECKING:
+    from ipaddress import IPv4Network, IPv6Network
+
     from twisted.internet.defer import Deferred  # the hooks must not import Twisted
 
     from flip.kernel.draining.interface import DrainingKernel
     from flip.kernel.fib.routing import Routing
-    from flip.kernel.subnets import Network
 
 # The mark on flip's IPv4 and IPv6 addresses (IFA_PROTO, since Linux 5.18). Values up to 3 are
 # reserved for the kernel; see iproute2's rt_addrprotos.
@@ -423,7 +424,7 @@ class Kernel(Protocol):
         Do not wait inside it.
         """
 
-    def subnets_on(self, interface: str) -> frozenset[Network]:
+    def subnets_on(self, interface: str) -> frozenset[IPv4Network | IPv6Network]:
         """Return the subnets to which the host's own addresses attach an interface."""
 
     def has_own_ipv4(self, interface: str) -> bool:

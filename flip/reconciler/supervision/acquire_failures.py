@@ -133,7 +133,7 @@ class AcquireFailures(Part):
         """Return whether the hook has demoted a server, so that clients have waited already."""
         present = filter(self._roster.present, self._config.servers_of(name))
         records = (self._roster[id].record for id in present)
-        return name in self.demoted or any(has_acquire_penalty(one, name) for one in records)
+        return name in self.demoted or any(has_acquire_penalty(record, name) for record in records)
 
     def alarms(self) -> Iterator[Alarm]:
         """Yield an alarm for each system in which this node has the penalty."""

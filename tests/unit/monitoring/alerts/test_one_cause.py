@@ -19,7 +19,7 @@ from tests.simulated.scenarios.service_case import PROVIDER, VIP, described
 from tests.support.marks import first_tier, slow
 from tests.unit.monitoring.alerts.case import AFTERMATH, MAIL, AlertCase, codes, systems_with
 
-MARKS = [slow]
+MARKS = [slow, first_tier]  # guarantees
 
 OTHER_KEY = "jFUEHHT1l4aefNMrQuTSWpDcODF2QEwivrTxRHJ48Dk="
 
@@ -59,7 +59,6 @@ class SwitchTests(AlertCase):
         assert_that(subjects, has_length(less_than_or_equal_to(4)))
 
 
-@first_tier
 class FullDiskTests(AlertCase):
     def test_restarts_repeat_nothing_and_are_no_crashes(self):
         self.start()
@@ -75,7 +74,6 @@ class FullDiskTests(AlertCase):
         assert_that(codes(last.ended), equal_to(["state-unwritable"]))
 
 
-@first_tier
 class IncidentKeyTests(AlertCase):
     def keys(self):
         return {report.incident for report in self.reports()}
@@ -125,7 +123,6 @@ class IncidentKeyTests(AlertCase):
         assert_that(self.keys(), has_length(2))
 
 
-@first_tier
 class ContentTests(AlertCase):
     def test_report_begins_with_the_owners_and_omits_earlier_incidents(self):
         self.start()
