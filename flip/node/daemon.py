@@ -358,7 +358,7 @@ class Daemon(MultiService):
         """
         for directory in self.control.written_by_moving(loaded.config.control):
             await self._in_thread(wait_until_thawed, directory)
-        await deferLater(self._reactor, 0)
+        await deferLater(self._reactor, 0.001)  # without a delay, it could be this turn
 
     @contextmanager
     def _switching(self, loaded: ActiveConfig) -> Iterator[None]:

@@ -52,7 +52,7 @@ def effective_settings(config: Config, other: Config) -> dict[str, Any]:
     systems = {
         name: _system(as_written(system), other.systems.get(name))
         for name, system in config.systems.items()
-        if system != other.systems.get(name)
+        if not _is_same(system, other.systems.get(name))
     }
     values["cluster"] = {"system": systems}
     if accepted := values.pop("accept_unsafe"):
@@ -65,6 +65,14 @@ def effective_settings(config: Config, other: Config) -> dict[str, Any]:
     if config.alert:
         values["alert"] = _alert(config.alert)
     return _section(TOP, values)
+
+
+def _is_same(system: System, other: System | None) -> bool:
+    """Also compare `own_config`, which can have no effect on this host, but one on others."""
+    if other is None or system != other:
+        return False
+    points = system.special.items()
+    return all(point.own_config == other.special[id].own_config for id, point in points)
 
 
 def _fields(value: Any) -> dict[str, Any]:

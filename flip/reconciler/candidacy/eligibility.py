@@ -91,9 +91,9 @@ class Eligibility:
 
     def switch(self, systems: Iterable[str]) -> None:
         """Apply a new configuration; an exclusion from all systems covers the added ones too."""
-        before = self._systems
+        before = set(self._systems)
         self._systems = tuple(systems)
-        removed = set(before) - set(self._systems)
+        removed = before.difference(self._systems)
         obsolete = [exclusion for exclusion in self.exclusions if exclusion.system in removed]
         for exclusion in obsolete:
             self.remove(exclusion.cause, exclusion.system, exclusion.subject)

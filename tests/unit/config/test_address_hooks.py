@@ -1,6 +1,7 @@
 """Which systems with `ip_up` and `ip_down` run through the address provider, and what stays."""
 
 import os
+from dataclasses import replace
 import socket
 
 from hamcrest import assert_that, contains_string, equal_to, none
@@ -48,7 +49,8 @@ class ConversionTests(AddressHooksCase):
         running = self.running()
         assert_that(running.digest, equal_to(written.digest))
         assert_that(summarize(running, "flip", {}), equal_to(summarize(written, "flip", {})))
-        settings = [effective_settings(config, written) for config in (running, written)]
+        empty = replace(written, systems={})  # or the unchanged system would be omitted
+        settings = [effective_settings(config, empty) for config in (running, written)]
         assert_that(settings[0]["cluster"], equal_to(settings[1]["cluster"]))
 
     def test_converted_vips_count_for_the_lease_of_all_systems(self):

@@ -61,7 +61,7 @@ class TypingMistakeTests(Operator, CommandCase, ProbeCase):
             except FlipError as error:
                 yield str(error)
             node = commands(self.node("a"), self.node("a").parts.file_watch.reload)
-            yield json.dumps(node["status"]({}))
+            yield json.dumps(self.result(node["status"]({})))
             yield json.dumps(self.result(node["events"]({"last": 1000})))
             yield from world.history  # `flip simulate` prints it after a violation
         finally:

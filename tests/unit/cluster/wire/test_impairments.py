@@ -64,7 +64,7 @@ class ImpairmentTests(SynchronousTestCase):
 
     def test_unknown_parts_are_ignored(self):
         assert_that(
-            reported(record(b"\xe0\x01\x7fabc\xf0"), "abc", POINTS), equal_to(Impairments())
+            reported(record(b"\xc0\x01\x7fabc\xf0"), "abc", POINTS), equal_to(Impairments())
         )
 
     @given(st.binary(max_size=20))

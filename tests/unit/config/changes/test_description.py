@@ -57,6 +57,13 @@ class DescriptionTests(SynchronousTestCase):
             )
             assert_that(found, equal_to([f"{IP}{setting}{line}" for line in lines]))
 
+    def test_own_config_is_described_although_it_has_no_effect_on_this_host(self):
+        before, after = (
+            file(config={"port": 1}, data=[{"id": "x", "members": ["x"], "config": own}])
+            for own in ({}, {"port": 1})
+        )
+        assert_that(preview(before, after), has_item(contains_string("port")))
+
     def test_values_have_the_names_and_units_of_the_file(self):
         for case in (
             ("check", RUN | {"fall": 3}, RUN | {"fall": 333}, ".fall: 3 -> 333"),

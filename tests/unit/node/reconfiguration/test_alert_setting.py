@@ -55,7 +55,7 @@ class AlertSettingTests(ReconfigurationCase):
                 self.apply(self.file),
             ]
         node = commands(self.node("n1"), self.node("n1").parts.file_watch.reload)
-        output.append(node["status"]({}))
+        output.append(self.result(node["status"]({})))
         output.append(self.result(node["events"]({"last": 1000})))
         output += map(eventAsText, events)
         assert_that([text for text in map(str, output) if LEAK.search(text)], empty())
