@@ -12,6 +12,7 @@ import sys
 from collections import Counter
 from collections.abc import Iterable
 from contextlib import ExitStack
+from statistics import fmean
 from tempfile import TemporaryDirectory
 
 from benchmarks.bench_sizes import ROOT, Cost, Settings
@@ -78,22 +79,31 @@ def longest_steps(lab: Lab, groups: Iterable[str]) -> bool:
     return worst <= LONGEST_STEP and not lab.expiries()
 
 
-def lowest_costs(tree: str, count: int, runs: int) -> dict[str, Cost]:
-    """Return the first node's CPU time for a diff and for a drain of `count` VIPs."""
-    diffs = []
-    drains = []
-    with running(tree, one_system(count)) as lab:
+def mean_costs(tree: str, counts: Iterable[int], runs: int) -> list[dict[str, Cost]]:
+    """Return the first node's CPU time for a diff and for a drain, for each number of VIPs.
+
+    The clusters take turns, because the speed of a shared machine varies. For the same reason,
+    the lowest of several times would favour the short runs.
+    """
+    with ExitStack() as stack:
+        labs = [stack.enter_context(running(tree, one_system(count))) for count in counts]
+        costs: list[dict[str, list[Cost]]] = [{"diff": [], "drain": []} for _ in labs]
         for _ in range(runs):
-            diffs.append(measure(lab, cases.diff)[1])
-            drains.append(measure(lab, cases.drain)[1])
-            measure(lab, cases.undrain)
-    return {"diff": min(diffs), "drain": min(drains)}
+            for lab, by_name in zip(labs, costs, strict=True):
+                by_name["diff"].append(measure(lab, cases.diff)[1])
+                by_name["drain"].append(measure(lab, cases.drain)[1])
+                measure(lab, cases.undrain)
+    return [{name: mean(measured) for name, measured in by_name.items()} for by_name in costs]
+
+
+def mean(costs: list[Cost]) -> Cost:
+    """Return the mean of some costs."""
+    return Cost(fmean(cost.seconds for cost in costs), fmean(cost.user for cost in costs))
 
 
 def growth(tree: str, runs: int) -> bool:
     """Print how the costs grow with the VIPs; return whether they meet the target."""
-    tenth = lowest_costs(tree, VIPS // 10, runs)
-    full = lowest_costs(tree, VIPS, runs)
+    tenth, full = mean_costs(tree, (VIPS // 10, VIPS), runs)
     print(f"| CPU s | {VIPS // 10:,} VIPs | {VIPS:,} VIPs | growth | outside the kernel |")
     print("|---" * 5 + "|")
     for name, large in full.items():
@@ -109,7 +119,7 @@ def main() -> int:
     parser.add_argument("commit", nargs="?", help="measure it instead of the working tree")
     parser.add_argument("--shapes", nargs="*", choices=SHAPES, default=[*SHAPES])
     parser.add_argument("--groups", nargs="+", choices=cases.GROUPS, default=[*cases.GROUPS])
-    parser.add_argument("--runs", type=int, default=3, help="for the growth; 0 skips it")
+    parser.add_argument("--runs", type=int, default=5, help="for the growth; 0 skips it")
     parser.add_argument("--explain", action="store_true", help="show the calls in long steps")
     args = parser.parse_args()
     results = []

@@ -1,8 +1,8 @@
 """Which systems with `ip_up` and `ip_down` run through the address provider, and what stays."""
 
 import os
-from dataclasses import replace
 import socket
+from dataclasses import replace
 
 from hamcrest import assert_that, contains_string, equal_to, none
 
