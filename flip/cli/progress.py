@@ -22,8 +22,10 @@ EXIT_STATUSES = {"served": 0, "stopped": 0, "unknown": 3, "unverified": 3, "fail
 POLL = 0.1  # seconds between requests for the progress
 # A large node's answer is expensive, so the pause is this multiple of its time, up to a limit.
 PAUSE_FACTOR = 10
-FASTEST_STEP = 0.0001  # seconds; the pause is also the least time that the remaining steps take
-LONGEST_PAUSE = 2.0  # seconds
+LONGEST_PAUSE = 5.0  # seconds
+# The pause is also half of the time that the remaining steps will take, at their pace so far.
+# A step counts with at most these seconds, so that a few slow hooks do not delay the result.
+SLOWEST_STEP = 0.001
 REMINDER = 10.0  # seconds after which an unchanged progress is printed again
 REFRESH = 2.0  # seconds after which a terminal gets the new figures of a countdown
 PATIENCE = 30.0  # seconds for which the node may be silent or without quorum, as in a restart
@@ -64,6 +66,7 @@ def follow(
     last_known_at = began
     printed_at = began
     printed_text = ""
+    most_steps = 0
     stall = _Stall()
     while True:
         pause = interval or POLL
@@ -71,8 +74,10 @@ def follow(
             waited = time.monotonic() - began
             progress = stall.check(ask(waited), waited)
             took = time.monotonic() - began - waited
-            remaining = FASTEST_STEP * progress.get("steps", 0)
-            pause = max(pause, min(max(PAUSE_FACTOR * took, remaining), LONGEST_PAUSE))
+            steps = progress.get("steps", 0)
+            most_steps = max(most_steps, steps)
+            pace = min(waited / (most_steps - steps), SLOWEST_STEP) if steps < most_steps else 0.0
+            pause = max(pause, min(max(PAUSE_FACTOR * took, steps * pace / 2), LONGEST_PAUSE))
             text = progress["text"]
         except ControlUnavailable as error:
             progress = {"state": "unknown", "text": str(error)}

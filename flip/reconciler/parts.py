@@ -223,8 +223,10 @@ class ReconcilerParts:
         slow_releases.follow_change(self._journal, self._config, config)
         self.replacements.switch(config.systems, hooks)
         quarantines = {name: system.quarantine for name, system in self.systems.items()}
-        self._histories = inheritances(quarantines, config)  # before any system is removed
         outgoing = [system for system in self.systems.values() if not outlives(system, config)]
+        may_create = outgoing or not quarantines.keys() >= set(config.me.systems)
+        # This precedes the removal of any system.
+        self._histories = inheritances(quarantines, config) if may_create else {}
         for system in outgoing:
             if not system.holdings:
                 if system.system.name in config.me.systems:  # `switch` recreates it

@@ -9,7 +9,7 @@ from typing import NamedTuple
 from flip.base.abbreviation import NAMED, few
 from flip.base.points import Point
 from flip.cluster.wire import impairments
-from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.claims import Claims, Phase
 from flip.config import System
 from flip.monitoring.movement.handovers import allowance
 from flip.monitoring.parts import NodeParts
@@ -58,15 +58,9 @@ def arrivals(
     membership = node.membership
     served: set[Point] = set()
     started: dict[Point, str] = {}  # held but unconfirmed, each with its owner
-    wanted = set(points)
     for id in owners:
         owner = server_view(node, membership.roster[id])
-        held = wanted.intersection(
-            (name, datum)
-            for name, claims in owner.claims.items()
-            for datum, phase in claims.items()
-            if phase is Phase.HELD
-        )
+        held = _held(owner.claims, points)
         if not membership.roster.present(id):
             served |= _proven(node, held, since)
         responded = membership.quorum_tracker.last_any_ack.get(id, -math.inf)
@@ -84,6 +78,14 @@ def arrivals(
         vacant=[point for point in pending if point not in started],
         unconfirmed={point: started[point] for point in pending if point in started},
     )
+
+
+def _held(claims: Claims, points: Sequence[Point]) -> set[Point]:
+    """Return those of some data points that claims show as held."""
+    if not any(claims.values()):
+        return set()
+    none: dict[str, Phase] = {}
+    return {point for point in points if claims.get(point[0], none).get(point[1]) is Phase.HELD}
 
 
 def _proven(node: NodeParts, held: set[Point], since: float) -> set[Point]:
