@@ -1,7 +1,8 @@
 """The base class of tests of VIPs that a simulated cloud routes."""
 
-from hamcrest import assert_that, equal_to
+from hamcrest import assert_that, equal_to, less_than
 
+from flip.cli.progress import POLL
 from flip.cloud.peers import CloudPeers
 from flip.monitoring.reports.status import status
 from flip.simulation.cloud import STRANGER, CloudWatcher
@@ -96,6 +97,17 @@ class CloudCase(AlertCase):
 
     def drain_progress(self, id="n0", waited=10):
         return ask(self.world, id, "drain-progress", waited=waited)
+
+    def await_drain(self, limit):
+        """Poll like `flip drain --wait`, and return the seconds until the drain is complete.
+
+        `run_until` would never advance, because each request schedules an event.
+        """
+        began = self.world.now
+        while self.drain_progress()["state"] != "served":
+            assert_that(self.world.now - began, less_than(limit))
+            self.world.run(POLL)
+        return self.world.now - began
 
     def fail_api(self, *ids):
         """Make the calls of some nodes fail, by default of all."""

@@ -148,7 +148,7 @@ class ServedTests(CloudCase):
         self.inject("drain n0", then=2)
         waiting = contains_string(f"the cloud to route {VIP} to n1")
         assert_that(self.drain_progress(), has_entries(state="moving", text=waiting))
-        self.world.run_until(lambda: self.drain_progress()["state"] == "served", 15)
+        self.await_drain(15)
         self.expect_server("n1")
 
     def expect_unserved_after(self, seconds):
@@ -659,7 +659,7 @@ class OldOwnerTests(CloudCase):
     def test_drain_ends_soon_after_the_switch(self):
         self.drain_slowly()
         self.await_server("n1", 5)
-        seconds = self.world.run_until(lambda: self.drain_progress()["state"] == "served", 10)
+        seconds = self.await_drain(10)
         assert_that(seconds, all_of(greater_than(SETTLING), less_than(SETTLING + 2)))
 
     def test_old_owner_answers_while_the_network_may_lag_behind_the_api(self):
@@ -823,7 +823,8 @@ class StateHookTests(CloudCase):
 
     def drain_to_failing_hook(self):
         self.start(described(**PROVIDER, on_acquire="assign"))
-        self.world["n1"].faults.failing_hooks.add(("acquire", VIP))
+        for id in ("n1", "n2"):  # so that the VIP tries both, and returns to the first
+            self.world[id].faults.failing_hooks.add(("acquire", VIP))
         self.inject("drain n0", then=60)
 
     def test_drain_waits_for_on_acquire(self):
@@ -831,7 +832,7 @@ class StateHookTests(CloudCase):
         waiting = contains_string(f"on_acquire to succeed for {VIP} on n1")
         assert_that(self.drain_progress(), has_entries(state="moving", text=waiting))
         self.world["n1"].faults.failing_hooks.clear()
-        self.world.run_until(lambda: self.drain_progress()["state"] == "served", 70)
+        self.await_drain(70)
 
     def test_report_doubts_the_service(self):
         self.drain_to_failing_hook()
