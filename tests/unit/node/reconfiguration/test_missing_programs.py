@@ -171,6 +171,9 @@ class MissingProgramTests(ReconfigurationCase):
         for id in IDS:
             world[id].faults.lacks.clear()
         world.run(15)
+        for id in IDS:  # the penalty for a failing `on_acquire` lasts until then
+            world[id].running_node.parts.acquire_failures.retry()
+        world.run(1)
         assert_that([self.alarms(id) for id in IDS], equal_to([{}] * 3))
 
     def test_change_to_a_missing_program_is_refused_unless_forced(self):
