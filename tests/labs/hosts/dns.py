@@ -232,7 +232,8 @@ class DnsmasqTests(GuideCase):
         self.dns1.write("/etc/dnsmasq.d/advertising.conf", advertising)
         assert_that(self.advertised_lifetime(), greater_than(600))
         self.dns1.run(f"sed -i s,/128,/64, {FILE}; flip reload")
-        wait_until(lambda: "::10/64" in self.dns1.run("ip address"), "the VIP has a /64")
+        wait_until(lambda: "::10/64" in self.dns1.run("flip status"), "the VIP has a /64")
+        wait_until(lambda: "::10/128" in self.dns1.run("ip address"), "it is added as a /128")
         assert_that(self.advertised_lifetime(), greater_than(600))
 
     def advertised_lifetime(self):

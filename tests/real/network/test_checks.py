@@ -93,12 +93,13 @@ class LinkTests(SynchronousTestCase):
 
     def test_vips_outlast_a_flap_of_their_interface_until_the_delay_is_removed(self) -> None:
         """Setting an interface down also removes its IPv6 addresses, which must come back."""
-        vips = {"10.78.0.7/24", "fd00:78::7/64"}
+        data = ["10.78.0.7/24", "fd00:78::7/64"]
+        vips = {"10.78.0.7/24", "fd00:78::7/128"}  # as the kernel has them
         check = {"link": "up0", "fall_after": 600_000}
         cluster = UplinkLan(**QUICK_GOSSIP, ping_timeout=3000)
         self.addCleanup(cluster.close)
         system = {"provider": "address", "type": "failover", "order": ["flip", "flip1"]}
-        system |= {"config": {"interface": "up0"}, "data": sorted(vips), "check": check}
+        system |= {"config": {"interface": "up0"}, "data": data, "check": check}
         cluster.configuration["cluster"]["system"]["vip"] = system
         for id in DEFAULT_VIP:
             cluster.servers[id]["systems"] = ["ip", "vip"]
