@@ -79,13 +79,23 @@ class RelayedCase(ServiceCase):
 
 class GivingWayTests(RelayedCase):
     def test_crashed_owner_gives_way_until_the_network_is_repaired(self):
-        for kind in HOOKS, PROVIDER, HOOKS | {"exclusive": True, "voters": ["n0", "n1", "n2"]}:
+        unrestored = PROVIDER | {"on_isolation": "release"}
+        for kind in HOOKS, unrestored, HOOKS | {"exclusive": True, "voters": ["n0", "n1", "n2"]}:
             self.serving(kind)
             self.crash()
             self.await_owner("n1", BOUND if "exclusive" in kind else 7)
             self.expect_no_move()
             self.world.heal()
             self.await_owner("n0")
+
+    def test_crashed_owner_of_an_ordinary_vip_restores_and_keeps_it(self):
+        self.serving(PROVIDER)
+        self.crash()
+        self.world.run(3)
+        self.await_owner("n0", 0)
+        self.expect_no_move()
+        self.world.heal()
+        self.expect_no_move()
 
     def test_units_stop_before_the_peer_starts_them(self):
         self.serving(UNITS)
