@@ -86,7 +86,7 @@ class WitnessRouteTests(HostTestCase):
     def test_init_chooses_no_gateway_that_only_a_vip_reaches(self):
         directory = Path(self.mktemp()).absolute()
         options = f"--node a={self.host.address} --node b={PEER} --vip 10.88.0.101/24"
-        command = ["init", *options.split(), "--directory", str(directory)]
+        command = ["init", *options.split(), "--directory", str(directory), "--take-over"]
         changes = f"addr add 10.88.0.101/24 dev eth1; route add default via {FOUR}"
         refused, warned = self.run_steps([(changes, command), ("", [*command, "--witness", FOUR])])
         assert_that(refused, contains_string("--witness IP"))
