@@ -68,7 +68,8 @@ class StateHookTests(ClusterTestCase):
     def test_failing_member_is_an_alarm_and_blocks_no_other_member(self):
         machine = self.world["flip1"]
         machine.faults.failing_hooks.add(("acquire", "b"))
-        reconfigure(self.world, system(data=[["a", "b", "c"], ONE], **HOOKS))
+        service = {"alive": "start", "down": "stop"}  # ordinary VIPs would move
+        reconfigure(self.world, system(data=[["a", "b", "c"], ONE], **service, **HOOKS))
         self.world.run(60)
         assert_that(
             machine.hooks.state_calls, has_entries({("ip", one): "acquire" for one in "ac"})

@@ -7,7 +7,7 @@ from tests.simulated.scenarios.service_case import PROVIDER, described
 from tests.support.marks import first_tier, slow
 from tests.unit.monitoring.alerts.case import AlertCase
 
-MARKS = [slow]
+MARKS = [slow, first_tier]  # guarantees
 
 
 class FlappingTests(AlertCase):
@@ -27,6 +27,5 @@ class FlappingTests(AlertCase):
     def test_link(self):
         self.flap("link n0", 30, 30)
 
-    @first_tier  # guarantees
     def test_host(self):
         self.flap("reboot n0", 40, 40)
