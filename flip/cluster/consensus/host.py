@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import os
 import socket
+import time
 from collections.abc import Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -303,7 +304,7 @@ class LocalHost:
         return short_leases(path, config.fenced_leases, inspect)
 
     def responders(self, addresses: Collection[Address]) -> Mapping[Address, str]:
-        return responders(HostSockets(), listed(), addresses)
+        return responders(HostSockets(), listed(), addresses, time.monotonic)
 
     def address_error(self) -> str | None:
         return capabilities.problem(capabilities.missing())

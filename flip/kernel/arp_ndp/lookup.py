@@ -8,8 +8,7 @@ from __future__ import annotations
 
 import select
 import socket
-import time
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import ExitStack, closing, suppress
 from itertools import batched
 
@@ -27,13 +26,14 @@ PATIENCE = 0.2  # seconds after the last probe of a round
 
 
 def responders(
-    sockets: Sockets, table: Table, addresses: Collection[Address]
+    sockets: Sockets, table: Table, addresses: Collection[Address], now: Callable[[], float]
 ) -> dict[Address, str]:
     """Return the MAC address of the first neighbour that answers for each address, if any does.
 
     An address is skipped if its interface is missing or down, or is not Ethernet.
 
     :param table: this host's interfaces and addresses.
+    :param now: a monotonic clock, in seconds.
     :raises AddressError: the sockets cannot be opened.
     """
     usable = {name for name, link in table.links.items() if link.up and can_probe(link)}
@@ -48,17 +48,18 @@ def responders(
             ndp = stack.enter_context(closing(sockets.advertisement_frames()))
         except OSError as error:
             raise socket_error("Cannot open a packet socket", error) from error
-        return _Lookup(table, sender, arp, ndp).run(asked)
+        return _Lookup(table, sender, arp, ndp, now).run(asked)
 
 
 class _Lookup:
     """The probes of one call, and the claims that neighbours have made meanwhile."""
 
-    def __init__(self, table: Table, sender: Sock, arp: Sock, ndp: Sock) -> None:
+    def __init__(self, table: Table, sender: Sock, arp: Sock, ndp: Sock, now: Callable[[], float]) -> None:
         self._table = table
         self._sender = sender
         self._arp = arp
         self._ndp = ndp
+        self._now = now
         self._own_macs = {link.mac for link in table.links.values()}
         self._sources: dict[str, str] = {}  # of IPv6 probes, by interface
         self._claims: dict[tuple[str, bytes], str] = {}  # MAC addresses, by interface and packed IP
@@ -93,8 +94,8 @@ class _Lookup:
         poller = select.poll()
         for sock in (self._arp, self._ndp):
             poller.register(sock.fileno(), select.POLLIN)
-        deadline = time.monotonic() + seconds
-        while (remaining := deadline - time.monotonic()) > 0:
+        deadline = self._now() + seconds
+        while (remaining := deadline - self._now()) > 0:
             poller.poll(1000 * remaining)
             self._read(self._arp)
             self._read(self._ndp)
