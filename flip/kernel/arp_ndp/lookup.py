@@ -54,7 +54,9 @@ def responders(
 class _Lookup:
     """The probes of one call, and the claims that neighbours have made meanwhile."""
 
-    def __init__(self, table: Table, sender: Sock, arp: Sock, ndp: Sock, now: Callable[[], float]) -> None:
+    def __init__(
+        self, table: Table, sender: Sock, arp: Sock, ndp: Sock, now: Callable[[], float]
+    ) -> None:
         self._table = table
         self._sender = sender
         self._arp = arp
