@@ -137,17 +137,24 @@ class EarlierPackageCase(PackageCase):
 class LastPackageTests(EarlierPackageCase):
     """Upgrades from the last release, with the bundled hooks."""
 
-    def test_clients_notice_neither_the_upgrade_nor_a_downgrade(self):
+    def test_clients_notice_no_upgrade_and_keep_their_vips_in_a_downgrade(self):
         def upgrade():
             for host in self.hosts:
                 host.run(INSTALL)
             self.wait_until_healthy()
-            self.hosts[0].run("dpkg --install /mnt/earlier.deb")
-            self.wait_until_healthy()
-            self.hosts[0].run(INSTALL)
 
         self.serve_with(LAST_RELEASE)
+        placement = self.placement()
         self.assert_undisturbed(upgrade)
+
+        # The last release cannot adopt what the provider holds for a hook, and acquires it again.
+        pings = Pings(self.network, VIPS)
+        self.hosts[0].run("dpkg --install /mnt/earlier.deb")
+        self.wait_until_healthy()
+        wait_until(lambda: self.placement() == placement, "each host has its VIP again")
+        pings.stop()
+        report(f"downgrade: {pings}")
+        self.assert_undisturbed(lambda: self.hosts[0].run(INSTALL))
         self.assert_purge_leaves_nothing()
 
     def test_old_version_starts_after_a_power_loss_until_an_upgrade_has_succeeded(self):
