@@ -3,6 +3,7 @@
 import re
 import sys
 import time
+from collections import defaultdict
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
@@ -106,5 +107,16 @@ class Removals:
 
     def stop(self):
         """Return the removed addresses."""
-        text = "".join(recording.stop() for recording in self.recordings)
-        return re.findall(r"^Deleted .* inet ([\d.]+)", text, re.M)
+        return [ip for recording in self.recordings for ip in self._lost(recording.stop())]
+
+    @staticmethod
+    def _lost(text):
+        """Yield each deleted IP, unless the host has first added it in a different form."""
+        forms = defaultdict(set)
+        for deleted, ip, form in re.findall(r"^(Deleted )?.* inet ([\d.]+)(.*?) scope", text, re.M):
+            if deleted:
+                forms[ip].discard(form)
+                if not forms[ip]:
+                    yield ip
+            else:
+                forms[ip].add(form)
