@@ -35,7 +35,7 @@ from flip.config.sections import (
     witness,
 )
 from flip.config.sections.addresses import normal
-from flip.config.settings import SERVER, TOP, realtime
+from flip.config.settings import SERVER, TOP, gossip_interval, realtime
 from flip.config.system_settings import SYSTEM
 from flip.config.validation.partial import PartialDocument, Section, listed
 from flip.config.values import Config, Server, System
@@ -55,7 +55,7 @@ def config(parts: PartialDocument, id: str, file: Path, paths: Paths) -> Config:
     return Config(
         id=id,
         quorum=quorum,
-        gossip_interval=value("gossip_interval") / 1000,
+        gossip_interval=gossip_interval(parts.top, len(servers)) / 1000,
         ping_timeout=value("ping_timeout") / 1000,
         ping_per_interval=int(value("ping_per_interval")),
         keys=(key,) if isinstance(key, str) else tuple(key),

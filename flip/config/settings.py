@@ -37,6 +37,8 @@ from flip.config.system_settings import SYSTEM, unsafe_kinds
 from flip.config.unsafe import ACCEPTABLE_IN_CLUSTER
 
 PORT = 2200
+GOSSIP_INTERVAL = 1000  # milliseconds
+PAIR_GOSSIP_INTERVAL = 250
 LARGEST_PACKET = 8192  # bytes; the maximum of `max_packet`
 USUAL = 10  # the priority for `true`: above ordinary processes, below real-time kernel threads
 REALTIME: dict[str, Any] = {
@@ -112,8 +114,9 @@ TOP = (
     Setting(
         "gossip_interval",
         milliseconds(10),
-        1000,
+        None,
         "The time between rounds of probes, with which nodes test that their peers are alive.",
+        f"`{PAIR_GOSSIP_INTERVAL}` with two servers, otherwise `{GOSSIP_INTERVAL}`",
     ),
     Setting(
         "key",
@@ -358,6 +361,17 @@ def schema() -> dict[str, Any]:
     top["required"].remove("key")  # `key_file` can replace it: see `rules.key_given`
     top["$schema"] = "https://json-schema.org/draft/2020-12/schema"
     return top
+
+
+def gossip_interval(top: Mapping[str, Any], server_count: int) -> float:
+    """Return the milliseconds between rounds of probes in a cluster of that many servers.
+
+    A crash goes unnoticed until the next probe. Larger clusters stagger their rounds, but a pair
+    has only one exchange per interval, so its default is shorter.
+    """
+    default = PAIR_GOSSIP_INTERVAL if server_count == 2 else GOSSIP_INTERVAL
+    interval: float = top.get("gossip_interval", default)
+    return interval
 
 
 def realtime(top: Mapping[str, Any]) -> int:

@@ -89,7 +89,10 @@ def _timing(matched, config):
     silences = {one.silence for unit in matched for one in unit.members}
     interval, missed = min(silences, key=math.prod)
     found = config.gossip_interval, config.ping_timeout
-    if math.dist(found, (max(interval, 0.1), max(interval * missed / 2, 0.3))) > 0.002:
+    expected = max(interval, 0.1), max(interval * missed / 2, 0.3)
+    if expected == (1, 1.5) and len(config.servers) == 2:  # both are left to flip's defaults
+        expected = 0.25, 1.5
+    if math.dist(found, expected) > 0.002:
         yield matched[0].difference("timing", f"{missed} times {interval} s became {found}")
 
 

@@ -228,6 +228,21 @@ class MemberTests(ConsensusCase):
         assert_that(sorted(moved), equal_to(sorted(after["n3"])))
         assert_that(outages.longest, less_than(0.1))
 
+    def test_default_gossip_interval_follows_the_number_of_members(self) -> None:
+        def intervals(*ids: str) -> set[float]:
+            return {world[id].running_node.config.gossip_interval for id in ids}
+
+        world, outages = self.growing(2)
+        self.expect_committed_everywhere(world, self.apply(world, "n1", larger(3, 8)))
+        assert_that(intervals("n0", "n1"), equal_to({0.25}))
+        world["n2"].start()
+        world.run(15)
+        assert_that(intervals("n0", "n1", "n2"), equal_to({1.0}))
+        self.apply(world, "n1", larger(2, 8))
+        world.run(15)
+        assert_that(intervals("n0", "n1"), equal_to({0.25}))
+        assert_that(outages.longest, less_than(0.1))
+
     def test_witness_does_not_keep_a_new_server_from_joining(self) -> None:
         settings = {"witness": {"ping": ["10.0.9.9"]}}
         world, _ = self.growing(2, **settings)

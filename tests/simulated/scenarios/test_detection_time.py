@@ -42,7 +42,7 @@ class DetectionTimeTests(ClusterTestCase):
             before = sum(node.protocol.traffic["sent"] for node in nodes)
             world.run(100)
             sent = sum(node.protocol.traffic["sent"] for node in nodes) - before
-            assert_that(sent, close_to(100 * size * (size - 1), 6))
+            assert_that(sent, close_to(100 / world.base.gossip_interval * size * (size - 1), 6))
 
     def test_node_that_cannot_send_loses_quorum_promptly(self):
         """A node notices that its packets are lost, although it still receives pings."""

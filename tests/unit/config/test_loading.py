@@ -239,6 +239,15 @@ class ValueTests(ConfigurationCase):
             equal_to(("hold", 3, 60.0)),
         )
 
+    def test_pair_probes_more_often_unless_the_file_says_otherwise(self) -> None:
+        del self.servers["flip2"]
+        self.description["gossip_interval"] = 1000
+        explicit = self.load()
+        del self.description["gossip_interval"]
+        default = self.load()
+        assert_that((explicit.gossip_interval, default.gossip_interval), equal_to((1.0, 0.25)))
+        assert_that(default.digest, equal_to(explicit.digest))
+
     def test_servers_are_sorted_by_priority_then_id(self) -> None:
         """The lowest priority comes first, and servers without one come last."""
         priorities: list[tuple[str, dict[str, Any]]] = [

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
+from flip.config.settings import gossip_interval
 from flip.migration.importer import syntax
 from flip.migration.importer.keepalived import (
     health,
@@ -37,7 +38,8 @@ from flip.migration.importer.model import (
 )
 from flip.migration.importer.source import ImportObstacle, ImportRefused, Location
 
-DEFAULT_TIMING = {"gossip_interval": 1000, "ping_timeout": 1500}  # flip's, and advert_int 1
+# The result for advert_int 1. It is left to flip's defaults, which are at least as fast.
+DEFAULT_TIMING = {"gossip_interval": 1000, "ping_timeout": 1500}
 FASTEST_TIMING = {"gossip_interval": 100, "ping_timeout": 300}  # reliable on a quiet LAN
 
 _ParsedFile = tuple[str, str | None, syntax.KeepalivedFile]  # path, `@ID` host and contents
@@ -73,7 +75,8 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
         return _convert(paths, options, len(nodes.addresses))
     conversion = Conversion("keepalived", nodes.addresses)
     elections = [instance.election for file in files for instance in file.instances]
-    _add_timing(ledger, conversion, elections)
+    server_count = len(nodes.addresses) + len(options.arbiters)
+    _add_timing(ledger, conversion, elections, server_count)
     if realtime := max(file.realtime for file in files):
         conversion.settings["realtime"] = realtime
     mail.add_alert(ledger, conversion, (parsed.directives for _, _, parsed in parsed_files))
@@ -88,7 +91,7 @@ def _convert(paths: Sequence[str], options: ImportOptions, count: int) -> Conver
         conversion.programs += scripts.add(plan, system, tracked, service)
     ledger.stop_if_refused()
     _share_checks(conversion.systems.values())
-    _describe_cluster(ledger, len(nodes.addresses) + len(options.arbiters))
+    _describe_cluster(ledger, server_count)
     conversion.entries = ledger.entries
     conversion.actions = ledger.actions
     conversion.differences = ledger.differences
@@ -180,7 +183,9 @@ def _leave_out(ledger: Ledger, plan: SystemPlan) -> None:
                 ledger.unsupported(command.directive, "")
 
 
-def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Election]) -> None:
+def _add_timing(
+    ledger: Ledger, conversion: Conversion, elections: Sequence[Election], server_count: int
+) -> None:
     """Match the failure detector to the fastest instance."""
     fastest = min(elections, key=lambda election: election.interval * election.missed)
     silence = fastest.interval * fastest.missed  # seconds after which a backup takes over
@@ -189,7 +194,7 @@ def _add_timing(ledger: Ledger, conversion: Conversion, elections: Sequence[Elec
     if timing != DEFAULT_TIMING:
         conversion.settings |= timing
         conversion.comments["gossip_interval"] = f"From advert_int {fastest.interval:g}."
-    interval = timing["gossip_interval"] / 1000
+    interval = gossip_interval(conversion.settings, server_count) / 1000
     timeout = timing["ping_timeout"] / 1000
     # VRRP adds a skew of up to one interval, which depends on the priority.
     slowest = max(election.interval * (election.missed + 1) for election in elections)

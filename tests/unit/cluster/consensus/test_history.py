@@ -48,6 +48,7 @@ class HistoryTests(SynchronousTestCase):
         self.keep(1)
         self.file["key"] = ["secret two"]
         self.file["gossip_interval"] = 500
+        self.file["ping_timeout"] = 500
         self.file["servers"]["b"] = {"ip": "10.0.0.2", "port": 2200}
         system = self.file["cluster"]["system"]["ip"]
         system["data"] = ["v", "x"]
@@ -62,8 +63,9 @@ class HistoryTests(SynchronousTestCase):
                 [
                     ["oldest revision stored on this node"],
                     [
-                        "gossip_interval: 1000 -> 500",
+                        "gossip_interval: (not set) -> 500",
                         "key: changed (value hidden)",
+                        "ping_timeout: 1500 -> 500",
                         "servers: b added",
                         'servers.b.ip: (not set) -> "10.0.0.2"',
                         "servers.b.port: (not set) -> 2200",
