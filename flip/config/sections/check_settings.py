@@ -199,7 +199,8 @@ CHECK = (
         "rise",
         whole(1, 1000),
         2,
-        "How many consecutive successes make a failed check pass again.",
+        "How many consecutive successes make a failed check pass again. One is enough directly"
+        " after the `standby` answer of a role check.",
     ),
     Setting(
         "fall",

@@ -6,6 +6,7 @@ silent if it has not. A probe without an answer never counts towards a standby.
 | from             | to      | when                                                    |
 |------------------|---------|---------------------------------------------------------|
 | any other state  | primary | the last `rise` probes have succeeded                   |
+| standby          | primary | a success directly follows the `standby` answer         |
 | standby          | silent  | the last `fall` probes had no answer                    |
 | any other state  | standby | `fall` of the failures were answers, including the last |
 | primary          | silent  | otherwise, after `fall` failures of any kind            |
@@ -51,10 +52,18 @@ class RoleCheckState(CheckState, frozen=True, kw_only=True):
         """Whether the service is the primary; None if that is unknown."""
         return None if self.outcome is CheckOutcome.SILENT else self.outcome.fit
 
+    @property
+    def _has_just_answered(self) -> bool:
+        """Whether the last probe has failed with an answer."""
+        return bool(self.failures) and not self.unanswered
+
     def step(self, check: Check, error: CheckFailed | None, now: float) -> CheckStep[Self]:
         """Count the result of a probe: its failure, or None on success."""
         if error is None:
-            return self._after_success(check, now)
+            step = self._after_success(check, now)
+            # A service that answered throughout was promoted; it is not recovering from a failure.
+            is_promoted = check.standby is not None and self._has_just_answered
+            return step.state._become(CheckOutcome.PASSING, now) if is_promoted else step
         state = self._with_failure(error.details)
         if is_unanswered(check, error):
             state = replace(state, unanswered=state.unanswered + 1)

@@ -115,7 +115,7 @@ class CountingTests(SynchronousTestCase):
         assert_that(found, equal_to(roles), results)
 
     def test_standby_answer_counts_at_once_even_after_a_stall(self):
-        self.expect("pspp", "PSSP", standby=10, stalled=True)
+        self.expect("pspp", "PSPP", standby=10, stalled=True)
         self.expect("ts", "?S", standby=10)
 
     def test_every_other_failure_is_silence_after_fall_probes(self):

@@ -132,6 +132,16 @@ class RoleTests(SynchronousTestCase):
         self.expect("ps", ".F", standby=10)
         self.expect("pfffs", "...SF", standby=10)
 
+    def test_success_directly_after_the_standby_answer_counts_at_once(self):
+        self.expect("sp", "F.", standby=10)
+        self.expect("psp", ".F.", standby=10)
+        self.expect("sfffsp", "FFFSF.", standby=10)
+
+    def test_success_after_a_probe_without_an_answer_needs_rise(self):
+        self.expect("sfpp", "FFF.", standby=10)
+        self.expect("sfpfpp", "FFFFF.", standby=10)
+        self.expect("stttpp", "FFFSS.", standby=10)
+
     def test_only_the_primary_is_eligible(self):
         for outcome, cause, is_primary in (
             (CheckOutcome.UNKNOWN, ExclusionCause.UNCHECKED, None),
