@@ -5,11 +5,22 @@ from __future__ import annotations
 import errno
 import socket
 import struct
-from array import array
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Any, Protocol
 
+from flip.base.socket_filters import (
+    ABOVE,
+    AT_LEAST,
+    EQUAL,
+    GIVE,
+    LOAD,
+    LOAD_BYTE,
+    LOAD_HALF,
+    WHOLE,
+    Program,
+    attach_filter,
+)
 from flip.errors import AddressError
 from flip.kernel.arp_ndp import frames
 from flip.kernel.arp_ndp.tokens import ARP_END, MAGIC
@@ -24,7 +35,6 @@ SOL_NETLINK = 270
 NETLINK_CAP_ACK = 10
 NETLINK_EXT_ACK = 11
 SO_PRIORITY = 12
-SO_ATTACH_FILTER = 26
 SO_SNDBUFFORCE = 32
 SO_RCVBUFFORCE = 33
 INTERNETWORK_CONTROL = 6  # the socket priority that corresponds to CS6 on a VLAN or in a qdisc
@@ -39,18 +49,6 @@ IPV6_RECVHOPLIMIT = 51
 RECEIVE_BUFFER = 4 * 1024 * 1024  # bytes; the kernel doubles it
 LARGEST = 256 * 1024  # the most bytes read as one datagram; the kernel's own limit is smaller
 
-# Classic BPF opcodes, for SO_ATTACH_FILTER.
-LOAD = 0x20  # BPF_LD|W|ABS: load 4 bytes from the offset in the operand
-LOAD_HALF = 0x28  # BPF_LD|H|ABS
-LOAD_BYTE = 0x30  # BPF_LD|B|ABS
-EQUAL = 0x15  # BPF_JMP|JEQ|K: compare the loaded value with the operand
-ABOVE = 0x25  # BPF_JMP|JGT|K
-AT_LEAST = 0x35  # BPF_JMP|JGE|K
-GIVE = 0x06  # BPF_RET|K: end with the operand as the result
-WHOLE = 0xFFFFFFFF  # filter result: accept the whole packet
-# Each instruction is a struct sock_filter: the opcode, the instructions to skip if a comparison
-# is true, those to skip if it is false, and the operand.
-Program = Sequence[tuple[int, int, int, int]]
 _ACCEPT = (GIVE, 0, 0, WHOLE)
 _DROP = (GIVE, 0, 0, 0)
 
@@ -320,19 +318,6 @@ def listen_to_routing(sock: Sock) -> None:
             _ACCEPT,
         ],
     )
-
-
-def assembled(program: Program) -> bytes:
-    """Return a classic BPF program in the kernel's format."""
-    return b"".join(struct.pack("=HBBI", *instruction) for instruction in program)
-
-
-def attach_filter(sock: Sock, program: Program) -> None:
-    """Replace a socket's filter with a classic BPF program."""
-    code = array("B", assembled(program))
-    code_address, _ = code.buffer_info()
-    sock_fprog = struct.pack("@HP", len(program), code_address)
-    sock.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, sock_fprog)
 
 
 def listen_to_advertisements(sock: Sock, listening: bool, *, solicitations: bool = False) -> None:

@@ -14,6 +14,7 @@ from typing import NamedTuple
 from flip.base.checksum import checksum
 
 TAG = b"flip"
+TAG_OFFSET = 8  # bytes from the beginning of the message
 SEQUENCES = 1 << 16
 
 _HEADER = struct.Struct(">BBHHH4sQ")

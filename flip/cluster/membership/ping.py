@@ -12,6 +12,7 @@ import random
 import socket
 import struct
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from twisted.internet.defer import maybeDeferred
@@ -22,6 +23,16 @@ from zope.interface import implementer
 from flip.base.container import Remedy
 from flip.base.descriptors import free
 from flip.base.log import Logger
+from flip.base.socket_filters import (
+    EQUAL,
+    GIVE,
+    INDEX_AFTER_IPV4_HEADER,
+    LOAD_BYTE_INDEXED,
+    LOAD_INDEXED,
+    SET_INDEX,
+    WHOLE,
+    attach_filter,
+)
 from flip.cluster.membership import icmp
 from flip.cluster.membership.port import mark
 from flip.cluster.membership.witness import Answered
@@ -39,7 +50,7 @@ _NOT_PERMITTED = (errno.EPERM, errno.EACCES)
 # The errors of a kernel that lacks this type of socket.
 _NOT_KNOWN = (errno.EPROTONOSUPPORT, errno.EINVAL, errno.EPROTOTYPE, errno.ESOCKTNOSUPPORT)
 
-BURST = 64  # packets read per event-loop iteration; a raw socket receives all of the host's ICMP
+BURST = 64  # packets read per event-loop iteration
 LARGEST = 1024  # the most bytes read of a packet; a longer one is no reply to flip's pings
 
 _log = Logger()
@@ -48,7 +59,7 @@ _log = Logger()
 class PingSocket(NamedTuple):
     """An ICMP socket.
 
-    :ivar raw: whether it is a raw socket, which receives the replies to all of the host's pings,
+    :ivar raw: whether it is a raw socket, which receives the replies to all nodes on this host,
         for IPv4 including the IP header.
     """
 
@@ -73,7 +84,10 @@ def open_ping_socket(family: int) -> PingSocket:
         sock.setblocking(False)
         mark(sock)
         _report_errors(sock)
-        return PingSocket(sock, raw=kind == socket.SOCK_RAW)
+        is_raw = kind == socket.SOCK_RAW
+        if is_raw:
+            _receive_only_replies(sock)
+        return PingSocket(sock, raw=is_raw)
     raise CannotPing(
         f"flip needs CAP_NET_RAW ({Remedy.PING}), or one of its groups"
         f" ({_groups()}) in {GROUPS}: sysctl -w {GROUPS}='0 2147483647'."
@@ -143,6 +157,31 @@ def _report_errors(sock: socket.socket) -> None:
             sock.setsockopt(socket.IPPROTO_IP, IP_RECVERR, 1)
     except OSError:
         pass  # not Linux: errors appear as timeouts
+
+
+def _receive_only_replies(sock: socket.socket) -> None:
+    """Filter a raw socket for echo replies with flip's tag.
+
+    Otherwise all of the host's ICMP would wake this process, such as each client's ping to a VIP.
+    Error reports have their own queue, which no filter affects.
+    """
+    if sock.family == socket.AF_INET6:  # its packets lack the IP header
+        kind = icmp.V6
+        find_message = (SET_INDEX, 0, 0, 0)
+    else:
+        kind = icmp.V4
+        find_message = (INDEX_AFTER_IPV4_HEADER, 0, 0, 0)
+    program = [
+        find_message,
+        (LOAD_BYTE_INDEXED, 0, 0, 0),
+        (EQUAL, 0, 3, kind.reply),
+        (LOAD_INDEXED, 0, 0, icmp.TAG_OFFSET),
+        (EQUAL, 0, 1, int.from_bytes(icmp.TAG)),
+        (GIVE, 0, 0, WHOLE),
+        (GIVE, 0, 0, 0),
+    ]
+    with suppress(OSError):  # not Linux: this process discards the other packets
+        attach_filter(sock, program)
 
 
 def _groups() -> str:

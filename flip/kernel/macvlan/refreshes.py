@@ -9,10 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping
 
-from flip.kernel.arp_ndp.frames import reverse_request
-from flip.kernel.arp_ndp.tokens import ARP_END, MAGIC
-from flip.kernel.interface import Link, Macvlan
-from flip.kernel.sockets import (
+from flip.base.socket_filters import (
     AT_LEAST,
     EQUAL,
     GIVE,
@@ -20,10 +17,12 @@ from flip.kernel.sockets import (
     LOAD_HALF,
     WHOLE,
     Program,
-    Sock,
     attach_filter,
-    socket_error,
 )
+from flip.kernel.arp_ndp.frames import reverse_request
+from flip.kernel.arp_ndp.tokens import ARP_END, MAGIC
+from flip.kernel.interface import Link, Macvlan
+from flip.kernel.sockets import Sock, socket_error
 
 MOST_FRAMES = 512  # in one `read`; more than the default receive buffer holds
 MOST_FILTERED = 256  # macvlans in a filter, whose size the kernel limits

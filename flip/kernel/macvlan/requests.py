@@ -11,6 +11,7 @@ import socket
 import struct
 from collections.abc import Mapping
 
+from flip.base.socket_filters import EQUAL, GIVE, LOAD_BYTE, Program, assembled
 from flip.kernel.arp_ndp.frames import ETHERTYPE_IPV6, ICMPV6
 from flip.kernel.fib.routing import MAIN
 from flip.kernel.interface import Macvlan
@@ -48,7 +49,6 @@ from flip.kernel.netlink.rtnetlink import (
     pack,
     set_link,
 )
-from flip.kernel.sockets import EQUAL, GIVE, LOAD_BYTE, Program, assembled
 
 PRIVATE = 1  # MACVLAN_MODE_PRIVATE
 ADDRESS_GENERATION = 8  # IFLA_INET6_ADDR_GEN_MODE

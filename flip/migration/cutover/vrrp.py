@@ -11,9 +11,9 @@ from contextlib import ExitStack, suppress
 from ipaddress import ip_address
 from typing import NamedTuple
 
+from flip.base.socket_filters import EQUAL, GIVE, LOAD, LOAD_BYTE, WHOLE, attach_filter
 from flip.errors import CutoverFailed
 from flip.kernel.blocking import listed
-from flip.kernel.sockets import EQUAL, GIVE, LOAD, LOAD_BYTE, WHOLE, attach_filter
 from flip.migration.cutover.responder import ADD_MEMBERSHIP, MEMBERSHIP, SOL_PACKET
 
 VRRP = 112  # IP protocol

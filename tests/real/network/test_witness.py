@@ -40,6 +40,26 @@ def end():
 reactor.callLater(1.5, end)
 reactor.run()
 """
+# Prints the ICMP type of each packet that reaches flip's socket, until the reply to its own ping.
+# Before that, the host pings itself as a client would, and another program gets those replies.
+RECEIVE = """
+import socket, sys
+sys.path.insert(0, sys.argv[1])
+from flip.cluster.membership import icmp
+from flip.cluster.membership.ping import open_ping_socket
+loopbacks = (socket.AF_INET, icmp.V4, "127.0.0.1"), (socket.AF_INET6, icmp.V6, "::1")
+for family, kind, address in loopbacks:
+    sock = open_ping_socket(family).socket
+    sock.settimeout(30)
+    with socket.socket(family, socket.SOCK_RAW, sock.proto) as other:
+        own = icmp.request(kind, 1, 0, 42)
+        other.sendto(own.replace(b"flip", b"ipfl"), (address, 0))  # with the same checksum
+    sock.sendto(own, (address, 0))
+    packet = b""
+    while not icmp.read_reply(kind, packet):
+        packet = sock.recv(100)[-len(own):]
+        print(packet[0])
+"""
 # Prints the protocol and TOS of the packets that a host sends.
 SNIFF = """
 import socket, struct, sys, time
@@ -141,6 +161,12 @@ class PingTests(SynchronousTestCase):
     def ask(self, host: Host, *addresses: str, by: tuple[str, ...] = ()) -> str:
         args = (*by, sys.executable, "-c", ASK, SOURCE, *addresses)
         return host.run(*args).stdout.strip()
+
+    @first_tier
+    def test_raw_socket_receives_only_the_replies_to_flip(self) -> None:
+        self.sender.run("sysctl", "-qw", f"{RANGE}=1 0")
+        received = self.sender.run(sys.executable, "-c", RECEIVE, SOURCE).stdout.split()
+        assert_that(received, equal_to(["0", "129"]))
 
     def test_root_falls_back_to_raw_sockets_for_both_families(self) -> None:
         self.sender.run("sysctl", "-qw", f"{RANGE}=1 0")

@@ -20,13 +20,14 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from flip.base.socket_filters import SO_ATTACH_FILTER
 from flip.base.time_slicer import SLICE
 from flip.errors import AddressError
 from flip.kernel import cooked_socket
 from flip.kernel.arp_ndp import announcement, frames, probe, tokens
 from flip.kernel.interface import AddAddress, Address, AnnouncementKind, Assigned
 from flip.kernel.linux import PROBE_LIMIT
-from flip.kernel.sockets import ICMPV6_FILTER, SO_ATTACH_FILTER
+from flip.kernel.sockets import ICMPV6_FILTER
 from tests.support.matchers import contains_exactly, not_
 from tests.support.samples import examples
 from tests.support.sockets import FakeSocket
