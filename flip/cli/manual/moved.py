@@ -52,6 +52,9 @@ MERGED = {
     "reference/eligibility/health-checks-and-verification": "guides/health-checks/special-cases",
     "reference/eligibility/unhealthy-nodes": "guides/placement/eligibility-states",
     "reference/eligibility/when-a-node-waits-for-failback": "guides/placement/failback",
+    "reference/witness": "guides/two-nodes",
+    "reference/witness/giving-vips-back": "guides/two-nodes/if-only-gossip-fails",
+    "reference/witness/witness-reference": "guides/two-nodes/special-cases-of-a-witness",
 }
 # The sections about a version that is no longer supported.
 ENDED = ("operations/upgrading/upgrade-from-040", "operations/upgrading/downgrade-to-040")

@@ -474,7 +474,7 @@ def cell(column: type, fault: str) -> str:
 
 def table(page: str) -> Iterator[list[str]]:
     """Yield the outcomes in each row of the guide's fault table, with "same" spelled out."""
-    section = page.partition("## Failure scenarios")[2]
+    section = page.partition("## Failure scenarios")[2].partition("\n## ")[0]
     for line in [line for line in section.splitlines() if line.startswith("|")][2:]:
         cells = [cell.strip() for cell in line.strip("|").split("|")][1:]
         yield [*accumulate(cells, lambda left, text: left if text == "same" else text)]
