@@ -4,7 +4,7 @@ PARALLEL ?= 4
 
 NEED_PACKAGES += dead-service pacemaker
 
-.PHONY: bench failover partial-failures alerts many-systems crash-loop dead-service draining cloud pacemaker
+.PHONY: bench failover partial-failures second-lan alerts many-systems crash-loop dead-service draining cloud pacemaker
 
 ##@ Benchmarks (as root, except bench)
 
@@ -16,6 +16,9 @@ failover: $(STAMP)  ## flip compared with keepalived and serf (apt install keepa
 
 partial-failures: $(STAMP)  ## flip and keepalived with failing disks, logs, checks and LANs (about 12 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.partial
+
+second-lan: $(STAMP)  ## a cut from the VIP's LAN and a crash, as shares of keepalived's outage (about 10 minutes)
+	PYTHONPATH=. $(BIN)/python -m benchmarks.failover.second_lan
 
 alerts: $(STAMP)  ## the messages that incidents and planned work cause (about 10 minutes)
 	PYTHONPATH=. $(BIN)/python -m benchmarks.alerts

@@ -13,16 +13,38 @@ import socket
 import struct
 from collections.abc import Iterator, Sequence
 from ctypes import POINTER, Structure, c_char, c_int, c_size_t, c_uint32, c_void_p, pointer, sizeof
+from ipaddress import ip_address
+from typing import NamedTuple
 
 PORT = 7007
 NUMBER = struct.Struct("=I")  # the tick at which a probe was sent
 ANSWER = struct.Struct("=IB")  # that tick, and the number of the answering node
-_NAME = struct.Struct("=HH4s8x")  # struct sockaddr_in
-_CONTROL = 32  # bytes: a struct cmsghdr with a struct in_pktinfo, aligned
 IP_PKTINFO = 8
 BATCH = 256
 
 _libc = ctypes.CDLL(None, use_errno=True)
+
+
+class _Layout(NamedTuple):
+    """The kernel's structures for one IP version.
+
+    :ivar name: a socket address, as its family, port and packed address.
+    :ivar control: the bytes of a control message with a packet's destination, aligned.
+    :ivar interface: the offset of the interface's index in that message.
+    """
+
+    name: struct.Struct
+    control: int
+    interface: int
+
+
+_LAYOUTS = {
+    # struct sockaddr_in and struct in_pktinfo, and their counterparts for IPv6
+    socket.AF_INET: _Layout(struct.Struct("=HH4s8x"), socket.CMSG_SPACE(12), socket.CMSG_LEN(0)),
+    socket.AF_INET6: _Layout(
+        struct.Struct("=HH4x16s4x"), socket.CMSG_SPACE(20), socket.CMSG_LEN(16)
+    ),
+}
 
 
 class _Vector(Structure):
@@ -48,7 +70,14 @@ def _address(buffer: ctypes.Array[c_char], offset: int = 0) -> int:
     return ctypes.addressof(buffer) + offset
 
 
-def udp(port: int = 0, *, asked: bool = False) -> socket.socket:
+def family_of(address: str) -> socket.AddressFamily:
+    """Return the family of the sockets that reach an address."""
+    return socket.AF_INET6 if ":" in address else socket.AF_INET
+
+
+def udp(
+    port: int = 0, *, asked: bool = False, family: socket.AddressFamily = socket.AF_INET
+) -> socket.socket:
     """Return a non-blocking socket whose buffers can absorb a stall of its process.
 
     Packets that wait for address resolution stay in the send buffer, so with a small one a few
@@ -57,10 +86,14 @@ def udp(port: int = 0, *, asked: bool = False) -> socket.socket:
     :param asked: whether the kernel records each datagram's destination address. This is set before
         binding, or the first datagrams would lack the record.
     """
-    one = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    one = socket.socket(family, socket.SOCK_DGRAM)
     for option in (33, 32):  # SO_RCVBUFFORCE, SO_SNDBUFFORCE
         one.setsockopt(socket.SOL_SOCKET, option, 1 << 29)
-    one.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, asked)
+    if family == socket.AF_INET6:
+        one.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, True)
+        one.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, asked)
+    else:
+        one.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, asked)
     one.setblocking(False)
     one.bind(("", port))
     return one
@@ -69,10 +102,11 @@ def udp(port: int = 0, *, asked: bool = False) -> socket.socket:
 class Probes:
     """Sends the same short payload to ranges of addresses."""
 
-    def __init__(self, descriptor: int, addresses: Sequence[str]) -> None:
-        self._descriptor = descriptor
+    def __init__(self, client: socket.socket, addresses: Sequence[str]) -> None:
+        self._descriptor = client.fileno()
+        name = _LAYOUTS[client.family].name
         names = b"".join(
-            _NAME.pack(socket.AF_INET, socket.htons(PORT), socket.inet_aton(address))
+            name.pack(client.family, socket.htons(PORT), ip_address(address).packed)
             for address in addresses
         )
         self._names = ctypes.create_string_buffer(names, len(names))
@@ -80,8 +114,8 @@ class Probes:
         self._vector = _Vector(_address(self._payload), NUMBER.size)
         self._messages = (_Message * len(addresses))()
         for index, message in enumerate(self._messages):
-            message.name = _address(self._names, index * _NAME.size)
-            message.name_length = _NAME.size
+            message.name = _address(self._names, index * name.size)
+            message.name_length = name.size
             message.vectors = pointer(self._vector)
             message.vector_count = 1
 
@@ -95,17 +129,19 @@ class Probes:
 class Answers:
     """Receives the answers to probes."""
 
-    def __init__(self, descriptor: int) -> None:
-        self._descriptor = descriptor
-        self._names = ctypes.create_string_buffer(BATCH * _NAME.size)
+    def __init__(self, client: socket.socket) -> None:
+        self._descriptor = client.fileno()
+        name = _LAYOUTS[client.family].name
+        self._name = name
+        self._names = ctypes.create_string_buffer(BATCH * name.size)
         self._payloads = ctypes.create_string_buffer(BATCH * ANSWER.size)
         self._vectors = (_Vector * BATCH)()
         self._messages = (_Message * BATCH)()
         for index, (vector, message) in enumerate(zip(self._vectors, self._messages, strict=True)):
             vector.base = _address(self._payloads, index * ANSWER.size)
             vector.length = ANSWER.size
-            message.name = _address(self._names, index * _NAME.size)
-            message.name_length = _NAME.size
+            message.name = _address(self._names, index * name.size)
+            message.name_length = name.size
             message.vectors = pointer(vector)
             message.vector_count = 1
 
@@ -116,7 +152,8 @@ class Answers:
             count = _call(_libc.recvmmsg, self._descriptor, self._messages, 0, BATCH)
             for index in range(count):
                 number, node = ANSWER.unpack_from(self._payloads, index * ANSWER.size)
-                yield _NAME.unpack_from(self._names, index * _NAME.size)[2], number, node
+                *_, address = self._name.unpack_from(self._names, index * self._name.size)
+                yield address, number, node
 
 
 class Echo:
@@ -130,9 +167,10 @@ class Echo:
 
     def __init__(self, server: socket.socket, node: int) -> None:
         self._descriptor = server.fileno()
-        self._names = ctypes.create_string_buffer(BATCH * _NAME.size)
+        name, control, interface = _LAYOUTS[server.family]
+        self._names = ctypes.create_string_buffer(BATCH * name.size)
         self._numbers = ctypes.create_string_buffer(BATCH * NUMBER.size)
-        self._controls = ctypes.create_string_buffer(BATCH * _CONTROL)
+        self._controls = ctypes.create_string_buffer(BATCH * control)
         self._node = ctypes.create_string_buffer(bytes([node]), 1)
         self._vectors = (_Vector * (2 * BATCH))()
         self._received, self._sent = (_Message * BATCH)(), (_Message * BATCH)()
@@ -141,17 +179,17 @@ class Echo:
             number.base, number.length = _address(self._numbers, index * NUMBER.size), NUMBER.size
             sender.base, sender.length = _address(self._node), 1
             for message, count in ((self._received[index], 1), (self._sent[index], 2)):
-                message.name = _address(self._names, index * _NAME.size)
-                message.name_length = _NAME.size
+                message.name = _address(self._names, index * name.size)
+                message.name_length = name.size
                 message.vectors = pointer(number)
                 message.vector_count = count
-                message.control = _address(self._controls, index * _CONTROL)
-                message.control_length = _CONTROL
+                message.control = _address(self._controls, index * control)
+                message.control_length = control
         # The kernel overwrites the lengths in each header; this copy restores them.
         self._fresh = bytes(self._received)
         # An answer that names its interface needs no route, unlike that of a real service.
         words = memoryview(self._controls).cast("B").cast("I")
-        self._interfaces = words[socket.CMSG_LEN(0) // words.itemsize :: _CONTROL // words.itemsize]
+        self._interfaces = words[interface // words.itemsize :: control // words.itemsize]
         self._unspecified = memoryview(bytes(BATCH * words.itemsize)).cast("I")
 
     def answer(self) -> None:

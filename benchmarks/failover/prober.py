@@ -4,10 +4,10 @@ An evenly spaced sample of the addresses is probed at every tick, and the others
 arguments are the sample size, the length of the rotation, and the seconds between ticks. A probe
 counts as answered if the answer arrives within `TIMEOUT`.
 
-Standard input has one address per line, then an empty line; closing it ends the measurement. Every
-`REPORT` seconds, standard output gets the number of silent addresses. The last line is JSON: the
-start and end of each silence by address (CLOCK_MONOTONIC; null if it never ended), and the gaps of
-more than two periods between ticks.
+Standard input has one address per line, all of one IP version, then an empty line; closing it ends
+the measurement. Every `REPORT` seconds, standard output gets the number of silent addresses. The
+last line is JSON: the start and end of each silence by address (CLOCK_MONOTONIC; null if it never
+ended), and the gaps of more than two periods between ticks.
 """
 
 from __future__ import annotations
@@ -16,12 +16,12 @@ import itertools
 import json
 import re
 import select
-import socket
 import sys
 import time
 from collections.abc import Sequence
+from ipaddress import ip_address
 
-from benchmarks.failover.datagrams import Answers, Probes, udp
+from benchmarks.failover.datagrams import Answers, Probes, family_of, udp
 from benchmarks.failover.realtime import enter_realtime
 
 PERIOD = 0.005  # seconds
@@ -91,7 +91,7 @@ class Record:
 
     def __init__(self, schedule: Schedule, ticks: int, period: float = PERIOD) -> None:
         self._schedule = schedule
-        self._row = {socket.inet_aton(address): n for n, address in enumerate(schedule.order)}
+        self._row = {ip_address(address).packed: n for n, address in enumerate(schedule.order)}
         self._answers = [bytearray(ticks) for _ in schedule.order]
         self._heard = [0] * len(schedule.order)
         self._late = round(TIMEOUT / period)
@@ -123,8 +123,8 @@ def main() -> None:
     schedule = Schedule(addresses, sample, slower)
     ticks = round(LENGTH / period)
     record = Record(schedule, ticks, period)
-    client = udp()
-    probes, answers = Probes(client.fileno(), schedule.order), Answers(client.fileno())
+    client = udp(family=family_of(addresses[0]))
+    probes, answers = Probes(client, schedule.order), Answers(client)
     enter_realtime()
     times: list[float] = []
     begun = report = time.monotonic()

@@ -84,12 +84,13 @@ def waiting(kernel: socket.socket) -> Iterator[bytes]:
 def main() -> None:
     """Answer as the node whose number is the first argument; ``--loopback`` may follow."""
     enter_realtime()
-    server, kernel, ending = udp(PORT, asked=True), events(), sys.stdin.fileno()
-    echo = Echo(server, int(sys.argv[1]))
+    servers = [udp(PORT, asked=True, family=family) for family in LOCAL]
+    echoes = {server: Echo(server, int(sys.argv[1])) for server in servers}
+    kernel, ending = events(), sys.stdin.fileno()
     loopback = "--loopback" in sys.argv
     here: set[str] = set()
     while True:
-        ready, _, _ = select.select([server, kernel, ending], [], [])
+        ready, _, _ = select.select([*servers, kernel, ending], [], [])
         lines = []
         for data in waiting(kernel):
             now = time.monotonic()
@@ -100,7 +101,9 @@ def main() -> None:
         if lines:  # in one write, also with PYTHONUNBUFFERED: this process preempts the daemons
             sys.stdout.write("".join(lines))
             sys.stdout.flush()
-        echo.answer()
+        for server, echo in echoes.items():
+            if server in ready:
+                echo.answer()
         if ending in ready:
             return
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from ipaddress import ip_interface
 
 from benchmarks.failover.network import INTERFACE
 from benchmarks.failover.programs import Program
@@ -17,11 +18,13 @@ class Keepalived(Program):
 
     :cvar version: the VRRP version.
     :cvar interval: seconds between advertisements.
+    :cvar interface: the interface of the advertisements and the addresses.
     """
 
     needs = ("keepalived",)
     version = 2
     interval = "1"
+    interface = INTERFACE
 
     def configure(self) -> None:
         for node in range(len(self.network.nodes)):
@@ -38,7 +41,7 @@ class Keepalived(Program):
             rank = order.index(node)
             text += f"vrrp_instance share{number + 1} {{\n"
             text += f"    state {'BACKUP' if rank else 'MASTER'}\n"
-            text += f"    interface {INTERFACE}\n"
+            text += f"    interface {self.interface}\n"
             text += f"    virtual_router_id {FIRST_ROUTER + number}\n"
             text += f"    priority {PRIORITIES[rank]}\n"
             text += f"    advert_int {self.interval}\n"
@@ -47,7 +50,7 @@ class Keepalived(Program):
                 ("virtual_ipaddress_excluded", share[IN_ADVERTISEMENT:]),
             ):
                 if part:
-                    lines = "".join(f"        {address}/32\n" for address in part)
+                    lines = "".join(f"        {ip_interface(address)}\n" for address in part)
                     text += f"    {block} {{\n{lines}    }}\n"
             text += "}\n"
         return text

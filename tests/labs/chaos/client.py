@@ -19,8 +19,8 @@ PERIOD = 0.1  # seconds
 def main(vips: list[str]) -> None:
     enter_realtime()
     connection = udp()
-    probes = Probes(connection.fileno(), vips)
-    answers = Answers(connection.fileno())
+    probes = Probes(connection, vips)
+    answers = Answers(connection)
     before: set[str] = set()
     while not select.select([sys.stdin], [], [], 0)[0]:
         sent = time.monotonic()
