@@ -183,7 +183,7 @@ class CheckFailed(FlipError):
 
 
 class DeadPort(CheckFailed):
-    """The service of a health check has crashed, and its port refuses connections."""
+    """The service of a health check has ended, and its port refuses connections."""
 
 
 class NoAnswer(CheckFailed):

@@ -60,18 +60,24 @@ class Contender(Protocol):
 
 
 class Flip:
-    """flip from a Debian package, in its sandbox, with the file that ``flip init`` writes."""
+    """flip from a Debian package, in its sandbox, with the file that ``flip init`` writes.
+
+    :param options: further ones of that command.
+    """
 
     on_exit = ""
 
-    def __init__(self, lab: Lab, package: Callable[[], Path] = built_package) -> None:
+    def __init__(
+        self, lab: Lab, package: Callable[[], Path] = built_package, options: str = ""
+    ) -> None:
         self._lab = lab
         shutil.copy(package(), lab.network.shared / "flip-ha.deb")
         lab.everywhere(lambda host: host.run(INSTALL))
         first, second = lab.hosts
         nodes = " ".join(f"--node {host.name}={host.address}" for host in lab.hosts)
         alert = f"--alert http://{GATEWAY}:{ALERT_PORT}/"
-        printed = first.run(f"flip init {nodes} --vip {VIP} --check http://127.0.0.1/ {alert}")
+        check = "--check http://127.0.0.1/"
+        printed = first.run(f"flip init {nodes} --vip {VIP} {check} {alert} {options}")
         (invitation,) = re.findall(r"^\s*(flip init .*)$", printed, re.M)
         second.run(invitation)
         lab.everywhere(lambda host: host.run(ENABLE))
@@ -112,10 +118,12 @@ class Keepalived:
 
 
 FLIP = "flip"
+DRAINING = "flip with draining"
 RELEASED = f"flip {VERSIONS[LAST_RELEASE]}"
 FLOOR = "keepalived, track_file"
 CONTENDERS: dict[str, Callable[[Lab], Contender]] = {
     FLIP: Flip,
+    DRAINING: partial(Flip, options="--connection-draining"),
     RELEASED: partial(Flip, package=partial(packages.earlier, LAST_RELEASE)),
     FLOOR: partial(Keepalived, tracker=TRACK_FILE),
     f"{FLOOR}, 254 and 253": partial(Keepalived, tracker=TRACK_FILE, priorities=(254, 253)),

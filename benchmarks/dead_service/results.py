@@ -7,12 +7,13 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from statistics import median
 
-from benchmarks.dead_service.contenders import FLIP, FLOOR, RELEASED
+from benchmarks.dead_service.contenders import DRAINING, FLIP, FLOOR, RELEASED
 from benchmarks.dead_service.events import HARM
 from benchmarks.dead_service.trials import Harm, Idle
 from benchmarks.failover.table import markdown, median_and_range
 
-SHARE = 1 / 3  # of keepalived's outage after SIGKILL
+# By contender and event, the highest acceptable share of keepalived's outage.
+SHARES = {(FLIP, "SIGKILL"): 1 / 3, (DRAINING, "systemctl stop"): 0.5}
 MORE_CPU = 0.1  # percent of a core
 
 
@@ -32,12 +33,19 @@ def report(results: Mapping[str, Results]) -> Iterator[str]:
     if ours.outages:
         rows = [[name, *map(_outage, each.outages.values())] for name, each in results.items()]
         yield from (*markdown([["outage in seconds", *ours.outages], *rows]), "")
+        for (name, event), limit in SHARES.items():
+            share = _share(results, name, event)
+            yield f"{event} costs {name} {share:.2f} of keepalived's outage (at most {limit:.2f})"
     if ours.harm:
         rows = [[row, *(_harm(results[name].harm[row]) for name in flips)] for row in ours.harm]
         yield from (*markdown([["moves / resets / alerts / failed requests", *flips], *rows]), "")
     for name in flips:
         if idle := results[name].idle:
             yield f"idle CPU of {name}: {idle.flip:.2f} % of a core, {idle.host:.2f} % for its host"
+
+
+def _share(results: Mapping[str, Results], name: str, event: str) -> float:
+    return median(results[name].outages[event]) / median(results[FLOOR].outages[event])
 
 
 def _outage(seconds: list[float]) -> str:
@@ -52,9 +60,10 @@ def failures(results: Mapping[str, Results]) -> Iterator[str]:
     """Yield a message for each missed target."""
     ours, released = results[FLIP], results[RELEASED]
     if ours.outages:
-        share = median(ours.outages["SIGKILL"]) / median(results[FLOOR].outages["SIGKILL"])
-        if not 0 < share <= SHARE:
-            yield f"SIGKILL costs {share:.2f} of keepalived's outage"
+        for (name, event), limit in SHARES.items():
+            share = _share(results, name, event)
+            if not 0 < share <= limit:
+                yield f"{event} costs {name} {share:.2f} of keepalived's outage"
     for row, harm in ours.harm.items():
         before = released.harm[row]
         if harm.early_moves and not HARM[row].is_everywhere:

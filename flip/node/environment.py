@@ -46,7 +46,7 @@ class NodeEnvironment:
         or a previous run left some behind.
     :ivar ciphers: makes the cipher for a cluster key.
     :ivar crash_source: makes the listener for units that systemd restarts after a failure.
-    :ivar dead_ports: makes the watch for ports whose service has crashed.
+    :ivar dead_ports: makes the watch for ports whose service has crashed or was stopped.
     :ivar unit_query: asks systemd which units are active.
     :ivar primary_exemptions: tells the next run whether this one has just served as a primary.
     :ivar held_vips: tells the next run which VIPs it may restore without quorum.

@@ -19,7 +19,7 @@ from flip.guard.fence import RECORD
 from flip.kernel.interface import Kernel
 from flip.process.programs.runner import HookRunner
 from flip.reconciler.checks.prober import DeadPortObserver, DeadPortSource
-from flip.units.findings import CrashObserver, CrashSource
+from flip.units.findings import CrashObserver, CrashSource, StopObserver
 lazy from flip.addresses.presence import NetlinkPresence, PolledPresence
 lazy from flip.cloud.access import CloudLink
 lazy from flip.cloud.environment import WithheldCredentials
@@ -111,9 +111,11 @@ def make_echo(reactor: Any) -> Echo:
     return Pinger(reactor, random.SystemRandom())
 
 
-def make_crash_source(reactor: Any, state: str, crashed: CrashObserver) -> CrashSource:
+def make_crash_source(
+    reactor: Any, state: str, crashed: CrashObserver, stopping: StopObserver | None = None
+) -> CrashSource:
     """Return a listener on the system bus, imported lazily; see `CrashListener` for `state`."""
-    return CrashListener(reactor, system_socket(os.environ), crashed, state)
+    return CrashListener(reactor, system_socket(os.environ), crashed, state, stopping)
 
 
 def make_unit_query(reactor: Any) -> BusUnitQuery:
@@ -127,6 +129,6 @@ def make_dead_ports(
     query: Callable[[], BusUnitQuery],
     died: DeadPortObserver,
 ) -> DeadPortSource:
-    """Return the watch for ports whose service has crashed, imported lazily."""
+    """Return the watch for ports whose service has ended, imported lazily."""
     failures = partial(make_crash_source, reactor, "failed")
     return DeadPorts(reactor, in_thread, query, failures, died)

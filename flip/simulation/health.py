@@ -21,7 +21,7 @@ from flip.config.sections.checks import Port
 from flip.config.values import VERIFY_NAME
 from flip.errors import CheckFailed, CheckTimedOut, NoReaction, StandbyAnswer
 from flip.reconciler.checks.link import LinkProbe
-from flip.reconciler.checks.prober import DeadPortObserver
+from flip.reconciler.checks.prober import DeadPortObserver, PortDeath
 from flip.simulation.distributions import Uniform
 from flip.simulation.kernel import SimulatedKernel
 from flip.simulation.machine import Machine
@@ -158,14 +158,16 @@ class SimulatedDeadPorts:
         self._reactor = reactor
         self._died = died
         self._watched: Collection[Port] = ()
+        self._stops: Collection[Port] = ()
         machine.services.dead_port_observer = self._signal
 
-    def watch(self, ports: Collection[Port]) -> None:
+    def watch(self, ports: Collection[Port], stops: Collection[Port] = ()) -> None:
         self._watched = ports
+        self._stops = stops
 
-    def _signal(self, port: Port, reason: str) -> None:
-        if port in self._watched:
-            self._reactor.deliver(lambda: self._died(port, reason))
+    def _signal(self, death: PortDeath) -> None:
+        if death.port in (self._stops if death.is_stop else self._watched):
+            self._reactor.deliver(lambda: self._died(death))
 
 
 class SimulatedProber:

@@ -87,7 +87,7 @@ class Services:
     :ivar may_kill: whether polkit lets flip kill units.
     :ivar boots: the number of power losses.
     :ivar crash_observer: is told of crashes; the most recently started process sets it.
-    :ivar dead_port_observer: the same for ports whose service has a lasting crash.
+    :ivar dead_port_observer: the same for ports whose service has a lasting crash, or was stopped.
     """
 
     def __init__(
@@ -102,7 +102,7 @@ class Services:
         self.may_kill = True
         self.boots = 0
         self.crash_observer: CrashObserver = lambda service, result: None
-        self.dead_port_observer: DeadPortObserver = lambda port, reason: None
+        self.dead_port_observer: DeadPortObserver = lambda death: None
         self._clock = clock
         self._rng = rng
         self._changed = changed

@@ -1,4 +1,4 @@
-"""Listens to systemd for services that fail.
+"""Listens to systemd for services that fail, or that a job stops.
 
 A query cannot find those that systemd restarts: it clears `Result` and the exit status with the
 next start, by default after 100 ms, and `NRestarts` also counts clean exits. flip's user may not
@@ -25,7 +25,7 @@ from twisted.python.failure import Failure
 from flip.base.log import Logger
 from flip.units.bus import SYSTEMD, BusConnection
 from flip.units.endings import PROBATION
-from flip.units.findings import CrashObserver
+from flip.units.findings import CrashObserver, StopObserver
 from flip.units.object_paths import UNITS, unit_name
 
 MATCH = (
@@ -45,13 +45,23 @@ class CrashListener:
     :param state: the `SubState` whose beginning after a failure is reported: "auto-restart" for a
         service that systemd will start again, or "failed" for one that it may not. The latter is
         not reported within `PROBATION` of a reload.
+    :param stopping: is told when a service begins to deactivate while it has a job. The signal
+        lacks the job's type, so that may also be a restart or a fatal reload.
     """
 
-    def __init__(self, reactor: Any, socket: str, crashed: CrashObserver, state: str) -> None:
+    def __init__(
+        self,
+        reactor: Any,
+        socket: str,
+        crashed: CrashObserver,
+        state: str,
+        stopping: StopObserver | None = None,
+    ) -> None:
         self._clock = reactor
         self._state = state
         self._endpoint = UNIXClientEndpoint(reactor, socket)
         self._crashed = crashed
+        self._stopping = stopping
         self._connection: BusConnection | None = None
         # The watched services, each with its properties as last signalled.
         self._properties: dict[str, dict[str, Any]] = {}
@@ -102,6 +112,7 @@ class CrashListener:
             return
         _interface, changed, _invalidated = Message.from_buffer(signal).body
         previous_state = properties.get("SubState")
+        was_stopping = _is_stopping(properties)
         properties.update({key: value for key, (_signature, value) in changed.items()})
         state = properties.get("SubState")
         result = properties.get("Result", "success")
@@ -110,11 +121,18 @@ class CrashListener:
         has_begun = state == self._state and state != previous_state
         if has_begun and result != "success" and not self._is_failed_reload(properties):
             self._crashed(name, result)
+        if self._stopping is not None and _is_stopping(properties) and not was_stopping:
+            self._stopping(name)
 
     def _is_failed_reload(self, properties: dict[str, Any]) -> bool:
         if self._state != "failed" or _RELOADED not in properties:
             return False
         return bool(self._clock.seconds() < properties[_RELOADED] + PROBATION)
+
+
+def _is_stopping(properties: dict[str, Any]) -> bool:
+    job_id, _job_path = properties.get("Job", (0, "/"))
+    return properties.get("ActiveState") == "deactivating" and bool(job_id)
 
 
 def _subscribe(connection: BusConnection) -> None:

@@ -1,4 +1,4 @@
-"""Tells the crash of a service from the other ways in which its unit becomes `failed`.
+"""Tells the crash of a service, and a stop, from the other ways in which its unit ends.
 
 A unit is also failed just before an automatic restart, in the middle of `systemctl restart`, after
 a stop that has ended with an error, and after a start with a bad configuration. A start
@@ -36,6 +36,34 @@ def lasting_crash(properties: Mapping[str, Any]) -> str | None:
     result: str = properties["Result"]
     if result == "oom-kill":  # systemd may learn of that before it sees the program end
         return result
-    # A stop deactivates the unit before the program ends, or long after a launcher has ended.
-    is_cause = 0 <= properties["ActiveExitTimestampMonotonic"] - ended < REACTION * SECOND
-    return result if is_cause and properties["ExecMainStatus"] not in ORDERLY_STATUSES else None
+    is_orderly = properties["ExecMainStatus"] in ORDERLY_STATUSES
+    return result if _has_ended_by_itself(properties) and not is_orderly else None
+
+
+def has_stayed_stopped(properties: Mapping[str, Any]) -> bool:
+    """Return whether no start has followed, or is about to follow, a job that deactivated a unit.
+
+    :param properties: as for `lasting_crash`.
+    """
+    state = properties.get("SubState")
+    if state not in ("dead", "failed"):
+        return False
+    job_id, _job_path = properties["Job"]
+    if job_id:
+        return False
+    if state == "dead":  # systemd may have unloaded the unit, and forgotten its times
+        return True
+    has_started_since = (
+        properties["InactiveExitTimestampMonotonic"] > properties["ActiveExitTimestampMonotonic"]
+    )
+    return not has_started_since and not _has_ended_by_itself(properties)
+
+
+def _has_ended_by_itself(properties: Mapping[str, Any]) -> bool:
+    """Return whether the end of a service's program has deactivated its unit.
+
+    A stop deactivates the unit before the program ends, or long after a launcher has ended.
+    """
+    deactivated: int = properties["ActiveExitTimestampMonotonic"]
+    ended: int = properties["ExecMainExitTimestampMonotonic"]
+    return 0 <= deactivated - ended < REACTION * SECOND

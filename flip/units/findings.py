@@ -49,6 +49,7 @@ class CrashSource(Protocol):
 
 
 CrashObserver = Callable[[str, str], None]  # receives a service's real name and its `Result`
+StopObserver = Callable[[str], None]  # receives the real name of a service that a job deactivates
 CrashSourceFactory = Callable[[CrashObserver], CrashSource]
 
 

@@ -13,11 +13,12 @@ from twisted.python.failure import Failure
 from flip.base.timers import Timers
 from flip.hooks.units import ACTIVE_STATES
 from flip.units.bus import SYSTEMD, BusConnection
-from flip.units.endings import lasting_crash
+from flip.units.endings import has_stayed_stopped, lasting_crash
 from flip.units.object_paths import unit_name, unit_path
 
 TIMEOUT = 25.0  # seconds; as long as systemctl waits
 _ACTIVE_STATE = 3  # its index in a row of ListUnitsByNames; see org.freedesktop.systemd1(5)
+_JOB_TYPE = 8  # empty without a job
 _ALL_INTERFACES = ""
 
 
@@ -47,9 +48,25 @@ class BusUnitQuery:
 
     def crash_of(self, name: str) -> Deferred[str | None]:
         """Return the `lasting_crash` of a service."""
+        return self._properties_of(name).addCallback(lasting_crash)
+
+    async def is_stopped(self, name: str) -> bool:
+        """Return whether the job that has deactivated a service is a stop, which may still run.
+
+        A restart keeps its job until the start has ended. Without an answer, the result is False.
+        """
+        rows = await self._ask(new_method_call(SYSTEMD, "ListUnitsByNames", "as", ([name],)))
+        if not rows:
+            return False
+        job_type: str = rows[0][_JOB_TYPE]
+        if job_type:
+            return job_type == "stop"
+        return has_stayed_stopped(await self._properties_of(name))
+
+    def _properties_of(self, name: str) -> Deferred[dict[str, Any]]:
         unit = DBusAddress(unit_path(name), SYSTEMD.bus_name, "org.freedesktop.DBus.Properties")
         call = new_method_call(unit, "GetAll", "s", (_ALL_INTERFACES,))
-        return self._ask(call).addCallback(_without_types).addCallback(lasting_crash)
+        return self._ask(call).addCallback(_without_types)
 
     def _ask(self, call: Message) -> Deferred[Any]:
         connection = self._connection or self._connect()

@@ -7,7 +7,6 @@ from twisted.internet.interfaces import IReactorTime
 from flip.addresses.vips.view import ViewHolder
 from flip.base.points import Point
 from flip.cluster.wire.claims import Phase
-from flip.cluster.wire.eligibility import EligibilityState
 from flip.reconciler.reconciler import Reconciler
 
 # Seconds for which a node may lack quorum or the newest configuration. Each short stall costs it
@@ -57,7 +56,7 @@ class DrainingConditions:
             return "this node is releasing all resources"
         if not self.seconds(name):
             return "connection_draining was turned off"
-        if self._reconciler.eligibility.state(name) > EligibilityState.DRAINED:
+        if not self._reconciler.eligibility.may_finish_connections(name):
             return self._reconciler.eligibility.advertised_cause(name).message
         return None
 

@@ -84,6 +84,7 @@ class Eligibility:
         self._general: dict[tuple[ExclusionCause, str], tuple[str | None, float | None]] = {}
         self._penalties: dict[str, dict[str, int]] = {}  # by system and health check
         self._unproven: set[Exclusion] = set()  # see `add`
+        self._stops: set[Exclusion] = set()  # the same
         self.failing_for: Callable[[str], float | None] = lambda system: None
         self._fault_ages: dict[str, float | None] = {}  # by system, as first published
         self._in_batch = False
@@ -130,6 +131,11 @@ class Eligibility:
         """Return the state that this node would have without one cause."""
         causes = self._causes(system) - {ignored}
         return max((cause.state for cause in causes), default=EligibilityState.FIT)
+
+    def may_finish_connections(self, system: str) -> bool:
+        """Return whether no fault excludes this node; a stopped service may still be finishing."""
+        exclusions = self._exclusions_from(system).keys() - self._stops
+        return all(exclusion.cause.state <= EligibilityState.DRAINED for exclusion in exclusions)
 
     def is_faultless(self, system: str) -> bool:
         """Return whether at most a drain, a deferred failback or a restart excludes this node."""
@@ -215,6 +221,7 @@ class Eligibility:
         message: str | None = None,
         seconds: float | None = None,
         proven: bool = True,
+        is_stop: bool = False,
     ) -> None:
         """Become ineligible for `systems`, for `seconds` or until `remove`.
 
@@ -222,6 +229,7 @@ class Eligibility:
 
         :param message: replaces the cause's message, to give details.
         :param proven: False for a check that counts as failed although the service may work.
+        :param is_stop: True for a check that fails because systemd was told to stop the service.
         """
         systems = tuple(systems)
         if not systems:
@@ -231,6 +239,8 @@ class Eligibility:
             exclusion = Exclusion(system, cause, subject)
             self._forget(exclusion)
             self._record(exclusion, message or cause.message, proven=proven)
+            if is_stop:
+                self._stops.add(exclusion)
             if seconds is not None:
                 self._timers.start(seconds, self._expire, exclusion)
         self.declare()
@@ -315,6 +325,7 @@ class Eligibility:
         del self.exclusions[exclusion]
         del self._by_system[exclusion.system][exclusion]
         self._unproven.discard(exclusion)
+        self._stops.discard(exclusion)
         self._timers.cancel(self._expire, exclusion)
         self._update_standing(exclusion.system)
 

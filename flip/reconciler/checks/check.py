@@ -28,7 +28,7 @@ from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
 from flip.reconciler.candidacy.stay_states import ProbeTurn
 from flip.reconciler.checks.memory import CheckMemory, remember_check
 from flip.reconciler.checks.messages import describe_exclusion, describe_failure, describe_pass
-from flip.reconciler.checks.prober import Prober
+from flip.reconciler.checks.prober import PortDeath, Prober
 from flip.reconciler.checks.results import CheckResults
 from flip.reconciler.checks.schedule import ProbeResult, ProbeSchedule, ProbeSchedules
 from flip.reconciler.checks.states.common import UNPROVEN, CheckEffect, CheckOutcome
@@ -107,6 +107,7 @@ class HealthCheck:
         self._is_tolerated = False  # as of `_effect`
         self._note = note
         self._port_died = -math.inf  # when that last happened
+        self._fails_by_stop = False  # whether a stop of the service began the present failure
         self._timers = Timers(clock)  # for the delays of a link check
         self._schedules = schedules or ProbeSchedules(clock, stalled)
         self._schedule: ProbeSchedule | None = None  # to which this check subscribes
@@ -265,11 +266,13 @@ class HealthCheck:
         """Run the probe once, for the schedule."""
         return self._prober.probe(self._system, self.check.name)
 
-    def port_died(self, reason: str) -> None:
-        """Count a refusal after the crash of the service, which ends the wait for `fall`."""
+    def port_died(self, death: PortDeath) -> None:
+        """Count a refusal after the end of the service, which ends the wait for `fall`."""
+        if self.state.outcome.fit:
+            self._fails_by_stop = death.is_stop
         now = self._clock.seconds()
         self._port_died = now
-        self.probe_ended(ProbeResult(now, DeadPort(reason), stalled=False))
+        self.probe_ended(ProbeResult(now, DeadPort(death.reason), stalled=False))
 
     def probe_ended(self, result: ProbeResult) -> None:
         """Handle a probe's result."""
@@ -304,6 +307,8 @@ class HealthCheck:
         if counted.treatment in (Treatment.COUNTED, Treatment.DECISIVE):
             self._probed(self.check.name, _turn(before, counted.state))
         self._follow(before, changed=counted.treatment is Treatment.DECISIVE)
+        if self.state.outcome.fit:
+            self._fails_by_stop = False
         if counted.error is not None:
             self._log_failed_probe(counted.error, counted.treatment)
         elif self.state.outcome.fit:
@@ -418,7 +423,12 @@ class HealthCheck:
             message = describe_exclusion(self.check, cause)
             self._exclusion = Exclusion(self._system, cause, subject)
             self._eligibility.add(
-                cause, (self._system,), subject, message=message, proven=effect.proven
+                cause,
+                (self._system,),
+                subject,
+                message=message,
+                proven=effect.proven,
+                is_stop=self._fails_by_stop,
             )
         self._eligibility.penalize(self._system, self.check.name, effect.penalty)
         if isinstance(self.state, RoleCheckState):

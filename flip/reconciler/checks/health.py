@@ -21,7 +21,7 @@ from flip.cluster.membership.health import LagMonitor
 from flip.cluster.wire.silences import Silence
 from flip.config import Check, Config, System
 from flip.config.resources import system_origins
-from flip.config.sections.checks import Port, watched_port
+from flip.config.sections.checks import Port, hands_over_at_stop, watched_port
 from flip.process.memories import Memory, RememberingObjects
 from flip.process.part import Part
 from flip.reconciler.candidacy.eligibility import Eligibility
@@ -30,7 +30,7 @@ from flip.reconciler.candidacy.stays import Stays
 from flip.reconciler.checks.check import HealthCheck
 from flip.reconciler.checks.link import LinkStates
 from flip.reconciler.checks.memory import CheckMemory
-from flip.reconciler.checks.prober import DeadPortSource, DeadPortSourceFactory, Prober
+from flip.reconciler.checks.prober import DeadPortSource, DeadPortSourceFactory, PortDeath, Prober
 from flip.reconciler.checks.results import CheckResults
 from flip.reconciler.checks.schedule import Batch, ProbeSchedules
 from flip.reconciler.checks.silence import SilenceRanking
@@ -365,17 +365,24 @@ class HealthChecks(Part):
                 runner.link_changed(self._links.problem(name), missing=not self._links.exists(name))
 
     def _watch_ports(self) -> None:
-        ports = {port for runner in self._all() if (port := watched_port(runner.check))}
+        ports = _watched_ports(self._all())
         if ports and self._dead_ports is None and self._make_dead_ports is not None:
             self._dead_ports = self._make_dead_ports(self._port_died)
         if self._dead_ports is not None:
-            self._dead_ports.watch(ports)
+            self._dead_ports.watch(ports, stops=_watched_ports(self._counting_stops()))
 
-    def _port_died(self, port: Port, reason: str) -> None:
+    def _counting_stops(self) -> Iterator[HealthCheck]:
+        """Yield the checks of the systems that hand over as soon as their service is stopped."""
+        for name, runners in self._checks.items():
+            if hands_over_at_stop(self._config.systems[name]):
+                yield from runners
+
+    def _port_died(self, death: PortDeath) -> None:
+        runners = list(self._counting_stops() if death.is_stop else self._all())
         with self._batch():
-            for runner in list(self._all()):
-                if watched_port(runner.check) == port:
-                    runner.port_died(reason)
+            for runner in runners:
+                if watched_port(runner.check) == death.port:
+                    runner.port_died(death)
 
     def _stalled(self, since: float) -> bool:
         """Return whether the event loop has stalled at or after a time."""
@@ -384,6 +391,10 @@ class HealthChecks(Part):
 
     def _note_stall(self, lag: float) -> None:
         self._last_stall = self._clock.seconds()
+
+
+def _watched_ports(runners: Iterable[HealthCheck]) -> set[Port]:
+    return {port for runner in runners if (port := watched_port(runner.check))}
 
 
 def _same_check(

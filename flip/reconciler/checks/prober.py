@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from twisted.internet.defer import Deferred
 
@@ -37,14 +37,28 @@ class LinkSource(Protocol):
         """Register an observer of changes."""
 
 
+class PortDeath(NamedTuple):
+    """A local port that refuses connections, because its service has ended.
+
+    :ivar is_stop: whether systemd was told to stop the service; otherwise it has crashed.
+    """
+
+    port: Port
+    reason: str
+    is_stop: bool = False
+
+
 class DeadPortSource(Protocol):
-    """Tells a `DeadPortObserver` when a local port refuses connections after a lasting crash."""
+    """Tells a `DeadPortObserver` when a local port refuses connections after a crash or a stop."""
 
-    def watch(self, ports: Collection[Port]) -> None:
-        """Set the ports to report; none to stop."""
+    def watch(self, ports: Collection[Port], stops: Collection[Port] = ()) -> None:
+        """Set the ports to report; none to stop.
+
+        :param stops: those of them to report after a stop too.
+        """
 
 
-DeadPortObserver = Callable[[Port, str], None]  # receives the port and the reason
+DeadPortObserver = Callable[[PortDeath], None]
 DeadPortSourceFactory = Callable[[DeadPortObserver], DeadPortSource]
 
 

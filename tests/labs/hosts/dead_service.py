@@ -1,4 +1,4 @@
-"""How the packaged flip tells a crash from a restart, with the systemd of Debian 12 and 13."""
+"""How the packaged flip tells a crash or a stop from a restart, on Debian 12 and 13."""
 
 import math
 
@@ -13,8 +13,8 @@ from hamcrest import (
 )
 from twisted.trial.unittest import SynchronousTestCase
 
-from benchmarks.dead_service.contenders import Flip
-from benchmarks.dead_service.events import EXITS_143, HARM, KILL, OUTAGES, Event
+from benchmarks.dead_service.contenders import CONTENDERS, DRAINING, FLIP
+from benchmarks.dead_service.events import EXITS_143, HARM, KILL, LAUNCHER, OUTAGES, Event
 from benchmarks.dead_service.lab import Lab
 from benchmarks.dead_service.trials import TWO_INTERVALS, measure_outage
 from tests.labs.hosts.cluster import report
@@ -33,14 +33,26 @@ STOPS = {
 RESTARTS = {
     name: event for name, event in HARM.items() if not event.is_final and not event.is_borderline
 }
+STOP = OUTAGES["systemctl stop"]
+# With connection draining, each of these moves the VIP at once.
+PROMPT_STOPS = {
+    "stop": STOP,
+    "stop with status 143": STOPS["stop with status 143"],
+    "stop of a launcher": STOP._replace(settings=LAUNCHER),
+    "stop that closes the port late": STOP._replace(
+        settings="ExecStop=\nExecStop=sleep 1\nExecStop=nginx -s quit\nExecStop=sleep 3"
+    ),
+}
+WITHOUT_STOP = {name: event for name, event in RESTARTS.items() if "stop" not in event.script}
 
 
-class Debian12Tests(SynchronousTestCase):
+class Case(SynchronousTestCase):
     release = RELEASE
+    contender = FLIP
 
     def setUp(self):
         self.lab = Lab(self, self.release)
-        self.flip = Flip(self.lab)
+        self.flip = CONTENDERS[self.contender](self.lab)
         self.lab.start_client()
 
     def outages(self, events):
@@ -56,6 +68,8 @@ class Debian12Tests(SynchronousTestCase):
     def journal(self):
         return self.lab.home.run("journalctl -u flip")
 
+
+class Debian12Tests(Case):
     def test_crash_ends_the_wait(self):
         for name, seconds in self.outages(CRASHES):
             assert_that(seconds, less_than(TWO_INTERVALS), name)
@@ -75,4 +89,20 @@ class Debian12Tests(SynchronousTestCase):
 
 
 class Debian13Tests(Debian12Tests):
+    release = NEXT_RELEASE
+
+
+class DrainingDebian12Tests(Case):
+    contender = DRAINING
+
+    def test_stop_ends_the_wait_and_a_restart_moves_nothing(self):
+        for name, seconds in self.outages(WITHOUT_STOP):
+            assert_that(seconds, equal_to(math.inf), name)
+        assert_that(self.journal(), is_not(contains_string("was stopped")))
+        for name, seconds in self.outages(PROMPT_STOPS):
+            assert_that(seconds, less_than(TWO_INTERVALS / 2), name)
+        assert_that(self.journal(), contains_string("nginx.service was stopped"))
+
+
+class DrainingDebian13Tests(DrainingDebian12Tests):
     release = NEXT_RELEASE

@@ -15,6 +15,7 @@ from flip.errors import AddressError
 from flip.kernel.interface import AddAddress, Address, Assigned, RemoveAddress
 from flip.simulation.observer import WorldObserver
 from tests.simulated.scenarios.case import CHECK, DETECTION
+from tests.simulated.scenarios.dead_service import STOP, WEB, stop_service
 from tests.simulated.scenarios.draining_case import SECONDS, VIP, VIP6, DrainingCase, described
 from tests.support.marks import first_tier, quick
 
@@ -233,6 +234,42 @@ class FurtherMoveTests(Case):
         self.inject("fail-check n1", then=3)
         self.assert_drains("n0", "n2")
         assert_that(self.hops(), equal_to({"n2": "n0"}))
+
+
+class StoppedServiceTests(Case):
+    """A service that stops gracefully closes its port first, and then finishes its requests."""
+
+    def test_vip_moves_at_once_and_the_connections_drain(self):
+        self.serving(check=[WEB])
+        stop_service(self.world)
+        self.world.run(0.5)
+        self.assert_drains()
+        self.world.run(4)
+        self.assert_drains()
+
+    def test_stop_after_a_drain_resets_nothing(self):
+        self.draining(check=[WEB])
+        stop_service(self.world)
+        self.world.run(2 * REVIEWS)
+        self.assert_drains()
+
+    def test_crash_is_not_planned(self):
+        self.serving(check=[WEB])
+        stop_service(self.world, STOP._replace(is_stop=False))
+        self.world.run(REVIEWS)
+        self.assert_was_reset()
+
+    def test_later_failure_is_not_planned(self):
+        self.serving(check=[WEB])
+        stop_service(self.world)
+        self.world.run(1)
+        self.world["n0"].faults.checks.fails = set()
+        self.world.fault("the service of n0 is started")
+        self.world.run(5)
+        assert_that(self.owners(), equal_to(["n0"]))
+        self.kernel("n0").connections[VIP] = 5
+        self.inject("fail-check n0", then=4)
+        assert_that(self.kernel("n0").reset, equal_to(5))
 
 
 class UnplannedReleaseTests(Case):

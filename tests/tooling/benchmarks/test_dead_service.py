@@ -6,7 +6,7 @@ from hamcrest import assert_that, close_to, contains_exactly, empty, equal_to, s
 from twisted.trial.unittest import SynchronousTestCase
 
 from benchmarks.dead_service.client import ANSWER, FAILURE
-from benchmarks.dead_service.contenders import FLIP, FLOOR, RELEASED
+from benchmarks.dead_service.contenders import DRAINING, FLIP, FLOOR, RELEASED
 from benchmarks.dead_service.lab import Observation
 from benchmarks.dead_service.results import Results, failures
 from benchmarks.dead_service.trials import Harm, Idle, outage
@@ -19,7 +19,7 @@ def answers(server, *times):
 
 
 def missed(ours, theirs):
-    return list(failures({FLIP: ours, RELEASED: theirs, FLOOR: theirs}))
+    return list(failures({FLIP: ours, DRAINING: ours, RELEASED: theirs, FLOOR: theirs}))
 
 
 class OutageTests(SynchronousTestCase):
@@ -32,11 +32,16 @@ class OutageTests(SynchronousTestCase):
 
 
 class TargetTests(SynchronousTestCase):
-    def test_crash_may_cost_a_third(self):
-        theirs = Results(outages={"SIGKILL": [0.6]})
-        assert_that(missed(Results(outages={"SIGKILL": [0.19]}), theirs), empty())
-        slow = missed(Results(outages={"SIGKILL": [0.3]}), theirs)
-        assert_that(slow, contains_exactly(starts_with("SIGKILL costs 0.50")))
+    def test_crash_may_cost_a_third_and_a_stop_with_draining_half(self):
+        def lasting(crash, stop):
+            return Results(outages={"SIGKILL": [crash], "systemctl stop": [stop]})
+
+        theirs = lasting(0.6, 0.6)
+        assert_that(missed(lasting(0.19, 0.29), theirs), empty())
+        slow = missed(lasting(0.3, 0.29), theirs)
+        assert_that(slow, contains_exactly(starts_with("SIGKILL costs flip 0.50")))
+        slow = missed(lasting(0.19, 0.36), theirs)
+        assert_that(slow, contains_exactly(starts_with(f"systemctl stop costs {DRAINING} 0.60")))
 
     def test_further_harm_is_excused_only_where_chance_decides(self):
         for row, harm, count in (

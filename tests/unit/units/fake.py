@@ -14,6 +14,7 @@ KILLED = {
     "Result": "signal",
     "ExecMainStatus": 9,
     "TriggeredBy": [],
+    "InactiveExitTimestampMonotonic": 9_000_000,
     "ExecMainStartTimestampMonotonic": 10_000_000,
     "ExecMainExitTimestampMonotonic": 50_000_000,
     "ActiveExitTimestampMonotonic": 50_000_200,

@@ -29,10 +29,12 @@ OPEN_BUS = """<busconfig><listen>unix:path=%s</listen><policy context="default">
 <allow send_destination="*"/><allow receive_sender="*"/></policy></busconfig>"""
 
 
-def changed(name, value, path=PATH, destination=None):
+def changed(name, value, path=PATH, destination=None, signature="s"):
     """Encode the signal for one property."""
     unit = DBusAddress(path, interface="org.freedesktop.DBus.Properties")
-    signal = new_signal(unit, "PropertiesChanged", "sa{sv}as", ("a.b", {name: ("s", value)}, []))
+    signal = new_signal(
+        unit, "PropertiesChanged", "sa{sv}as", ("a.b", {name: (signature, value)}, [])
+    )
     if destination:
         signal.header.fields[HeaderFields.destination] = destination
     return signal.serialise(1)
@@ -98,6 +100,17 @@ class ListenerTests(SynchronousTestCase):
         self.end_run("signal")
         self.end_run("core-dump", states=["failed", "failed"])
         assert_that(self.crashes, equal_to([(SERVICE, "core-dump")]))
+
+    def test_deactivation_is_reported_once_and_only_with_a_job(self):
+        stopping = []
+        self.listener = CrashListener(self.reactor, "bus", self.fail, "failed", stopping.append)
+        self.listener.watch([SERVICE])
+        self.connect()
+        for job_id, expected in ((0, []), (7, [SERVICE])):
+            self.protocol.dataReceived(changed("Job", (job_id, "/"), signature="(uo)"))
+            for state in ("active", "deactivating", "deactivating", "inactive"):
+                self.protocol.dataReceived(changed("ActiveState", state))
+            assert_that(stopping, equal_to(expected))
 
     def test_only_broadcasts_of_systemd_count(self):
         self.connect()

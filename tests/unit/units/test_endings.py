@@ -1,9 +1,9 @@
-"""Which failed units have a lasting crash; tests.labs.hosts.dead_service has the real systemd."""
+"""Which units have crashed or were stopped; tests.labs.hosts.dead_service has the real systemd."""
 
 from hamcrest import assert_that, equal_to, none
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.units.endings import lasting_crash
+from flip.units.endings import has_stayed_stopped, lasting_crash
 from tests.unit.units.fake import KILLED
 
 DEACTIVATED_FIRST = {"ActiveExitTimestampMonotonic": 49_990_000}
@@ -51,3 +51,32 @@ class LastingCrashTests(SynchronousTestCase):
 
     def test_missing_answer_proves_nothing(self):
         assert_that(lasting_crash({}), none())
+
+
+class StopTests(SynchronousTestCase):
+    FAILED_STOP = KILLED | DEACTIVATED_FIRST
+
+    def test_stop_may_end_with_an_error(self):
+        assert_that(has_stayed_stopped(self.FAILED_STOP))
+
+    def test_unit_that_systemd_has_unloaded_is_stopped(self):
+        times = {name: 0 for name in KILLED if name.endswith("Monotonic")}
+        assert_that(has_stayed_stopped(KILLED | times | {"SubState": "dead"}))
+
+    def test_start_ends_the_stop(self):
+        for change in (
+            {"SubState": "running"},
+            {"SubState": "dead-before-auto-restart"},
+            {"SubState": "dead", "Job": (7, "/job/7")},
+        ):
+            assert_that(not has_stayed_stopped(self.FAILED_STOP | change), change)
+
+    def test_restart_whose_start_fails_is_no_stop(self):
+        unstarted = self.FAILED_STOP | {"InactiveExitTimestampMonotonic": 50_010_000}
+        assert_that(not has_stayed_stopped(unstarted))
+
+    def test_program_that_dies_during_a_reload_or_after_a_restart_was_not_stopped(self):
+        assert_that(not has_stayed_stopped(KILLED))
+
+    def test_without_an_answer_nothing_is_stopped(self):
+        assert_that(not has_stayed_stopped({}))

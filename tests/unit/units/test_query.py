@@ -2,6 +2,7 @@
 
 from hamcrest import assert_that, empty, equal_to, has_length
 from jeepney import HeaderFields, Parser, new_error, new_method_return
+from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectError, ConnectionDone
 from twisted.internet.testing import MemoryReactorClock, StringTransport
 from twisted.python.failure import Failure
@@ -55,6 +56,30 @@ class QueryTests(SynchronousTestCase):
         signatures = {str: "s", int: "t", tuple: "(uo)", list: "as"}
         self.reply("a{sv}", {key: (signatures[type(each)], each) for key, each in KILLED.items()})
         assert_that(self.successResultOf(crash), equal_to("signal"))
+
+    def ask_about_stop(self, job_type):
+        result = Deferred.fromCoroutine(self.query.is_stopped("web.service"))
+        if self.reactor.unixClients:
+            self.connect()
+        row = ("web.service", "", "loaded", "deactivating", "", "", "/", 7, job_type, "/")
+        self.reply("a(ssssssouso)", [row])
+        return result
+
+    def test_running_job_counts_only_if_it_is_a_stop(self):
+        for job_type in ("stop", "restart", "start", "reload"):
+            is_stopped = self.successResultOf(self.ask_about_stop(job_type))
+            assert_that(is_stopped, equal_to(job_type == "stop"), job_type)
+
+    def test_state_of_the_unit_decides_once_the_job_has_ended(self):
+        for state in ("dead", "running"):
+            result = self.ask_about_stop("")
+            self.reply("a{sv}", {"SubState": ("s", state), "Job": ("(uo)", (0, "/"))})
+            assert_that(self.successResultOf(result), equal_to(state == "dead"), state)
+
+    def test_without_an_answer_there_is_no_stop(self):
+        result = Deferred.fromCoroutine(self.query.is_stopped("web.service"))
+        self.reactor.advance(TIMEOUT)
+        assert_that(self.successResultOf(result), equal_to(False))
 
     def test_without_an_answer_there_is_neither_a_unit_nor_a_crash(self):
         results = [self.query.unit_of("/web.service"), self.query.crash_of("web.service")]

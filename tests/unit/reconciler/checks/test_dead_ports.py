@@ -12,7 +12,15 @@ from flip.config.sections.checks import Port, watched_port
 from flip.reconciler.candidacy.eligibility import Eligibility
 from flip.reconciler.checks import dead_ports
 from flip.reconciler.checks.check import HealthCheck
-from flip.reconciler.checks.dead_ports import ABSENCE, LOOK_INTERVAL, RENEW_INTERVAL, DeadPorts
+from flip.reconciler.checks.dead_ports import (
+    ABSENCE,
+    LOOK_INTERVAL,
+    RENEW_INTERVAL,
+    STOP_GRACE,
+    STOP_QUERIES,
+    DeadPorts,
+)
+from flip.reconciler.checks.prober import PortDeath
 from flip.reconciler.local.hook_queue import PassScheduler
 from tests.support.configuration import config, system
 from tests.unit.reconciler.checks.case import ProbeCase, check
@@ -36,6 +44,7 @@ class FakeSystemd:
         self.is_reachable = True
         self.asked = []
         self.queries = []
+        self.stopped = True
         self.watched = set()
         self.renewals = 0
 
@@ -47,8 +56,13 @@ class FakeSystemd:
         self.queries.append(Deferred())
         return self.queries[-1]
 
-    def listen(self, failed):
+    async def is_stopped(self, unit):
+        self.asked.append(unit)
+        return self.stopped
+
+    def listen(self, failed, stopping):
         self.signal = failed
+        self.signal_job = stopping
         return self
 
     def watch(self, services):
@@ -56,7 +70,7 @@ class FakeSystemd:
         self.renewals += 1
 
 
-class DeadPortTests(ProbeCase):
+class Case(ProbeCase):
     def setUp(self):
         super().setUp()
         self.listeners = {WEB: 1}
@@ -69,13 +83,15 @@ class DeadPortTests(ProbeCase):
             maybeDeferred,
             lambda: systemd,
             systemd.listen,
-            lambda *death: self.died.append(death),
+            self.died.append,
         )
 
-    def watch(self, *ports):
-        self.ports.watch({*ports})
+    def watch(self, *ports, stops=()):
+        self.ports.watch({*ports}, stops)
         self.reactor.advance(0)
 
+
+class DeadPortTests(Case):
     def fail_unit(self, answer):
         self.systemd.signal(NGINX, "signal")
         self.systemd.queries.pop().callback(answer)
@@ -89,7 +105,7 @@ class DeadPortTests(ProbeCase):
         assert_that(self.died, empty())
         self.refuse()
         reason = "nginx.service has crashed (core-dump), and port 80 refuses connections"
-        assert_that(self.died, equal_to([(WEB, reason)]))
+        assert_that(self.died, equal_to([PortDeath(WEB, reason)]))
 
     def test_signal_only_prompts_a_query(self):
         self.watch(WEB)
@@ -174,6 +190,56 @@ class DeadPortTests(ProbeCase):
         assert_that(self.systemd.watched, empty())
 
 
+class StopTests(Case):
+    def begin_job(self, stops=(WEB,)):
+        self.watch(WEB, stops=stops)
+        self.systemd.asked.clear()
+        self.systemd.signal_job(NGINX)
+
+    def test_refusal_after_a_stop_is_reported(self):
+        self.begin_job()
+        self.reactor.advance(STOP_GRACE)
+        self.refuse()
+        reason = "nginx.service was stopped, and port 80 refuses connections"
+        assert_that(self.died, equal_to([PortDeath(WEB, reason, is_stop=True)]))
+
+    def test_restart_or_prompt_start_is_not(self):
+        self.begin_job()
+        self.reactor.advance(0.9 * STOP_GRACE)
+        self.systemd.stopped = False
+        self.reactor.pump([STOP_GRACE] * 3)
+        assert_that((self.systemd.asked, self.reactor.tcpClients), equal_to(([NGINX], [])))
+
+    def test_slow_stop_is_reported_once_its_port_has_closed(self):
+        self.begin_job()
+        self.reactor.advance(STOP_GRACE)
+        self.connect()
+        assert_that(self.died, empty())
+        self.reactor.advance(STOP_GRACE)
+        self.refuse()
+        assert_that(self.died, has_length(1))
+
+    def test_port_that_stays_open_is_left_to_the_probes(self):
+        self.begin_job()
+        for _ in range(STOP_QUERIES):
+            self.reactor.advance(STOP_GRACE)
+            self.connect()
+        self.reactor.advance(STOP_GRACE)
+        assert_that(self.systemd.asked, has_length(STOP_QUERIES))
+
+    def test_stop_prompts_nothing_unless_it_was_asked_for(self):
+        self.begin_job(stops=())
+        self.reactor.advance(STOP_GRACE)
+        assert_that(self.systemd.asked, empty())
+
+    def test_change_of_the_configuration_ends_the_report(self):
+        self.begin_job()
+        self.reactor.advance(STOP_GRACE)
+        self.watch(WEB)
+        self.refuse()
+        assert_that(self.died, empty())
+
+
 class CountingTests(SynchronousTestCase):
     """What a dead port means to a check.
 
@@ -196,7 +262,7 @@ class CountingTests(SynchronousTestCase):
         )
         runner.start_assuming()
         clock.advance(0.01)
-        runner.port_died("it has crashed")
+        runner.port_died(PortDeath(WEB, "it has crashed"))
         prober.pending.pop().callback(None)
         assert_that(runner.condition.fit, equal_to(False))
         clock.advance(1)
