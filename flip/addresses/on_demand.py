@@ -28,6 +28,7 @@ from flip.reconciler.restart_ticket import MutedVips, RestartTicket
 lazy from flip.addresses.draining.reports import DrainingLog
 lazy from flip.addresses.draining.service import ConnectionDraining
 lazy from flip.addresses.host_addresses import HostAddresses
+lazy from flip.addresses.networks.gossip_network import Partners
 lazy from flip.addresses.service import AddressService
 lazy from flip.addresses.vips.view import ViewHolder
 
@@ -94,6 +95,7 @@ class OnDemandAddresses(Part):
 
     :param held_vips: tells the next run which VIPs it may restore without quorum.
     :param conflicts_changed: called shortly after a probe has found an address conflict.
+    :param impaired: called when the peers must learn of a new impairment at once.
     :ivar service: None until a configuration has needed the provider.
     """
 
@@ -111,6 +113,7 @@ class OnDemandAddresses(Part):
         events: DrainingLog,
         alarm: ReportAlarm,
         conflicts_changed: Callable[[], None],
+        impaired: Callable[[], None],
     ) -> None:
         self.service: AddressService | None = None
         self._config = config
@@ -124,6 +127,7 @@ class OnDemandAddresses(Part):
         self._events = events
         self._alarm = alarm
         self._conflicts_changed = conflicts_changed
+        self._impaired = impaired
 
     def start(self) -> None:
         """Start the provider if the first configuration needs it; see `AddressService.resume`."""
@@ -178,10 +182,17 @@ class OnDemandAddresses(Part):
                 subnets=subnets, other_subnets=others
             ),
             create_draining=partial(self._draining, host.kernel),
+            partners=Partners(membership.quorum_tracker.is_cut, self._witness_replies),
+            impaired=self._impaired,
         )
+        self.service.networks.is_restart = self._ticket.keeps
         self.service.on_conflicts(self._conflicts_changed)
         self.service.resume(anchors, muted)
         self.service.start()
+
+    def _witness_replies(self) -> Mapping[str, float]:
+        witness = self._membership.witness
+        return {} if witness is None else witness.last
 
     def _draining(self, kernel: Kernel, view: ViewHolder) -> ConnectionDraining:
         membership = self._membership

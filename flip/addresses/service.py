@@ -35,10 +35,14 @@ from flip.addresses.neighbours.gate import AnnouncementGate
 from flip.addresses.neighbours.mac_conflicts import MacConflicts
 from flip.addresses.neighbours.unmanaged import UnmanagedAddressCheck
 from flip.addresses.neighbours.virtual_macs import VirtualMacRefresh
+from flip.addresses.networks.gossip_network import Partners
+from flip.addresses.networks.link_test import Surroundings
+from flip.addresses.networks.link_watch import SilentLink
+from flip.addresses.networks.service import Networks
+from flip.addresses.networks.unwatched import unwatched_losses
 from flip.addresses.peers.duplicates import DuplicateWatch
 from flip.addresses.peers.owner_proofs import OwnerProofs
 from flip.addresses.peers.peer_probes import PeerProbes
-from flip.addresses.peers.probe_paths import ProbePath
 from flip.addresses.peers.yielding import Yielding
 from flip.addresses.vips.detection import DetectionReport, InterfaceDetector
 from flip.addresses.vips.managed import Assignment, ManagedAddresses, ManagedPoint, assignment
@@ -87,6 +91,9 @@ class AddressService:
     :param publish_subnets: sets `subnets` and `other_subnets` in this node's record.
     :param has_own_address: returns whether this host has the node's own address.
     :param create_draining: builds `draining`, given the view of the configuration.
+    :param partners: the other hosts on the network of gossip.
+    :param impaired: called when `networks` has a new finding, which the peers must learn at once.
+    :ivar networks: the link watch, and the second path of gossip.
     :ivar draining: None until a system has `connection_draining`. Stop it before this service.
     :ivar proofs: answers the challenges of a peer without gossip.
     :ivar gate: holds back announcements, and mutes VIPs, while this node has no quorum.
@@ -111,6 +118,8 @@ class AddressService:
         publish_subnets: Callable[[bytes, bytes], None] = lambda subnets, others: None,
         has_own_address: Callable[[], bool] = lambda: True,
         create_draining: Callable[[ViewHolder], ConnectionDraining] | None = None,
+        partners: Partners | None = None,
+        impaired: Callable[[], None] = lambda: None,
     ) -> None:
         kernel = host.kernel
         systems = host.systems
@@ -189,6 +198,16 @@ class AddressService:
             owns=lambda address: managed.owner(address) is not None,
             checked=self._subnet_mismatch.check,
         )
+        self.networks = Networks(
+            Surroundings(clock, kernel, rng, view, roster, protocol.send),
+            protocol,
+            eligibility,
+            partners=partners or Partners(),
+            recovered=recovered,
+            announce=self._announce_on,
+            events=events,
+            changed=impaired,
+        )
 
         # Other hosts that have, or probe, the same VIPs.
         self._lease_wait = LeaseWait(config, clock, roster, systems, wanted.mark_all)
@@ -228,6 +247,7 @@ class AddressService:
             managed,
             configured=wanted.configured,
             serves=self._serves,
+            other_report=self.networks.watch.reported,
         )
         self._duplicates = DuplicateWatch(
             clock,
@@ -254,6 +274,7 @@ class AddressService:
         self._probes.start()
         self._conflicts.on_duplicates(self._duplicates.report)
         self._yielding.start()
+        self._roster.subscribe(self.networks.gossip.member_changed)
         for part in (self._lease_wait, self._conflicts):
             self._roster.subscribe(part.learn)
             cluster_view.add_obstacle(part.obstacle, part.concerns)
@@ -265,6 +286,7 @@ class AddressService:
             self.gate,
             self._repair,
             self._host.detector,
+            self.networks,
             self._links,
             self._unmanaged,
         ):
@@ -289,6 +311,7 @@ class AddressService:
         self._yielding.switch()
         self._watch_vips()
         self._probes.prune()
+        self.networks.switch()
 
     def switched(self) -> None:
         """Finish a configuration change, after the reconciler has added or re-created systems."""
@@ -320,6 +343,8 @@ class AddressService:
             "yielding": self._yielding,
             "lease wait": self._lease_wait,
             "links": self._links,
+            "link watch": self.networks.watch,
+            "gossip network": self.networks.gossip,
             "interface detection": self._detection,
             "peer probes": self._probes,
             "virtual MAC conflicts": self._mac_conflicts,
@@ -340,6 +365,7 @@ class AddressService:
         self._unmanaged.stop()
         self._routes.stop()
         self._links.stop()
+        self.networks.stop()
         self._shared_lease.stop()
         self._lease_wait.stop()
         self._conflicts.stop()
@@ -359,7 +385,7 @@ class AddressService:
             contested=frozenset(point for point in self._conflicts.duplicates if point in held),
             unanswered=frozenset(self._probes.unanswered),
             stray=self._unmanaged.points,
-            unreachable=frozenset(self._probes.paths.lost.values()),
+            unreachable=frozenset(link.point for link in self.silent_links()),
         )
 
     def on_conflicts(self, observer: Callable[[], None]) -> None:
@@ -406,19 +432,26 @@ class AddressService:
             ips_by_system.setdefault(system, []).extend(sorted(address.ip for address in addresses))
         return ips_by_system
 
-    def lost_paths(self) -> Mapping[ProbePath, Point]:
-        """Return the paths over which peer probes no longer work, each with a data point on it."""
-        return self._probes.paths.lost
+    def silent_links(self) -> list[SilentLink]:
+        """Return the links without neighbours, and the unwatched ones that have lost held VIPs."""
+        return [
+            *self.networks.watch.silent,
+            *unwatched_losses(self._kernel, self._view, self._managed),
+        ]
 
     def announce(self, points: Sequence[ManagedPoint]) -> None:
         """Start announcing data points."""
         self._announcer.announce(points)
+
+    def _announce_on(self, interface: str) -> None:
+        self.announce([held for held in self._managed if held.assignment.interface == interface])
 
     def acquired(self, points: Sequence[Point]) -> None:
         """Start refreshing the virtual MACs of data points, and checking for duplicates."""
         self._virtual_macs.acquired(points)
         self._conflicts.acquired(filter(self._has_one_owner, points))
         self._duplicates.sweep_soon()
+        self.networks.watch.acquired()
         self._restoration.held_changed()
         if self._permanent_prefixes:
             self._repeat_narrowed(points)
@@ -458,6 +491,7 @@ class AddressService:
         # First, so that the node is not eligible in between.
         self._detection.update(self._host.detector.problems)
         self._switch_interfaces()
+        self.networks.evaluate()
         self._links.evaluate()
         self._unmanaged.evaluate()
         self._routes.evaluate()

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 
     from twisted.internet.defer import Deferred  # the hooks must not import Twisted
 
+    from flip.kernel.arp_ndp.budget import ProbeBudget
     from flip.kernel.draining.interface import DrainingKernel
     from flip.kernel.fib.routing import Routing
 
@@ -209,6 +210,8 @@ class Link(NamedTuple):
     :ivar table: the routing table of that VRF, or its own if it is a VRF; otherwise 0.
     :ivar enabled: whether it is administratively up, with or without a carrier.
     :ivar selective: whether it is a macvlan in source mode, which hears only listed senders.
+    :ivar parent: the index of the interface that carries it, as a VLAN or the like; otherwise 0.
+    :ivar master: the index of the device that `port` describes, or 0.
     """
 
     number: int
@@ -224,6 +227,19 @@ class Link(NamedTuple):
     table: int = 0
     enabled: bool = True
     selective: bool = False
+    parent: int = 0
+    master: int = 0
+
+
+class Neighbour(NamedTuple):
+    """An IP address of a different host on a link.
+
+    :ivar mac: empty if it is unknown.
+    """
+
+    interface: str
+    ip: str
+    mac: bytes = b""
 
 
 class SelectedRoute(NamedTuple):
@@ -277,7 +293,12 @@ class AddressObserver(Protocol):
 
 
 class Kernel(Protocol):
-    """Adds, removes, announces and monitors the addresses of this host."""
+    """Adds, removes, announces and monitors the addresses of this host.
+
+    :ivar budget: counts every ARP and neighbour discovery frame that is sent.
+    """
+
+    budget: ProbeBudget
 
     def start(self) -> Deferred[None]:
         """Start, and fire once the initial state is known; observers are not notified of it.
@@ -348,6 +369,16 @@ class Kernel(Protocol):
     def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
         """Like `probe`, but accept only a reply to this host, and not an announcement."""
 
+    def ask_neighbour(self, neighbour: Neighbour, source: str | None) -> None:
+        """Send one request, by unicast if the MAC is known; `neighbour_replies` has the reply.
+
+        :param source: as for `probe`.
+        :raises AddressError: the request was not sent, or no reply could be received.
+        """
+
+    def neighbour_replies(self) -> list[Neighbour]:
+        """Return the neighbours that have replied to this host, or its kernel, since last time."""
+
     def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
         """Report each broadcast ARP request and multicast neighbour solicitation; None ends that.
 
@@ -386,6 +417,9 @@ class Kernel(Protocol):
 
     def end_muting(self, descriptor: int) -> None:
         """End what `prolong_muting` began, possibly in the previous run; needs no `start`."""
+
+    def gateways_on(self, interface: str) -> list[str]:
+        """Return an interface's gateways, or raise `AddressError`."""
 
     def neighbours_on(self, interface: str) -> Deferred[list[str]]:
         """Fire with an interface's gateways and cached neighbours, or fail with `AddressError`."""

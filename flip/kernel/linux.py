@@ -24,6 +24,7 @@ from flip.kernel.addressing.table import Table
 from flip.kernel.addressing.watch import ChangeNotifier, KernelWatch
 from flip.kernel.arp_ndp import tokens
 from flip.kernel.arp_ndp.announcement import Gateways, announcement
+from flip.kernel.arp_ndp.budget import ProbeBudget
 from flip.kernel.arp_ndp.muting import Muting, close_prolonged
 from flip.kernel.arp_ndp.neighbours import cached_ips, cached_on
 from flip.kernel.arp_ndp.packets import Packets
@@ -33,7 +34,9 @@ from flip.kernel.arp_ndp.probe import (
     ArpReader,
     PendingProbes,
     question,
+    unicast_question,
 )
+from flip.kernel.arp_ndp.replies import NeighbourReplies
 from flip.kernel.blocking import outgoing
 from flip.kernel.connection_reset import ConnectionResetter
 from flip.kernel.connections import TcpConnections
@@ -50,6 +53,7 @@ from flip.kernel.interface import (
     InterfaceVips,
     Link,
     Macvlan,
+    Neighbour,
     RemoveAddress,
     Renewal,
     can_probe,
@@ -114,8 +118,10 @@ class LinuxKernel:
             resetter,
             macvlans=self._macvlans,
         )
-        # With a shared budget, the announcements of one batch would wait behind the next batch.
-        self._packets = Packets(reactor, TimeSlicer(reactor))
+        self.budget = ProbeBudget(reactor.seconds, self._table.links)
+        # With a shared time slice, the announcements of one batch would wait behind the next batch.
+        self._packets = Packets(reactor, TimeSlicer(reactor), self.budget.count)
+        self._replies = NeighbourReplies(self._sockets)
         self._gateways = Gateways(reactor.seconds)
         self._route_exists: Callable[[int, int], bool] = InterfaceRoutes(self._sockets).exist
         self._sysctl: Sysctls = sysctl
@@ -162,6 +168,7 @@ class LinuxKernel:
             reader.close()
         self._readers.clear()
         self._packets.close()
+        self._replies.close()
         self._refreshes.close()
         self._muting.close()
         self._deleter.flush()
@@ -209,6 +216,22 @@ class LinuxKernel:
     def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
         """Ask once for an address, and wait for a reply to this host."""
         return Deferred.fromCoroutine(self._probe(address, source, replies=True))
+
+    def ask_neighbour(self, neighbour: Neighbour, source: str | None) -> None:
+        """Send one request, whose reply `neighbour_replies` will return."""
+        link = self._table.links[neighbour.interface]
+        address = Address(link.name, neighbour.ip, 0)
+        self._replies.expect(address.version)
+        if source is None and address.version == 6:
+            source = str(ip_address(tokens.derived_link_local(link.mac)))
+        if neighbour.mac:
+            self._packets.send_now(unicast_question(neighbour, link.mac, source))
+        else:
+            self._packets.send_now(question(address, link.mac, source))
+
+    def neighbour_replies(self) -> list[Neighbour]:
+        """Return the neighbours that have replied since the last call."""
+        return self._replies.read()
 
     def hear_requests(self, heard: Callable[[str, bytes, bytes], None] | None) -> None:
         """Report the neighbours' requests, or stop doing so."""
@@ -301,16 +324,21 @@ class LinuxKernel:
         return Deferred.fromCoroutine(self._neighbours_on(interface))
 
     async def _neighbours_on(self, interface: str) -> list[str]:
-        links = self._table.links
-        indexes = {
-            name: links[name].number for name in links if parent_of(name, links) == interface
-        }
+        numbers = [link.number for link in self._with_macvlans(interface)]
+        return self.gateways_on(interface) + await cached_on(self._exchange, numbers)
+
+    def gateways_on(self, interface: str) -> list[str]:
+        """List the gateways of an interface and its macvlans."""
         gateways: list[str] = []
-        for name in indexes:
+        for link in self._with_macvlans(interface):
             for version in (4, 6):
-                packed_ips, _is_router = self._gateways.of(name, version, links[name])
+                packed_ips, _is_router = self._gateways.of(link.name, version, link)
                 gateways += (str(ip_address(packed)) for packed in packed_ips)
-        return gateways + await cached_on(self._exchange, indexes.values())
+        return gateways
+
+    def _with_macvlans(self, interface: str) -> list[Link]:
+        links = self._table.links
+        return [link for name, link in links.items() if parent_of(name, links) == interface]
 
     def overhear(self, ips: Collection[str], heard: Callable[[str, str, bool], None]) -> None:
         """Report when a neighbour claims or asks for one of these IPs."""

@@ -54,15 +54,27 @@ _DROP = (GIVE, 0, 0, 0)
 
 # Offsets in an Ethernet frame with an ARP packet. The Ethernet header has 14 bytes.
 _DESTINATION_MAC = 0
+_ARP_OPERATION = 14 + 6
 _ARP_SENDER_IP = 14 + 14
 _ARP_TARGET_IP = 14 + 24
 # Offsets in an Ethernet frame with an IPv6 packet, whose header has 40 bytes.
 _NEXT_HEADER = 14 + 6
 _ICMPV6_TYPE = 14 + 40
+_PACKET_TYPE = 0xFFFFF000 + 4  # SKF_AD_PKTTYPE, which is loaded like an offset
 # Offsets in a netlink message. Its header, struct nlmsghdr, has 16 bytes.
 _MESSAGE_TYPE = 4
 _MESSAGE_SEQUENCE = 8
 _ROUTE_PROTOCOL = 16 + 5  # rtm_protocol in struct rtmsg
+
+_ONLY_ARP_REPLIES = [(LOAD_HALF, 0, 0, _ARP_OPERATION), (EQUAL, 0, 1, frames.REPLY), _ACCEPT, _DROP]
+_ONLY_ADVERTISEMENTS = [
+    (LOAD_BYTE, 0, 0, _NEXT_HEADER),
+    (EQUAL, 0, 3, frames.ICMPV6),
+    (LOAD_BYTE, 0, 0, _ICMPV6_TYPE),
+    (EQUAL, 0, 1, frames.NEIGHBOUR_ADVERTISEMENT),
+    _ACCEPT,
+    _DROP,
+]
 
 
 class Sock(Protocol):
@@ -183,15 +195,7 @@ class HostSockets:
         sock = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(frames.ETHERTYPE_IPV6))
         sock.setblocking(False)
         _enlarge(sock)
-        only_advertisements = [
-            (LOAD_BYTE, 0, 0, _NEXT_HEADER),
-            (EQUAL, 0, 3, frames.ICMPV6),
-            (LOAD_BYTE, 0, 0, _ICMPV6_TYPE),
-            (EQUAL, 0, 1, frames.NEIGHBOUR_ADVERTISEMENT),
-            _ACCEPT,
-            _DROP,
-        ]
-        attach_filter(sock, only_advertisements)
+        attach_filter(sock, _ONLY_ADVERTISEMENTS)
         return sock
 
 
@@ -257,6 +261,13 @@ def listen_to_arp(
     else:
         program = [_DROP]
     attach_filter(sock, program)
+
+
+def listen_to_replies(sock: Sock, version: int) -> None:
+    """Filter a packet socket to receive the ARP replies or advertisements to this host's MAC."""
+    dropping_others = [(LOAD, 0, 0, _PACKET_TYPE), (EQUAL, 1, 0, socket.PACKET_HOST), _DROP]
+    accepting = _ONLY_ARP_REPLIES if version == 4 else _ONLY_ADVERTISEMENTS
+    attach_filter(sock, [*dropping_others, *accepting])
 
 
 def _dropping_probes(*, except_tokens: bool) -> Program:

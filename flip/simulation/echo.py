@@ -48,7 +48,7 @@ class SimulatedEcho:
     def _send(self, source: str, target: str, arrival: Callable[[], object]) -> None:
         network = self._network
         lost = network.loss and self._rng.random() < network.loss
-        if not lost and network.passes(source, target):
+        if not lost and network.routes(source, target):
             network.schedule(network.latency.draw(self._rng), arrival)
 
     def _arrive(self, address: str, nonce: int) -> bool:

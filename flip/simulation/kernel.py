@@ -16,6 +16,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from contextlib import AbstractContextManager, nullcontext
 from functools import partial
 from ipaddress import ip_network
+from itertools import permutations
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
@@ -23,6 +24,7 @@ from twisted.internet.interfaces import IReactorTime
 from flip.base.time_slicer import TimeSlicer
 from flip.errors import AddressError
 from flip.kernel.addressing.watch import ChangeNotifier
+from flip.kernel.arp_ndp.budget import ProbeBudget
 from flip.kernel.draining.interface import DrainingKernel
 from flip.kernel.fib.routing import Entry, Reroute, Route, Routing, RoutingState
 from flip.kernel.interface import (
@@ -34,7 +36,9 @@ from flip.kernel.interface import (
     InterfaceVips,
     Link,
     Macvlan,
+    Neighbour,
     RemoveAddress,
+    parent_of,
 )
 from flip.kernel.netlink.rtnetlink import pack
 from flip.kernel.subnets import Network
@@ -45,6 +49,7 @@ from flip.simulation.stack import Stack
 AT_ONCE = 50  # changes per system call
 PROBE_LIMIT = 0.2  # seconds to wait for a reply to an address probe
 OWN_MAC = "02:00:00:00:00:00"  # answers for the address of any machine
+GATEWAY_MAC = "02:00:00:ff:ff:fe"
 
 _EVERY_SUBNET = frozenset({ip_network("0.0.0.0/0"), ip_network("::/0")})
 _Results = list[AddressError | None]
@@ -67,6 +72,7 @@ class StackClient:
         self._addresses: dict[Address, Assigned] = {}
         self._places: dict[str, dict[Address, None]] = {}  # `_addresses` in order, by IP
         self._links: dict[str, Link] = {}
+        self.budget = ProbeBudget(clock.seconds, self._links)
         self._notifier = ChangeNotifier(clock, TimeSlicer(clock), self._addresses, self._links)
         # For each unfinished `apply`: its results so far, and its number of changes.
         self._pending: dict[Deferred[_Results], tuple[_Results, int]] = {}
@@ -174,6 +180,15 @@ class StackClient:
 
     def end_muting(self, descriptor: int) -> None:
         self._stack.prolonged.pop(descriptor, None)
+
+    def ask_neighbour(self, neighbour: Neighbour, source: str | None) -> None:
+        self.budget.count(neighbour.interface)
+
+    def neighbour_replies(self) -> list[Neighbour]:
+        return []
+
+    def gateways_on(self, interface: str) -> list[str]:
+        return []
 
     def neighbours_on(self, interface: str) -> Deferred[list[str]]:
         return succeed([])  # the only neighbours are the other machines
@@ -291,6 +306,7 @@ class SimulatedKernel(StackClient):
         super().__init__(machine.stack, reactor)
         self._machine = machine
         self._reactor = reactor
+        self._replies: list[Neighbour] = []  # like a socket, it also fills during a stall
 
     def start(self) -> Deferred[None]:
         self._reactor.at_end.append(self._disconnect)
@@ -304,26 +320,58 @@ class SimulatedKernel(StackClient):
         for address in addresses:
             link = self._stack.links.get(address.interface)
             if link is not None and link.up and link.announces:
-                self._machine.resources.announce(address)
+                self._announce(address)
         return succeed(None)
 
+    def _announce(self, address: Address) -> None:
+        self.budget.count(address.interface)
+        lans = self._machine.world.network.lans
+        interface = parent_of(address.interface, self._stack.links)
+        if lans is None or lans.works(self._machine.address, interface):
+            self._machine.resources.announce(address)
+
     def probe(self, address: Address, source: str | None = None) -> Deferred[str | None]:
-        return self._first_reply(address, answers(self._machine, address.ip))
+        return self._first_reply(address, answers(self._machine, address))
 
     def resolve(self, address: Address, source: str | None) -> Deferred[str | None]:
         return self._first_reply(address, replies(self._machine, address))
+
+    def ask_neighbour(self, neighbour: Neighbour, source: str | None) -> None:
+        super().ask_neighbour(neighbour, source)
+        address = Address(neighbour.interface, neighbour.ip, 0)
+        for delay, mac in replies(self._machine, address):
+            reply = neighbour._replace(mac=bytes.fromhex(mac.replace(":", "")))
+            self._machine.world.schedule(delay, partial(self._replies.append, reply))
+
+    def neighbour_replies(self) -> list[Neighbour]:
+        collected = self._replies.copy()
+        self._replies.clear()
+        return collected
+
+    def gateways_on(self, interface: str) -> list[str]:
+        lans = self._machine.world.network.lans
+        return [] if lans is None else list(lans.gateways.get(interface, ()))
+
+    def outgoing(self, ip: str) -> int | None:
+        lans = self._machine.world.network.lans
+        link = None if lans is None else self._links.get(lans.lan_of(ip))
+        return None if link is None else link.number
 
     def send_token(self, address: Address, token: bytes, *, claim: bool) -> Deferred[None]:
         link = self._stack.links.get(address.interface)
         if link is None or not link.up or not link.announces:
             return succeed(None)
         if claim:  # the frame also announces the address
-            self._machine.resources.announce(address)
+            self._announce(address)
+        else:
+            self.budget.count(address.interface)
         world = self._machine.world
         for machine in world.machines.values():
             if machine is not self._machine:
                 arrive = partial(_receive_token, machine.stack, address, token)
-                world.network.send_frame(self._machine.address, machine.address, arrive)
+                world.network.send_frame(
+                    address.interface, self._machine.address, machine.address, arrive
+                )
         return succeed(None)
 
     def _first_reply(
@@ -333,6 +381,7 @@ class SimulatedKernel(StackClient):
         link = self._stack.links.get(address.interface)
         if link is None or not link.up or not link.announces:
             return succeed(None)
+        self.budget.count(address.interface)
         reply: Deferred[str | None] = Deferred()
         limit = self._reactor.callLater(PROBE_LIMIT, reply.callback, None)
 
@@ -395,7 +444,7 @@ class SimulatedRoutes:
         """Do nothing, because there is no socket to close."""
 
 
-def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
+def answers(asker: Machine, address: Address) -> Iterator[tuple[float, str]]:
     """Yield the delay in seconds and the MAC address of each reply to an address probe.
 
     The kernel of any reachable machine that has the address replies, regardless of the state of
@@ -403,11 +452,14 @@ def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
     """
     world = asker.world
     network = asker.world.network
+    ip = address.ip
+    yield from _gateway_reply(asker, address)
     if ip in world.foreign_hosts:
         yield 2 * network.delay(), world.foreign_hosts[ip]
     for machine in world.machines.values():
         mac = OWN_MAC if ip == machine.address else machine.stack.mac_of(ip)
-        passes = network.arp_passes or network.mutual(asker.address, machine.address)
+        ways = permutations((asker.address, machine.address))
+        passes = all(network.passes_frames(address.interface, *way) for way in ways)
         if machine is not asker and mac is not None and passes:
             yield 2 * network.delay(), mac
 
@@ -415,23 +467,36 @@ def answers(asker: Machine, ip: str) -> Iterator[tuple[float, str]]:
 def replies(asker: Machine, address: Address) -> Iterator[tuple[float, str]]:
     """Broadcast a client's request, and yield the delay and the MAC address of each reply.
 
-    Unlike a probe, it and its replies can be lost, by the rules of `Network.carries`. Interfaces of
-    the same name are on the same link.
+    Unlike a probe, it and its replies can be lost, by the rules of `Network.carries_frame`.
+    Interfaces of the same name are on the same link.
     """
     world = asker.world
     network = asker.world.network
     name = address.interface
+    yield from _gateway_reply(asker, address)
     if address.ip in world.foreign_hosts:
         yield network.delay(), world.foreign_hosts[address.ip]
     for machine in world.machines.values():
         stack = machine.stack
         linked = machine is not asker and name in stack.links and stack.links[name].up
-        if linked and network.carries(asker.address, machine.address):
+        if linked and network.carries_frame(name, asker.address, machine.address):
             if stack.requested is not None:
                 stack.requested(name, asker.stack.links[name].mac, pack(address.ip))
             mac = stack.mac_of(address.ip, name)
-            if mac is not None and network.carries(machine.address, asker.address):
+            if network.lans is not None and address.ip == machine.address:
+                mac = stack.links[name].mac.hex(":")  # Linux answers for it on every link
+            if mac is not None and network.carries_frame(name, machine.address, asker.address):
                 yield 2 * network.delay(), mac
+
+
+def _gateway_reply(asker: Machine, address: Address) -> Iterator[tuple[float, str]]:
+    """Yield the delay and the MAC address of the reply, if the link's gateway is asked for."""
+    network = asker.world.network
+    ips = () if network.lans is None else network.lans.gateways.get(address.interface, ())
+    if address.ip in ips:
+        ways = permutations((asker.address, ips[0]))
+        if all(network.carries_frame(address.interface, *way) for way in ways):
+            yield 2 * network.delay(), GATEWAY_MAC
 
 
 def _receive_token(stack: Stack, address: Address, token: bytes) -> None:

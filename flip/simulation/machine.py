@@ -351,6 +351,10 @@ class Machine:
         up = link is not None and link.up
         if name == self.uplink:
             self.world.network.attach(self.address, up)
+        if (lans := self.world.network.lans) is not None:
+            update = lans.without_carrier.discard if up else lans.without_carrier.add
+            update((self.address, name))
+            self.world.network.changes += 1
         for link_changed in self.world.observers.link_changed:
             link_changed(self, name, up)
 

@@ -16,7 +16,9 @@ from twisted.internet.error import CannotListenError
 from twisted.internet.interfaces import IDelayedCall, IUDPTransport
 from zope.interface import implementer
 
+from flip.cluster.membership.second_path import Detour
 from flip.simulation.distributions import Distribution, Uniform
+from flip.simulation.lans import Lans
 
 Address = tuple[str, int]  # an IP address and a port; a plain `str` address is only the IP
 
@@ -54,6 +56,7 @@ class Network:
     :ivar largest_write: by address, the most bytes that one TCP write from or to it may have.
         A larger one stalls its connection; with a negative limit, no connection opens.
     :ivar arp_passes: true if partitions are firewall rules, which address probes pass.
+    :ivar lans: None unless the machines have several networks. Count a change in `changes`.
     :ivar changes: the number of connectivity changes so far.
     :ivar sent: datagram counts by source address.
     :ivar sent_bytes: UDP and TCP byte counts by source address.
@@ -69,6 +72,7 @@ class Network:
         self.udp_only = False
         self.largest_write: dict[str, int] = {}
         self.arp_passes = False
+        self.lans: Lans | None = None
         self.changes = 0
         self.sent: Counter[str] = Counter()
         self.sent_bytes: Counter[str] = Counter()
@@ -112,12 +116,28 @@ class Network:
     @property
     def whole(self) -> bool:
         """True if there are no partitions and no detached machines."""
+        if self.lans is not None and (self.lans.dead or self.lans.without_carrier):
+            return False
         return not self._cut and not self._detached
 
     def passes(self, source: str, target: str) -> bool:
-        """Return whether packets can travel from `source` to `target`."""
+        """Return whether packets can travel from `source` to `target`, on any path."""
         if source == target:
             return True
+        is_connected = self.lans is None or self.lans.connects(source, target)
+        return is_connected and self._is_unpartitioned(source, target)
+
+    def routes(self, source: str, target: str) -> bool:
+        """Return whether packets can travel without the second path of gossip."""
+        is_routed = self.lans is None or source == target or self.lans.routes(source, target)
+        return is_routed and self.passes(source, target)
+
+    def passes_frames(self, interface: str, source: str, target: str) -> bool:
+        """Return whether ARP and neighbour discovery can travel on a link."""
+        is_joined = self.lans is None or self.lans.joins(interface, source, target)
+        return is_joined and (self.arp_passes or self._is_unpartitioned(source, target))
+
+    def _is_unpartitioned(self, source: str, target: str) -> bool:
         return (source, target) not in self._cut and self._detached.isdisjoint((source, target))
 
     def mutual(self, one: str, two: str) -> bool:
@@ -126,6 +146,8 @@ class Network:
 
     def hinders_tcp(self, source: str, target: str, size: float = math.inf) -> bool:
         """Return whether a firewall or an MTU black hole stops a write of this size, or of any."""
+        if self.lans is not None and not self.lans.routes(source, target):
+            return True
         if not self.largest_write:
             return self.udp_only
         limit = min(self.largest_write.get(address, math.inf) for address in (source, target))
@@ -139,10 +161,19 @@ class Network:
             and not (self.loss and self._rng.random() < self.loss)
         )
 
-    def send_frame(self, source: str, target: str, arrive: Callable[[], object]) -> None:
+    def carries_frame(self, interface: str, source: str, target: str) -> bool:
+        """Return whether a client's request or its reply arrives; without `lans`, as TCP would."""
+        if self.lans is None:
+            return self.carries(source, target)
+        lost = self.loss and self._rng.random() < self.loss
+        return not lost and self.passes_frames(interface, source, target)
+
+    def send_frame(
+        self, interface: str, source: str, target: str, arrive: Callable[[], object]
+    ) -> None:
         """Call `arrive` when an ARP or neighbour discovery frame arrives, unless it is lost."""
         lost = self.loss and self._rng.random() < self.loss
-        if not lost and (self.arp_passes or self.passes(source, target)):
+        if not lost and self.passes_frames(interface, source, target):
             self.schedule(self.delay(), arrive)
 
     def delay(self) -> float:
@@ -163,7 +194,7 @@ class Network:
         held = self._held
         self._held = []
         for source, packet, target in held:
-            if self.passes(source[0], target[0]):
+            if self.routes(source[0], target[0]):
                 self.schedule(self.delay(), partial(self.arrive, source, packet, target))
 
     def open_udp(self, reactor: Reactor, address: Address, protocol: Any) -> _UDPPort:
@@ -207,12 +238,23 @@ class Network:
         for _ in range(copies):
             if self.loss and rng.random() < self.loss:
                 continue
-            if (self._cut or self._detached) and not self.passes(source_ip, target_ip):
+            if (self._cut or self._detached or self.lans) and not self.routes(source_ip, target_ip):
                 continue
             delay = self.latency.draw(rng)
             if self.reordering and rng.random() < self.reordering:
                 delay += OVERTAKEN.draw(rng)
             self.schedule(delay, partial(self.arrive, source, packet, target))
+
+    def send_detoured(
+        self, detour: Detour, source: Address, packet: bytes, target: Address
+    ) -> None:
+        """Schedule the arrival of a datagram on the second path, unless it is lost."""
+        host, port = source
+        detours = () if self.lans is None else self.lans.detours(host, target[0])
+        lost = self.loss and self._rng.random() < self.loss
+        if not lost and detour.interface in detours and self._is_unpartitioned(host, target[0]):
+            sender = str(detour.source.ip), port
+            self.schedule(self.delay(), partial(self.arrive, sender, packet, target))
 
     def arrive(self, source: Address, packet: bytes, target: Address) -> bool:
         """Deliver a datagram if its port is open; return whether it was read immediately."""
@@ -249,6 +291,10 @@ class _UDPPort:
         assert addr is not None
         if not self.reactor.dead:
             self._network.send_datagram(self.address, packet, addr)
+
+    def write_on(self, detour: Detour, datagram: bytes, addr: Address) -> None:
+        if not self.reactor.dead:
+            self._network.send_detoured(detour, self.address, datagram, addr)
 
     def receive(self, packet: bytes, source: Address) -> None:
         self._protocol.datagramReceived(packet, source)

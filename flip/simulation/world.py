@@ -21,15 +21,18 @@ from flip.cluster.consensus.revision import encode, first, shared
 from flip.config import Config
 from flip.config.build import seen_by, with_revision
 from flip.errors import ConfigError
+from flip.kernel.interface import Address
 from flip.simulation.administrator import Administrator
 from flip.simulation.daemon import SimulatedNode
 from flip.simulation.disk import MemoryDisk
 from flip.simulation.environment import Environment, Observers
 from flip.simulation.faults.facts import FaultFacts, facts_of_text
 from flip.simulation.host import validated
+from flip.simulation.lans import CLUSTER, Lans
 from flip.simulation.machine import Machine
 from flip.simulation.method import Method
 from flip.simulation.observer import WorldObserver
+from flip.simulation.placement import interfaces
 from flip.simulation.rollout import Rollout, follow
 from flip.simulation.warm_start import introduce
 
@@ -282,6 +285,42 @@ class World(Environment[Machine]):
             self.network.heal(target_ips, source_ips)
         else:
             self.network.heal()
+
+    def separate_networks(self, *, gateways: bool = True) -> Lans:
+        """Give gossip a LAN of its own, before any node starts; see `flip.simulation.lans`.
+
+        The other interfaces get the subnets 192.168.0.0/24, 192.168.1.0/24 and so on, by name. A
+        machine is only on those that its systems use.
+
+        :param gateways: whether each of those has a gateway, at .254 and fe80::254.
+        """
+        lans = self.network.lans = Lans()
+        names = [name for name in interfaces(self.base) if name != CLUSTER]
+        subnets = {name: f"192.168.{number}" for number, name in enumerate(names)}
+        if gateways:
+            lans.gateways = {name: (f"{net}.254", "fe80::254") for name, net in subnets.items()}
+            lans.ips = {(ips[0], name): ips[0] for name, ips in lans.gateways.items()}
+        for number, machine in enumerate(self.machines.values(), 1):
+            machine.uplink = None
+            machine.stack.plug_in(CLUSTER)
+            machine.stack.configure(Address(CLUSTER, machine.address, 16))
+            for name in sorted(subnets.keys() & interfaces(self.base, machine.id)):
+                ip = lans.ips[machine.address, name] = f"{subnets[name]}.{number}"
+                machine.stack.configure(Address(name, ip, 24), Address(name, f"fe80::{number}", 64))
+        return lans
+
+    def set_port(self, host: str, interface: str, *, dead: bool) -> None:
+        """Make a port drop all frames although it has a carrier, or repair it.
+
+        :param host: a machine's ID, or the address of an outside host.
+        """
+        lans = self.network.lans
+        assert lans is not None, "call `separate_networks` first"
+        address = self.machines[host].address if host in self.machines else host
+        update = lans.dead.add if dead else lans.dead.discard
+        update((address, interface))
+        self.network.changes += 1
+        self.note(f"the port of {host} on {interface} {'is dead' if dead else 'works again'}")
 
     def others(self, id: str) -> list[str]:
         return [other for other in self.machines if other != id]

@@ -8,12 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple
 
-from flip.addresses.peers.probe_paths import ProbePath
-from flip.addresses.peers.resolution import (
-    RoundOutcome,
-    outcome,
-    path_outcome,
-)
+from flip.addresses.peers.resolution import RoundOutcome, outcome
 from flip.base.points import Point
 from flip.cluster.wire.messages import ProbeReport
 from flip.kernel.interface import Address, Kernel
@@ -38,12 +33,6 @@ class Question(NamedTuple):
     interface: str
     vips: tuple[Vip, ...]
     control: str | None
-
-    @property
-    def path(self) -> ProbePath:
-        """The path that the probes take."""
-        (system, _), address = self.vips[0]
-        return ProbePath(system, self.interface, address.version, self.peer)
 
 
 class Round:
@@ -88,32 +77,6 @@ class Round:
                 own_macs = self._macs((asked.interface, vip.address.interface))
                 controlled = self._controlled(asked, vip.address, report)
                 yield asked, vip, outcome(report.macs[index], own_macs, controlled=controlled)
-
-    def remembered_paths(self) -> list[ProbePath]:
-        """Return the paths that have worked before, according to the peers."""
-        reports = self._reports.items()
-        return [self.questions[nonce].path for nonce, report in reports if report.has_worked]
-
-    def path_outcomes(self) -> dict[ProbePath, tuple[Vip, RoundOutcome]]:
-        """Return the best outcome over each path, with a VIP that was asked for."""
-        ranking = list(RoundOutcome)  # the best first
-        best: dict[ProbePath, tuple[Vip, RoundOutcome]] = {}
-        for nonce, asked in self.questions.items():
-            result = RoundOutcome.UNKNOWN
-            if (report := self._reports.get(nonce)) is not None:
-                own_macs = self._macs(
-                    {asked.interface, *(vip.address.interface for vip in asked.vips)}
-                )
-                controlled = self._controlled(asked, asked.vips[0].address, report)
-                result = path_outcome(
-                    report.macs[: len(asked.vips)], own_macs, controlled=controlled
-                )
-            if asked.path in best:
-                _, best_result = best[asked.path]
-                if ranking.index(result) >= ranking.index(best_result):
-                    continue
-            best[asked.path] = asked.vips[0], result
-        return best
 
     def _controlled(self, asked: Question, vip: Address, report: ProbeReport) -> bool:
         """Return whether this host has received and answered the request for the control."""

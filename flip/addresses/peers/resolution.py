@@ -18,7 +18,8 @@ from flip.kernel.interface import Address
 MISSES = 20  # rounds with the outcome `SILENT`, and no answer in between, that raise the alarm
 PATIENCE = 4  # consecutive rounds without an outcome, after which a VIP waits for its next turn
 _PATIENCE_PER_MISS = 2  # further such rounds for each miss so far
-UNHEARD = b"\0"  # in place of a MAC address: no reply, but the peer may have dropped one
+# In place of a MAC address: no reply, but the peer may have dropped one, or has not asked.
+UNHEARD = b"\0"
 
 
 class RoundOutcome(enum.Enum):
@@ -44,24 +45,8 @@ def outcome(mac: bytes, own: Collection[bytes], *, controlled: bool) -> RoundOut
     return RoundOutcome.FOREIGN if mac else RoundOutcome.SILENT
 
 
-def path_outcome(
-    macs: Collection[bytes], own: Collection[bytes], *, controlled: bool
-) -> RoundOutcome:
-    """Return what a round shows about the way from the peer to the owner.
-
-    It is `SILENT` if nothing came through, and `FOREIGN` if something did that verifies no VIP.
-
-    :param macs: the responder for each VIP; see `outcome`, also for the other arguments.
-    """
-    if any(mac in own for mac in macs):
-        return RoundOutcome.ANSWERED
-    if controlled or any(mac not in (b"", UNHEARD) for mac in macs):
-        return RoundOutcome.FOREIGN
-    return RoundOutcome.SILENT
-
-
 class Evidence(NamedTuple):
-    """The rounds since the last answer for a VIP, or over a path.
+    """The rounds since the last answer for a VIP.
 
     While this is `open`, the rounds follow each other at once, and count as one turn.
 

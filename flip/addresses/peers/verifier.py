@@ -1,7 +1,8 @@
 """The peer's side of peer probes: asks for a VIP as a client would, and reports the responder.
 
 The owner's side is `flip.addresses.peers.peer_probes`. A request names some VIPs and a control
-address (see `flip.addresses.peers.resolution`).
+address (see `flip.addresses.peers.resolution`). The link watch sends the same request for its
+neighbours.
 """
 
 from __future__ import annotations
@@ -11,7 +12,6 @@ from ipaddress import ip_address
 
 from twisted.internet.defer import Deferred, DeferredList
 
-from flip.addresses.peers.probe_paths import ProbePath, ProbePaths
 from flip.addresses.peers.resolution import UNHEARD, is_on_link, source_for
 from flip.addresses.vips.managed import assignment
 from flip.addresses.vips.view import ViewHolder, is_probed
@@ -19,6 +19,8 @@ from flip.base.log import Logger
 from flip.cluster.wire.messages import ProbeReport, ProbeRequest
 from flip.errors import HookFailed
 from flip.kernel.interface import Address, Kernel, Link, can_probe
+
+RESERVE = 2  # frames of the budget that probes of VIPs leave to the link watch, which is urgent
 
 _log = Logger()
 
@@ -28,7 +30,6 @@ class Verifier:
 
     :param configured: returns a data point's members, and its config with an interface.
     :param send: sends a message to a peer.
-    :param paths: learns the way back from an owner whose VIP has replied.
     """
 
     def __init__(
@@ -37,31 +38,17 @@ class Verifier:
         view: ViewHolder,
         configured: Callable[[str, str], tuple[tuple[str, ...], str]],
         send: Callable[[str, ProbeReport], None],
-        paths: ProbePaths | None = None,
     ) -> None:
         self._kernel = kernel
         self._view = view
         self._configured = configured
         self._send = send
-        self._paths = paths or ProbePaths(can_ask=lambda peer: False)
 
     def requested(self, owner: str, request: ProbeRequest) -> None:
         """Probe, and send the report; send nothing if this node cannot probe."""
         Deferred.fromCoroutine(self._probe(owner, request)).addErrback(
             lambda failure: _log.failure("unexpected error while verifying a VIP", failure)
         )
-
-    def own_addresses(self, interface: str) -> list[Address]:
-        """Return an interface's addresses that answer and are not VIPs, and so never move."""
-        return [
-            address
-            for address, assigned in self._kernel.addresses().items()
-            if not assigned.marked
-            and assigned.serving
-            and address.interface == interface
-            and address.ip not in self._view.current.cluster_vips
-            and not address.ip.startswith("127.")  # the anchor of a shared lease
-        ]
 
     async def _probe(self, owner: str, request: ProbeRequest) -> None:
         interface = self._interface(request)
@@ -70,6 +57,10 @@ class Verifier:
             return
         if (sources := self._sources(interface, request)) is None:
             return
+        vips = self._affordable(interface, request)
+        if vips < 1:
+            return
+        del sources[vips : len(request.vips)]
         # The control is last, so that a rate limit or a full queue drops it before any VIP.
         asked = (
             self._kernel.resolve(Address(interface, ip, 128 if ":" in ip else 32), source)
@@ -83,18 +74,18 @@ class Verifier:
             bytes.fromhex(mac.replace(":", "")) if mac else self._no_reply(ip, link)
             for (ip, _source), mac in zip(sources, responders, strict=True)
         )
-        path = ProbePath(request.system, interface, ip_address(request.vips[0]).version, owner)
+        macs = (*macs[:vips], *[UNHEARD] * (len(request.vips) - vips), *macs[vips:])
         report = ProbeReport(  # `send` fills in the incarnation and the digest
-            incarnation=0,
-            digest=0,
-            nonce=request.nonce,
-            asker=link.mac,
-            macs=macs,
-            has_worked=path in self._paths.proven,
+            incarnation=0, digest=0, nonce=request.nonce, asker=link.mac, macs=macs
         )
         self._send(owner, report)
-        if any(responders[: len(request.vips)]):
-            self._paths.reached(path)
+
+    def _affordable(self, interface: str, request: ProbeRequest) -> int:
+        """Return for how many of a request's VIPs the budget suffices, beside its control."""
+        room = self._kernel.budget.room(interface)
+        if str(ip_address(request.vips[0])) in self._view.current.cluster_vips:
+            room -= RESERVE
+        return min(len(request.vips), room - 1 if request.control else room)
 
     def _no_reply(self, ip: str, link: Link) -> bytes:
         """Return what to report for an IP that has not replied: `UNHEARD` or, if certain, b"".
@@ -104,7 +95,7 @@ class Verifier:
         """
         hears = (
             ":" not in ip
-            or is_on_link(ip, self.own_addresses(link.name))
+            or is_on_link(ip, own_addresses(self._kernel, self._view, link.name))
             or self._kernel.outgoing(ip) == link.number
         )
         return b"" if hears else UNHEARD
@@ -127,13 +118,26 @@ class Verifier:
         if any(len(packed_ip) not in (4, 16) for packed_ip in packed):  # bytes in IPv4 and IPv6
             return None
         ips = [str(ip_address(packed_ip)) for packed_ip in packed]
-        own_addresses = self.own_addresses(interface)
-        source = source_for(ips[: len(request.vips)], own_addresses)
+        own = own_addresses(self._kernel, self._view, interface)
+        source = source_for(ips[: len(request.vips)], own)
         # A control of the same IP version is asked for in exactly the same way.
         vip_length = len(packed[0])
         pairs = [
-            (ip, source if len(packed_ip) == vip_length else source_for([ip], own_addresses))
+            (ip, source if len(packed_ip) == vip_length else source_for([ip], own))
             for ip, packed_ip in zip(ips, packed, strict=True)
         ]
         # Like a client, a peer solicits only from an address that it has.
         return None if any(":" in ip and not source for ip, source in pairs) else pairs
+
+
+def own_addresses(kernel: Kernel, view: ViewHolder, interface: str) -> list[Address]:
+    """Return an interface's addresses that answer and are not VIPs, and so never move."""
+    return [
+        address
+        for address, assigned in kernel.addresses().items()
+        if not assigned.marked
+        and assigned.serving
+        and address.interface == interface
+        and address.ip not in view.current.cluster_vips
+        and not address.ip.startswith("127.")  # the anchor of a shared lease
+    ]

@@ -109,6 +109,8 @@ def _show_node(status: NodeStatus, page: Page, *, verbose: bool) -> None:
     if witness is not None and witness["reached"]:
         answering = [address for address, ago in witness["answered"].items() if ago is not None]
         page.line(f"witness reachable: {', '.join(answering)}")
+    if paths := _second_paths(status):
+        page.paragraph(Cell("second path for gossip:"), paths)
     config = status["config"]
     version = f" (config_version {config['version']})" if config["version"] else ""
     if config["revision"]:
@@ -125,6 +127,17 @@ def _show_node(status: NodeStatus, page: Page, *, verbose: bool) -> None:
     for note in (*config["notes"], *installation_notes(status["version"])):
         page.paragraph(Cell("note:", "yellow"), note)
     page.line()
+
+
+def _second_paths(status: NodeStatus) -> str:
+    """Describe the second paths to the running peers; empty if this node has none."""
+    words = {True: "works", False: "does not work", None: "is being tested"}
+    peers: dict[str, list[str]] = {}
+    for id, member in status["members"].items():
+        if (path := member.get("second_path")) and member["reachable"]:
+            state = "is in use" if path["needed"] else words[path["works"]]
+            peers.setdefault(f"{state} on {path['interface']}", []).append(id)
+    return "; ".join(f"{state} to {', '.join(ids)}" for state, ids in peers.items())
 
 
 def _quorum_rule(status: NodeStatus) -> str:

@@ -373,11 +373,13 @@ async def diagnose(
 
 
 def firewalled(membership: Membership, silent: list[str]) -> dict[str, str]:
-    """Return a firewall hint for each node in `silent` that responds over UDP but not TCP."""
+    """Return the likely cause for each node in `silent` that responds over UDP but not TCP."""
     roster = membership.roster
     reachable = membership.quorum_tracker.reachable
+    obstacle = membership.protocol.second_path.tcp_obstacle
+    advice = f"check {CHECK_TCP}, and that its disk works"
     return {
-        id: f"responds over UDP but not over TCP; check {CHECK_TCP}, and that its disk works"
+        id: f"responds over UDP but not over TCP; {obstacle((id,)) or advice}"
         for id in silent
         if id in roster and roster.present(id) and reachable.get(id)
     }

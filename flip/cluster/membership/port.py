@@ -6,6 +6,7 @@ import errno
 import math
 import select
 import socket
+import struct
 import sys
 from collections import deque
 from typing import Any
@@ -21,6 +22,7 @@ from twisted.python.failure import Failure
 from flip.base.container import Remedy
 from flip.base.log import Logger
 from flip.base.timers import Timers
+from flip.cluster.membership.second_path import Detour
 from flip.config import Config
 from flip.config.lost_address import lost_address_advice
 from flip.errors import CannotListen
@@ -36,6 +38,8 @@ STALE = 1.5  # seconds after which a queued datagram is discarded; its sender ha
 RECEIVE_BUFFER = 4 * 1024 * 1024  # bytes; buffers about 10,000 datagrams during a stall
 SO_RCVBUFFORCE = 33  # Linux, <asm-generic/socket.h>: root may exceed net.core.rmem_max
 CS6 = 0xC0  # network control (RFC 2474, RFC 4594): gossip must not queue behind bulk data
+
+_PACKET_INFO = struct.Struct("=i4s4x")  # in_pktinfo: the interface index, and the source address
 
 _log = Logger()
 
@@ -149,6 +153,15 @@ class GossipPort(Port):
         if addr is None:
             raise ValueError("a datagram needs an address: this port is not connected")
         self.socket.sendto(datagram, addr)
+
+    def write_on(self, detour: Detour, datagram: bytes, addr: tuple[str, int]) -> None:
+        """Send a datagram out of a link, whatever the routes say.
+
+        :raises OSError: the kernel rejects the packet.
+        """
+        info = _PACKET_INFO.pack(detour.number, detour.source.packed)
+        control = socket.IPPROTO_IP, socket.IP_PKTINFO, info
+        self.socket.sendmsg([datagram], [control], socket.MSG_DONTROUTE, addr)
 
 
 def listen_udp(reactor: Any, port: int, protocol: DatagramProtocol, interface: str) -> Any:

@@ -161,6 +161,7 @@ class Membership(Service):
             barred=barred,
         )
         self.sync.yields = self.refusals.yields_to
+        self.sync.obstacle = self.protocol.second_path.tcp_obstacle
         self._sockets = NodeSockets(reactor, self.protocol, self.sync)
         self._anti_entropy = AntiEntropy(
             self._active,

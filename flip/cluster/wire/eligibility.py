@@ -136,6 +136,7 @@ class ExclusionCause(enum.IntEnum):
     STOPPING = 23, _State.DRAINED, "stopped", "handing over before it stops"
     UNSAFE = 24, _State.EXCLUDED, "unfit", "a new node does not start with an unsafe set-up"
     CLOUD = 25, _State.UNFIT, "unfit", "cannot use the cloud's API"
+    STRANDED = 26, _State.FAILING, "link", "cut off from the cluster's network"
 
     def describe(self, parts: Sequence[str]) -> str:
         """Return the `message`, naming what the system starts (`System.started_parts`)."""

@@ -2,11 +2,13 @@
 
 Members gossip these *impairments* in their records, so that every node gives the same health
 verdict. Only `no_grants` and `no_voters` affect decisions, about handovers and eligibility in
-exclusive systems, `paused`, which keeps peers from stopping stray units, and those about a cloud.
+exclusive systems, `paused`, which keeps peers from stopping stray units, `detoured` and `stranded`,
+and those about a cloud.
 
 The field has a byte of flags, a byte with the number of entries, the entries, and a bitmap of
 `indirect` over the sorted server IDs. An entry is the index of a field of `Defects` in one byte,
-and a hash of the data point in three; or `_NO_VOTERS`, and a hash of a list of voters.
+and a hash of the data point in three. Three further kinds of entry have a hash of server IDs
+instead: `_NO_VOTERS`, `_DETOURED` and `_STRANDED`.
 """
 
 from __future__ import annotations
@@ -29,7 +31,10 @@ _FAILED_PROGRAM = 4
 _PAUSED = 8
 _NO_CLOUD = 16
 _ACQUIRE_PENALTY = 32
-_NO_VOTERS = 255  # the kind of an entry that is no defect
+# The kinds of the entries that are no defects.
+_STRANDED = 253
+_DETOURED = 254
+_NO_VOTERS = 255
 _HEADER = 2  # bytes
 _ENTRY = 4  # bytes
 
@@ -49,7 +54,7 @@ class Defects(NamedTuple):
     :ivar blocked: wanted, but not acquired because a different host answers for the VIP.
     :ivar unconfirmed: held, but no verification has passed since it was started.
     :ivar overdue: unconfirmed, although it has been verified repeatedly.
-    :ivar unreachable: held, but a peer no longer gets any answer from the host on that link.
+    :ivar unreachable: on a link on which the member reaches no neighbour; it need not be held.
     :ivar unfinished: held, but `on_acquire` has yet to succeed.
     :ivar unrouted: claimed, but its cloud routes it elsewhere.
     :ivar routing: the same, during a takeover that is on schedule.
@@ -100,6 +105,9 @@ class Impairments(NamedTuple):
         this empty; see `lacks_voters`.
     :ivar no_cloud: it cannot use the API of a cloud.
     :ivar acquire_penalty: it has the penalty for a failing `on_acquire` in some system.
+    :ivar detoured: the peers that it hears only on the second path. `reported` leaves this and
+        `stranded` empty; see `has_lost_first_path` and `calls_stranded`.
+    :ivar stranded: the peers that it has lost on a network that it otherwise finds working.
     """
 
     no_witness: bool = False
@@ -111,6 +119,8 @@ class Impairments(NamedTuple):
     no_voters: frozenset[Voters] = frozenset()
     no_cloud: bool = False
     acquire_penalty: bool = False
+    detoured: frozenset[str] = frozenset()
+    stranded: frozenset[str] = frozenset()
 
     def encode(self, servers: Iterable[str]) -> bytes:
         """Return the field as docs/internals/protocol.md defines it; empty if nothing is wrong."""
@@ -131,6 +141,8 @@ class Impairments(NamedTuple):
             for point in sorted(points)[: None if kind in _COMPLETE else NAMED]
         ]
         entries += map(_voters_entry, sorted(self.no_voters)[:NAMED])
+        for kind, ids in ((_DETOURED, self.detoured), (_STRANDED, self.stranded)):
+            entries += (_server_entry(kind, id) for id in sorted(ids)[:NAMED])
         bits = sum(1 << place for place, id in enumerate(sorted(servers)) if id in self.indirect)
         indirect = bits.to_bytes((bits.bit_length() + 7) // 8, "little")
         return b"".join((bytes([flags, len(entries)]), *entries, indirect))
@@ -188,6 +200,26 @@ def _tag(names: Iterable[str]) -> bytes:
 
 def _voters_entry(voters: Voters) -> bytes:
     return bytes([_NO_VOTERS]) + _tag(sorted(voters))
+
+
+def _server_entry(kind: int, id: str) -> bytes:
+    return bytes([kind]) + _tag((id,))
+
+
+def _names_server(record: Record | None, kind: int, id: str) -> bool:
+    if record is None or not record.impairments:
+        return False
+    return _server_entry(kind, id) in _entries(record.impairments)
+
+
+def has_lost_first_path(record: Record | None, peer: str) -> bool:
+    """Return whether a member reports that it hears a peer only on the second path."""
+    return _names_server(record, _DETOURED, peer)
+
+
+def calls_stranded(record: Record | None, peer: str) -> bool:
+    """Return whether a member reports that the cluster's network works, except for a peer."""
+    return _names_server(record, _STRANDED, peer)
 
 
 def lacked_voters(record: Record | None) -> set[bytes]:

@@ -370,4 +370,5 @@ class Table:
             port=message.port, lower=message.lower, mtu=message.mtu,
             vrf=message.vrf, table=message.table,
             enabled=bool(message.flags & UP), selective=message.selective,
+            parent=message.parent, master=message.master,
         )  # fmt: skip

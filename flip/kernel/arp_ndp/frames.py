@@ -135,6 +135,13 @@ def solicitation_to(
     return discovery(mac, address, destination, body + _option(SOURCE_LINK_LAYER, mac), broadcast)
 
 
+def unicast_solicitation(mac: bytes, address: bytes, neighbour: bytes, target_mac: bytes) -> bytes:
+    """Return a solicitation that confirms a known neighbour (RFC 4861, 7.3.3); Ethernet only."""
+    body = _DISCOVERY_HEADER.pack(NEIGHBOUR_SOLICITATION, 0, 0, 0) + neighbour
+    packet = _packet(address, neighbour, body + _option(SOURCE_LINK_LAYER, mac))
+    return _framed(target_mac, mac, ETHERTYPE_IPV6, packet)
+
+
 def _option(kind: int, mac: bytes) -> bytes:
     """Return a link-layer address option: its type, its length in units of 8 bytes, the MAC."""
     padding = -(2 + len(mac)) % 8  # for InfiniBand it precedes the address (RFC 4391, 9.3)
@@ -144,14 +151,19 @@ def _option(kind: int, mac: bytes) -> bytes:
 def discovery(
     mac: bytes, source: bytes, destination: bytes, message: bytes, broadcast: bytes = BROADCAST
 ) -> bytes:
-    """Return a neighbour discovery message as a multicast frame, with its checksum filled in."""
+    """Return a neighbour discovery message as a multicast frame."""
+    packet = _packet(source, destination, message)
+    return _framed(_group(destination, broadcast), mac, ETHERTYPE_IPV6, packet)
+
+
+def _packet(source: bytes, destination: bytes, message: bytes) -> bytes:
+    """Return a neighbour discovery message as an IPv6 packet, with its checksum filled in."""
     pseudo_header = source + destination + struct.pack("!II", len(message), ICMPV6)
     total = checksum(pseudo_header + message)
     message = message[:2] + total.to_bytes(2, "big") + message[4:]  # the checksum field
     # The hop limit must be 255: neighbours drop messages that may have crossed a router.
     header = _IPV6_HEADER.pack(6 << 28 | CS6 << 20, len(message), ICMPV6, 255)
-    packet = header + source + destination + message
-    return _framed(_group(destination, broadcast), mac, ETHERTYPE_IPV6, packet)
+    return header + source + destination + message
 
 
 def _group(destination: bytes, broadcast: bytes) -> bytes:

@@ -20,9 +20,13 @@ GONE = {errno.ENETDOWN, errno.ENODEV, errno.ENXIO, errno.ENETUNREACH}  # down or
 
 
 class Packets:
-    """Sends frames without blocking the event loop."""
+    """Sends frames without blocking the event loop.
 
-    def __init__(self, reactor: Any, pace: TimeSlicer) -> None:
+    :param sent: called with the interface of each frame.
+    """
+
+    def __init__(self, reactor: Any, pace: TimeSlicer, sent: Callable[[str], None]) -> None:
+        self._sent = sent
         self._reactor = reactor
         self._pace = pace
         self._sockets: FrameSockets | None = None
@@ -58,6 +62,15 @@ class Packets:
         if failed:
             raise next(iter(failed.values()))
 
+    def send_now(self, frame: Frame) -> None:
+        """Send one frame without waiting.
+
+        :raises AddressError: sending failed, or the queue is full.
+        """
+        if not self._try_send(frame):
+            interface, _ = frame
+            raise AddressError(f"Cannot send on {interface}: its queue is full.", errno.ENOBUFS)
+
     async def _send_later(self, frame: Frame) -> None:
         interface, _ = frame
         deadline = self._reactor.seconds() + LIMIT
@@ -75,12 +88,14 @@ class Packets:
         """Try to send a frame; return False to retry. A frame for a `GONE` interface is dropped."""
         if self._sockets is None:
             raise AddressError("Packet not sent: this node is not started or is stopping.")
+        interface, _ = frame
         try:
             self._sockets.send(*frame)
         except OSError as error:
             if error.errno in FULL:
                 return False
             if error.errno not in GONE:
-                interface, _ = frame
                 raise socket_error(f"Cannot send on {interface}", error) from error
+        else:
+            self._sent(interface)
         return True

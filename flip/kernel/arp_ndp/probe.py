@@ -23,7 +23,7 @@ from twisted.internet.defer import Deferred, succeed
 from flip.base.timers import Timers
 from flip.kernel.arp_ndp import frames, tokens
 from flip.kernel.arp_ndp.announcement import Frame
-from flip.kernel.interface import Address, Link, is_macvlan, parent_of
+from flip.kernel.interface import Address, Link, Neighbour, is_macvlan, parent_of
 from flip.kernel.netlink.rtnetlink import format_ip, pack
 from flip.kernel.readers import Reader
 from flip.kernel.sockets import Sock, listen_to_advertisements, listen_to_arp
@@ -61,6 +61,15 @@ def question(address: Address, mac: bytes, source: str | None = None) -> Frame:
     if address.version == 4:
         return address.interface, frames.arp(frames.REQUEST, mac, bytes(4), bytes(6), target)
     return address.interface, frames.solicitation_to(mac, tokens.derived_link_local(mac), target)
+
+
+def unicast_question(neighbour: Neighbour, mac: bytes, source: str | None) -> Frame:
+    """Return a request that only a neighbour with a known MAC receives; IPv6 needs a `source`."""
+    target = pack(neighbour.ip)
+    sender = pack(source) if source else bytes(4)
+    if len(target) == 4:
+        return neighbour.interface, frames.request_to(mac, sender, target, neighbour.mac)
+    return neighbour.interface, frames.unicast_solicitation(mac, sender, target, neighbour.mac)
 
 
 def read_arp(frame: bytes) -> tuple[bytes, bytes] | None:

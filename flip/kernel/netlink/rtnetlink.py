@@ -76,6 +76,7 @@ LOWER = 5  # IFLA_LINK
 PER_FAMILY = 26  # IFLA_AF_SPEC
 MTU = 4
 MASTER = 10
+LOWER_NAMESPACE = 37  # IFLA_LINK_NETNSID: present if `LOWER` is in a different namespace
 ALTERNATIVE_NAME = 53
 LINK_INFO = 18  # IFLA_LINKINFO, which nests the next four
 KIND = 1  # IFLA_INFO_KIND
@@ -169,6 +170,8 @@ class LinkMessage(NamedTuple):
     vrf: int = 0
     table: int = 0
     selective: bool = False
+    parent: int = 0
+    master: int = 0
 
 
 def new_address(
@@ -347,7 +350,9 @@ def read_link(payload: memoryview) -> LinkMessage | None:
     promotes = _promotes(fields.get(PER_FAMILY))
     link_info = attributes(fields[LINK_INFO]) if LINK_INFO in fields else {}
     master_kind = link_info.get(MASTER_KIND)
-    is_macvlan_kind = KIND in link_info and text(link_info[KIND]) == "macvlan"
+    kind = text(link_info[KIND]) if KIND in link_info else None
+    is_macvlan_kind = kind == "macvlan"
+    has_parent = kind in ("vlan", "macvlan", "ipvlan") and LOWER_NAMESPACE not in fields
     lower = unpack(NUMBER, fields[LOWER])[0] if is_macvlan_kind and LOWER in fields else None
     # Unlike a bridge or bond, a VRF does not take over the frames of its members.
     port = text(master_kind) if master_kind and text(master_kind) != "vrf" else None
@@ -360,6 +365,8 @@ def read_link(payload: memoryview) -> LinkMessage | None:
         vrf=0 if port else read_number(fields, MASTER),
         table=_table(link_info),
         selective=read_number(macvlan_data, MODE) == SOURCE_MODE,
+        parent=read_number(fields, LOWER) if has_parent else 0,
+        master=read_number(fields, MASTER) if port else 0,
     )  # fmt: skip
 
 

@@ -35,7 +35,14 @@ def readiness_problems(status: NodeStatus, alarms: Sequence[Alarm]) -> Iterator[
         yield _no_quorum(status, alarms)
     elif not status["settled"]:
         text = "not ready: this node acquires no resources until the initial sync has finished"
-        yield Alarm(AlarmCode.NOT_READY, text)
+        is_detoured = any(map(_is_detoured, status["members"].values()))
+        action = "Repair the cluster's network" if is_detoured else None
+        yield Alarm(AlarmCode.NOT_READY, text, action=action)
+
+
+def _is_detoured(member: MemberStatus) -> bool:
+    """Return whether TCP to a peer must fail, which the alarm about the network explains."""
+    return "second_path" in member and member["second_path"]["needed"]
 
 
 def _no_quorum(status: NodeStatus, alarms: Sequence[Alarm]) -> Alarm:
@@ -99,7 +106,7 @@ def _contact_problems(status: NodeStatus, missing: list[str]) -> Iterator[Alarm]
         )
         yield Alarm(AlarmCode.NODE_UNREACHABLE, text, nodes=(id,))
     for id, member in status["members"].items():
-        if member["sync"]["error"] and id not in missing:
+        if member["sync"]["error"] and id not in missing and not _is_detoured(member):
             error = member["sync"]["error"]
             text = f"{id}: state sync over TCP failed: {error} (port {_port(member)})"
             yield Alarm(AlarmCode.SYNC_FAILED, text, nodes=(id,))

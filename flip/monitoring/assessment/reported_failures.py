@@ -10,6 +10,7 @@ from flip.base.points import Point
 from flip.base.raised_alarm import Alarm
 from flip.cluster.wire import impairments
 from flip.cluster.wire.claims import Phase
+from flip.cluster.wire.eligibility import ExclusionCause, exclusion_cause
 from flip.cluster.wire.impairments import Impairments
 from flip.config import Config
 from flip.monitoring.assessment.cluster_model import ServerView, data_in
@@ -34,6 +35,8 @@ def peer_failures(
         if id == config.id:
             continue  # it has more detailed alarms of its own
         yield from _reported_failures(config, id, host.impairments)
+        if host.impairments.defects.unreachable:
+            yield _silent_link(config, id, host)
         yield from _stuck_releases(config, id, host, transitions)
 
 
@@ -56,8 +59,6 @@ def _reported_failures(config: Config, id: str, reported: Impairments) -> Iterat
         more = " and perhaps more" if len(dead) >= impairments.NAMED else ""
         text = f"{id} holds {few(dead, NAMED)}{more}, but peers get no ARP or neighbour reply"
         yield _of_peer(AlarmCode.ADDRESS_UNANSWERED, text, id)
-    if defects.unreachable:
-        yield _unreachable(config, id, min(defects.unreachable))
     if reported.paused:
         text = f"{id} is paused, and does not react to a failure of its service"
         yield Alarm(AlarmCode.PAUSED, text, nodes=(id,), origin=id)
@@ -91,15 +92,20 @@ def _stuck_releases(
             yield Alarm(AlarmCode.RELEASE_FAILED, text, name, action, nodes=(id,), origin=id)
 
 
-def _unreachable(config: Config, owner: str, point: Point) -> Alarm:
-    """Return the alarm about a peer's lost link; its record names only the data point."""
+def _silent_link(config: Config, id: str, host: ServerView) -> Alarm:
+    """Return the alarm about a peer's silent link; its record names only data points on it."""
+    points = sorted(host.impairments.defects.unreachable)
+    links = few(list(dict.fromkeys(_link_of(config, id, point) for point in points)), NAMED)
+    name, _ = points[0]
+    if host.record is not None and exclusion_cause(host.record, name) is ExclusionCause.LINK:
+        return _of_peer(AlarmCode.LINK_CUT, f"{id} is cut off from {links}", id)
+    text = f"{id} no longer reaches any neighbour on {links}, so its clients may be cut off"
+    return _of_peer(AlarmCode.ADDRESS_UNREACHABLE, text, id)
+
+
+def _link_of(config: Config, id: str, point: Point) -> str:
+    """Describe the link of a data point; only its host knows the name of a detected interface."""
     name, datum = point
-    peers = [id for id in config.servers_of(name) if id != owner]
-    prober = peers[0] if len(peers) == 1 else "a peer"
-    listed = owner in config.servers_of(name) and datum in config.systems[name].points
-    interface = config.config_on(owner, name, datum).get("interface") if listed else None
-    text = (
-        f"{name}: {prober} no longer reaches {owner} or its VIP {datum} on"
-        f" {interface or 'that link'}, so clients may be cut off too"
-    )
-    return _of_peer(AlarmCode.ADDRESS_UNREACHABLE, text, owner)
+    listed = id in config.servers_of(name) and datum in config.systems[name].points
+    interface = config.config_on(id, name, datum).get("interface") if listed else None
+    return interface or f"the network of {datum}"

@@ -69,20 +69,17 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
             f" for {'them' if len(ips) > 1 else 'it'}, although the host answers on that link"
         )
         yield Alarm(AlarmCode.ADDRESS_UNANSWERED, text, name)
-    yield from _lost_paths(node)
+    yield from _silent_links(node)
 
 
-def _lost_paths(node: NodeParts) -> Iterator[Alarm]:
-    """Yield an alarm for each system with a link on which a peer's probes no longer arrive."""
-    lost_links: dict[str, list[str]] = {}
-    lost = node.addresses.lost_paths() if node.addresses else {}
-    for path, (system, datum) in sorted(lost.items()):
-        lost_links.setdefault(system, []).append(
-            f"{path.peer} no longer reaches {node.config.id} or its VIP {datum} on {path.interface}"
-        )
-    for system, texts in lost_links.items():
-        text = f"{system}: {few(list(dict.fromkeys(texts)))}, so clients may be cut off too"
-        yield Alarm(AlarmCode.ADDRESS_UNREACHABLE, text, system)
+def _silent_links(node: NodeParts) -> Iterator[Alarm]:
+    """Yield an alarm for each system with a link on which this host reaches no neighbour."""
+    messages: dict[tuple[AlarmCode, str], list[str]] = {}
+    for (system, _), message, is_cut in node.addresses.silent_links() if node.addresses else ():
+        code = AlarmCode.LINK_CUT if is_cut else AlarmCode.ADDRESS_UNREACHABLE
+        messages.setdefault((code, system), []).append(message)
+    for (code, system), texts in messages.items():
+        yield Alarm(code, f"{system}: {'; '.join(texts)}", system)
 
 
 def _gates(node: NodeParts) -> list[AnnouncementGate]:

@@ -57,6 +57,8 @@ def impairments(node: NodeParts) -> Impairments:
         no_voters=node.voter_watch.lacking,
         no_cloud=node.cloud is not None and node.cloud.is_failing,
         acquire_penalty=bool(node.acquire_failures.demoted),
+        detoured=membership.protocol.second_path.lost,
+        stranded=node.addresses.networks.gossip.stranded_peers if node.addresses else frozenset(),
     )
 
 

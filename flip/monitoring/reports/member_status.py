@@ -24,6 +24,7 @@ from flip.monitoring.assessment.status_types import (
     MemberStatus,
 )
 from flip.monitoring.parts import NodeParts
+from flip.monitoring.reports.network_status import second_path
 
 
 def member_status(node: NodeParts, member: Member, now: float) -> MemberStatus:
@@ -38,7 +39,7 @@ def member_status(node: NodeParts, member: Member, now: float) -> MemberStatus:
     sync = membership.sync
     is_me = member.id == node.config.id
     host = f"[{server.ip}]" if ":" in server.ip else server.ip
-    return {
+    status: MemberStatus = {
         "state": membership.roster.state(member.id).value,
         "status": Status(record.status).name.lower() if record else None,
         "incarnation": member.incarnation,
@@ -57,6 +58,9 @@ def member_status(node: NodeParts, member: Member, now: float) -> MemberStatus:
         "paused": bool(node.reconciler.pauses) if is_me else reported(record).paused,
         "systems": {},
     }
+    if not is_me and (path := second_path(node, member.id)) is not None:
+        status["second_path"] = path
+    return status
 
 
 def claimed_by_system(node: NodeParts, member: Member) -> Mapping[str, Claimed]:

@@ -9,9 +9,11 @@ from itertools import product
 from typing import NamedTuple
 
 from flip.base.abbreviation import few
+from flip.base.advice import CHECK_TCP
 from flip.cluster.consensus.revision import Revision
 from flip.cluster.leases.lease import majority
 from flip.cluster.membership.quorum import has_quorum
+from flip.cluster.membership.second_path import SecondPath
 from flip.cluster.wire.claims import Phase
 from flip.cluster.wire.messages import ConsensusResponse, Record, Status
 from flip.config import Config, System
@@ -252,7 +254,9 @@ def lockouts(before: Revision, after: Revision, behind: Collection[str]) -> Iter
         )
 
 
-def stragglers(running: Iterable[str], answered: Collection[str], voters: int) -> Iterator[str]:
+def stragglers(
+    running: Iterable[str], answered: Collection[str], voters: int, path: SecondPath
+) -> Iterator[str]:
     """Yield the reason why `running` nodes may miss the change, and so acquire nothing (R7).
 
     If most voters are silent, the commit itself fails, with a diagnosis for each of them.
@@ -261,11 +265,12 @@ def stragglers(running: Iterable[str], answered: Collection[str], voters: int) -
     """
     silent = [id for id in running if id not in answered]
     if silent and len(answered) >= majority(voters):
+        obstacle = path.tcp_obstacle(silent)
+        advice = f"Use a node that reaches all others, and check {CHECK_TCP}"
         yield (
             f"servers: no answer over TCP from {few(silent, LISTED)}; a running node that misses a"
-            " change keeps its old settings and may not take over. Use a node that reaches all"
-            " others, and check that firewalls allow TCP to the gossip port, and that large packets"
-            " pass (path MTU)"
+            " change keeps its old settings and may not take over. "
+            + (f"Repair the network first: {obstacle}" if obstacle else advice)
         )
 
 

@@ -330,7 +330,7 @@ class _Exclusions:
 
     def _lasts(self, exclusion: Exclusion, system: System) -> bool:
         cause = exclusion.cause
-        if cause is ExclusionCause.NOT_READY:  # concerns every system
+        if cause in (ExclusionCause.NOT_READY, ExclusionCause.STRANDED):  # concern every system
             return True
         if cause is ExclusionCause.KERNEL:  # concerns every system that has VIPs
             return system.provider is not None

@@ -109,7 +109,8 @@ class KeyCommand:
             self._clock, self._membership.roster, self._commands.consensus, revision
         )
         running = responsive_peers(self._membership, revision.wanted)
-        if reasons := [*effects.stragglers(running, answers, len(revision.members))]:
+        path = self._membership.protocol.second_path
+        if reasons := [*effects.stragglers(running, answers, len(revision.members), path)]:
             raise refusal([*map(Objection, reasons)])
 
     def _is_rotating(self) -> bool:

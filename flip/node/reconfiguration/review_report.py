@@ -44,7 +44,9 @@ def review_refusals(
     own_reasons = [
         *outages,
         *effects.partitions(change),
-        *effects.stragglers(responsive_peers(membership, staying), answers, voters),
+        *effects.stragglers(
+            responsive_peers(membership, staying), answers, voters, membership.protocol.second_path
+        ),
         *effects.unfenced(wanted, answers),
         *effects.lockouts(current, wanted, behind),
     ]

@@ -85,6 +85,7 @@ class Eligibility:
         self._penalties: dict[str, dict[str, int]] = {}  # by system and health check
         self._unproven: set[Exclusion] = set()  # see `add`
         self._stops: set[Exclusion] = set()  # the same
+        self._onsets: dict[Exclusion, float] = {}  # see `add`
         self.failing_for: Callable[[str], float | None] = lambda system: None
         self._fault_ages: dict[str, float | None] = {}  # by system, as first published
         self._in_batch = False
@@ -222,6 +223,7 @@ class Eligibility:
         seconds: float | None = None,
         proven: bool = True,
         is_stop: bool = False,
+        onset: float | None = None,
     ) -> None:
         """Become ineligible for `systems`, for `seconds` or until `remove`.
 
@@ -230,6 +232,7 @@ class Eligibility:
         :param message: replaces the cause's message, to give details.
         :param proven: False for a check that counts as failed although the service may work.
         :param is_stop: True for a check that fails because systemd was told to stop the service.
+        :param onset: since when clients may be affected, if the fault was noticed later.
         """
         systems = tuple(systems)
         if not systems:
@@ -241,6 +244,8 @@ class Eligibility:
             self._record(exclusion, message or cause.message, proven=proven)
             if is_stop:
                 self._stops.add(exclusion)
+            if onset is not None:
+                self._onsets[exclusion] = onset
             if seconds is not None:
                 self._timers.start(seconds, self._expire, exclusion)
         self.declare()
@@ -286,10 +291,17 @@ class Eligibility:
         """Give each new fault its age, and forget those that have ended."""
         known = self._fault_ages
         self._fault_ages = {
-            system: known[system] if system in known else self.failing_for(system)
+            system: known[system] if system in known else self._fault_age(system)
             for system, standing in self._standings.items()
             if standing.cause not in HARMLESS
         }
+
+    def _fault_age(self, system: str) -> float | None:
+        """Return the seconds since the earliest fault of a system whose beginning is known."""
+        now = self.clock.seconds()
+        exclusions = self._exclusions_from(system).keys() & self._onsets.keys()
+        ages = [self.failing_for(system), *(now - self._onsets[key] for key in exclusions)]
+        return max((age for age in ages if age is not None), default=None)
 
     def _advertised_penalties(self, ineligible: tuple[str, ...]) -> dict[str, int]:
         """Return the penalties of checks, and as many for host settings as fit into the record."""
@@ -326,6 +338,7 @@ class Eligibility:
         del self._by_system[exclusion.system][exclusion]
         self._unproven.discard(exclusion)
         self._stops.discard(exclusion)
+        self._onsets.pop(exclusion, None)
         self._timers.cancel(self._expire, exclusion)
         self._update_standing(exclusion.system)
 

@@ -89,16 +89,20 @@ class PassiveLan(AddressLan):
 class TwoLinkLan(PassiveLan):
     """Gossip uses a second link, and the VIPs are the only IPv4 addresses on the first."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, data: tuple[str, ...] = VIPS) -> None:
+        super().__init__(data)
         for number, id in enumerate(self.hosts, 1):
             self.servers[id]["ip"] = f"10.79.0.{number}"
 
-    def prepare(self) -> None:
+    def add_gossip_link(self) -> None:
         for id, host in self.hosts.items():
             cable = f"link add g{host.port} master lan2 up type veth peer eth1 netns"
             host.run("ip", "-n", self.lan.switch, *cable.split(), host.namespace)
             host.run("ip", "addr", "add", f"{self.servers[id]['ip']}/24", "dev", "eth1")
             host.run("ip", "link", "set", "eth1", "up")
+
+    def prepare(self) -> None:
+        self.add_gossip_link()
+        for host in self.hosts.values():
             host.run("ip", "addr", "del", f"{host.address}/24", "dev", "eth0")
             host.run("ip", "route", "add", "10.77.0.0/24", "dev", "eth0")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from hamcrest import assert_that, contains_string, equal_to
 
 from tests.real.network.address_case import AddressTestCase
-from tests.real.network.lans import PassiveLan, TwoLinkLan
+from tests.real.network.lans import PassiveLan
 from tests.real.network.macvlans import MAC
 from tests.support.required import require
 from tests.support.waiting import SELDOM
@@ -68,21 +68,3 @@ class PeerProbeTests(AddressTestCase):
 
     def test_filtered_vips_with_a_virtual_mac_raise_an_alarm(self) -> None:
         self.check(virtual_mac=MAC)
-
-    def test_link_that_is_lost_after_a_verification_raises_a_warning(self) -> None:
-        """The handover causes a probe at once, instead of in the next pass."""
-        cluster = TwoLinkLan()
-        cluster.__enter__()
-        self.addCleanup(cluster.close)
-
-        def verified() -> bool:
-            status = cluster.status(OWNER)
-            kept = status["systems"]["ip"]["addresses"].values() if status else ()
-            return any(entry["verified"] for entry in kept)
-
-        cluster.wait(verified, 60, "a VIP is verified")
-        peer = cluster.hosts[PEER]
-        peer.run("ip", "-n", cluster.lan.switch, "link", "set", peer.port, "nomaster")
-        cluster.flip("drain", "-c", str(cluster.write()), "--id", OWNER)
-        cluster.wait(lambda: "address-unreachable" in (cluster.alarms(PEER) or ()), 60, "a warning")
-        self.assert_no_traceback(cluster)

@@ -1,12 +1,13 @@
 """Many small systems cause the periodic work of one large system, and faults are found as soon."""
 
-from hamcrest import assert_that, close_to, empty, equal_to, has_length, less_than_or_equal_to
+from hamcrest import assert_that, close_to, empty, equal_to, has_length, less_than
 
 from flip.addresses.neighbours.announcer import Announcer
 from flip.addresses.neighbours.conflicts import AT_ONCE
 from flip.addresses.peers.duplicates import SWEEP
+from flip.addresses.peers.peer_probes import LIMIT
+from flip.addresses.peers.resolution import MISSES
 from flip.reconciler.reconciler import Reconciler
-from flip.simulation import kernel
 from flip.simulation.kernel import SimulatedKernel
 from tests.simulated.scenarios.peer_probe_case import (
     PeerProbeCase,
@@ -72,35 +73,15 @@ class ProbeTests(IdleCase):
         )
         return world.now - began
 
-    def test_dead_vip_is_reported_as_soon_as_in_one_system_even_after_other_failures(self):
-        alone = self.seconds_to_report(described(VIPS), [VIPS[-1]])
+    def test_dead_vip_is_reported_within_one_pass_as_in_one_system(self):
+        limit = len(VIPS) / AT_ONCE * SWEEP + MISSES * LIMIT + SWEEP
+        for description in (described(VIPS), system_each(VIPS)):
+            assert_that(self.seconds_to_report(description, [VIPS[-1]]), less_than(limit))
+
+    def test_earlier_failures_delay_the_report_only_by_their_share_of_the_budget(self):
+        alone = self.seconds_to_report(system_each(VIPS), [VIPS[-1]])
         beside_others = self.seconds_to_report(system_each(VIPS), [VIPS[0], VIPS[40], VIPS[-1]])
-        assert_that(beside_others, close_to(alone, 1.5))
-
-    def test_one_probe_stands_for_all_systems_of_a_link(self):
-        world = self.settled(system_each(VIPS, SECOND_LINK))
-        for _ in range(12):
-            self.asked.clear()
-            world.run(SWEEP)
-            probed = [ip for _, ip, _ in self.asked if ip in VIPS]
-            assert_that(len(probed), less_than_or_equal_to(AT_ONCE + 1))
-
-    def test_lost_link_is_reported_in_time_for_each_of_its_systems_and_no_other(self):
-        world = self.settled(system_each(VIPS, SECOND_LINK))
-        self.asked.clear()
-        world.run_until(lambda: ("n1", VIPS[-1], "192.168.0.2") in self.asked, 90)
-        world.run(0.5)  # until that round has ended
-        replies = kernel.replies
-        cut = self.patch(
-            kernel, "replies", lambda by, to: () if to.interface == "eth1" else replies(by, to)
-        )
-        lost = world["n0"].running_node.parts.addresses.lost_paths
-        world.run_until(lost, 41)  # the rest of the promised 45 s is for telling the peers
-        world.run(1)
-        assert_that({path.system for path in lost()}, equal_to(set(map(name_of, SECOND_LINK))))
-        cut.restore()
-        world.run(SWEEP + 2)
-        assert_that(lost(), empty())
+        assert_that(beside_others, close_to(alone, 2 * MISSES * LIMIT))
 
 
 class HostSettingTests(IdleCase):

@@ -1,6 +1,7 @@
 """The base class of tests of the address service."""
 
 import random
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -15,6 +16,7 @@ from flip.addresses.host_addresses import HostAddresses
 from flip.addresses.service import AddressService
 from flip.base.alarms import AlarmCode
 from flip.cluster.journal.store import Held
+from flip.cluster.membership.second_path import SecondPath
 from flip.config import System
 from flip.reconciler.reconciler import Reconciler
 from tests.support.configuration import config
@@ -60,6 +62,8 @@ class AddressesCase(SynchronousTestCase):
         data = (ONE, TWO, THREE)
         self.systems = systems or (addresses(data, **{"remove_on_start": False} | settings),)
         self.config = config(*self.systems)
+        me = replace(self.config.me, ip="10.9.0.1")  # by default it is one of the VIPs
+        self.config = replace(self.config, servers={**self.config.servers, me.id: me})
         self.membership = FakeMembership(self.config)
         self.others = FakePeers(self.config, self.membership.roster)
         self.hooks = Processes()
@@ -118,7 +122,11 @@ class AddressesCase(SynchronousTestCase):
             self.config,
             self.reconciler,
             self.membership.roster,
-            protocol=SimpleNamespace(answers={}, send=lambda peer, message: None),
+            protocol=SimpleNamespace(
+                answers={},
+                second_path=SecondPath(self.clock.seconds),
+                send=lambda peer, message: None,
+            ),
             rng=self.rng,
             events=SimpleNamespace(warn=self.note, note=self.note),
             alarm=self.alarm,

@@ -5,10 +5,11 @@ from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.addresses.peers.resolution import RoundOutcome, outcome
-from flip.addresses.peers.verifier import Verifier
+from flip.addresses.peers.resolution import UNHEARD, RoundOutcome, outcome
+from flip.addresses.peers.verifier import RESERVE, Verifier, own_addresses
 from flip.addresses.vips.view import ViewHolder
 from flip.cluster.wire.messages import ProbeRequest
+from flip.kernel.arp_ndp.budget import LIMIT
 from flip.kernel.interface import Assigned
 from flip.kernel.netlink.rtnetlink import pack
 from tests.support.configuration import config
@@ -41,7 +42,8 @@ class VerifierTests(SynchronousTestCase):
             on("10.0.0.3", 24, "eth1"): Assigned(),
             on("10.0.0.2", 24): Assigned(),
         }
-        assert_that(self.verifier(None).own_addresses("eth0"), equal_to([on("10.0.0.2", 24)]))
+        view = ViewHolder(config(self.system), {"ip": self.system})
+        assert_that(own_addresses(self.kernel, view, "eth0"), equal_to([on("10.0.0.2", 24)]))
 
     def test_no_solicitation_is_sent_without_a_source_address(self):
         verifier = self.verifier(lambda peer, report: None)
@@ -51,6 +53,25 @@ class VerifierTests(SynchronousTestCase):
         self.present[on("fe80::2", 64)] = Assigned()
         verifier.requested("flip1", request)
         assert_that(self.kernel.resolved, equal_to([(on(SIX), "fe80::2")]))
+
+    def report_with_room(self, room, *ips):
+        """Return what is reported for some IPs and a control, none of which answers."""
+        reports = []
+        self.kernel.budget.count("eth0", LIMIT - room)
+        self.kernel.resolve = lambda address, source: succeed(None)
+        request = ProbeRequest(0, 0, 1, "ip", 0, tuple(map(pack, ips)), pack("10.0.0.2"))
+        self.verifier(lambda peer, report: reports.append(report.macs)).requested("flip1", request)
+        return reports
+
+    def test_vips_beyond_the_budget_are_not_reported_as_silent(self):
+        reports = self.report_with_room(RESERVE + 2, VIP, "10.0.0.102", "10.0.0.103")
+        assert_that(reports, equal_to([(b"", UNHEARD, UNHEARD, b"")]))
+
+    def test_reserve_is_not_for_vips(self):
+        assert_that(self.report_with_room(RESERVE + 1, VIP), empty())
+
+    def test_reserve_is_for_the_neighbours_of_the_link_watch(self):
+        assert_that(self.report_with_room(RESERVE, "10.0.0.254"), equal_to([(b"", b"")]))
 
     def test_silence_counts_only_with_a_route_back(self):
         """The peer's reverse path filter may have dropped the reply for any other IPv6 VIP."""

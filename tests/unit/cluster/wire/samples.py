@@ -94,7 +94,7 @@ datagrams = st.one_of(
     st.builds(GrantPoll, incarnations, words, words, ids, updates),
     st.builds(CanGrant, incarnations, words, words, ids, updates),
     st.builds(ProbeRequest, incarnations, words, words, ids, incarnations, some, digests, updates),
-    st.builds(ProbeReport, incarnations, words, words, digests, some, updates, st.booleans()),
+    st.builds(ProbeReport, incarnations, words, words, digests, some, updates),
     st.builds(SummaryRequest, incarnations, words, words, incarnations, updates),
     st.builds(SummaryPart, incarnations, words, words, digests, incarnations, digests, updates),
 )

@@ -7,7 +7,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from flip.cluster.wire.impairments import NAMED, Defects, Impairments, lacks_voters, reported
+from flip.cluster.wire.impairments import (
+    NAMED,
+    Defects,
+    Impairments,
+    calls_stranded,
+    has_lost_first_path,
+    lacks_voters,
+    reported,
+)
 from flip.cluster.wire.messages import Record, Status
 from flip.config.sections.cloud import MOST_VIPS
 
@@ -30,11 +38,22 @@ class ImpairmentTests(SynchronousTestCase):
             st.booleans(),
             st.builds(Defects, *[st.frozensets(st.sampled_from(POINTS), max_size=NAMED)] * KINDS),
             no_voters=st.just(frozenset()),
+            detoured=st.just(frozenset()),
+            stranded=st.just(frozenset()),
         )
     )
     def test_round_trip_is_independent_of_server_and_data_point_order(self, given):
         decoded = reported(record(given.encode(SERVERS)), SERVERS[::-1], POINTS[::-1])
         assert_that(decoded, equal_to(given))
+
+    def test_servers_are_named_without_being_taken_for_defects(self):
+        encoded = Impairments(detoured=frozenset({"n1"}), stranded=frozenset({"n2"})).encode(
+            SERVERS
+        )
+        named = record(encoded)
+        assert_that([id for id in SERVERS if has_lost_first_path(named, id)], equal_to(["n1"]))
+        assert_that([id for id in SERVERS if calls_stranded(named, id)], equal_to(["n2"]))
+        assert_that(reported(named, SERVERS, POINTS), equal_to(Impairments()))
 
     def test_encoding_matches_the_documented_format(self):
         assert_that(Impairments().encode(SERVERS), equal_to(b""))

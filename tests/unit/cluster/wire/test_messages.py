@@ -125,7 +125,7 @@ class CodecTests(SynchronousTestCase):
             ),
             (
                 ProbeReport(5, 9, 8, b"me", (b"",), (update,)),
-                [18, 5, 9, 8, b"me", [b""], raw, False],
+                [18, 5, 9, 8, b"me", [b""], raw],
             ),
             (SyncRequest(5, 8, (update,), (b"list",)), [6, 5, 8, raw, [b"list"]]),
             (SyncResponse(5, 8, (update,), {b"list": ("x",)}), [7, 5, 8, raw, {b"list": ["x"]}]),

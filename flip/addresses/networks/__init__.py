@@ -1,0 +1,1 @@
+"""What a node does if its VIPs are on a different network than its gossip."""

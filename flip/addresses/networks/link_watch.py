@@ -1,0 +1,323 @@
+"""Makes this node ineligible while it is cut off from a VIP's link that still has a carrier.
+
+Gossip shows such a cut only for its own link. This *link watch* has a `LinkTest` for each link. In
+each step, it gives a turn to one link of each physical port: to one that is being searched, or else
+to the one that has waited longest. So a port carries the same traffic with any number of VLANs.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import groupby
+from typing import NamedTuple
+
+from flip.addresses.neighbours.conflicts import ConditionLog
+from flip.addresses.networks.link_evidence import SEARCH_TURNS, Stage
+from flip.addresses.networks.link_test import LinkTest, Surroundings
+from flip.addresses.networks.vip_links import VipLink
+from flip.addresses.peers.verifier import own_addresses
+from flip.base.points import Point
+from flip.base.timers import Timers
+from flip.cluster.membership.probe import TRIES
+from flip.cluster.wire.eligibility import ExclusionCause
+from flip.cluster.wire.messages import ProbeReport
+from flip.config import Config
+from flip.kernel.arp_ndp.budget import port_of
+from flip.kernel.interface import Neighbour
+from flip.process.memories import Memory
+from flip.reconciler.candidacy.eligibility import Eligibility, Exclusion
+
+SHORTEST_STEP = 0.25  # seconds; a search then needs 8 of the budget's 10 frames per second
+SILENT_STEPS = 4  # from one turn of a silent link to the next
+POLL = 0.01  # seconds between two looks for the reply of an awaited link
+WARN_AFTER = 10.0  # seconds for which a link that has worked may be silent without a proof
+
+
+def step_length(config: Config) -> float:
+    """Return the seconds between two steps; `TRIES` of them make a link count as cut."""
+    return max(SHORTEST_STEP, config.ping_timeout / TRIES)
+
+
+class SilentLink(NamedTuple):
+    """A link on which this host reaches no neighbour, as it affects one system.
+
+    :ivar point: a data point of that system on the link.
+    :ivar is_cut: whether a peer has proved that the fault is this host's.
+    """
+
+    point: Point
+    message: str
+    is_cut: bool
+
+
+class _RememberedLink(NamedTuple):
+    """See `LinkTest` and `LinkEvidence`."""
+
+    interface: str
+    first: str | None
+    cut: str | None
+    reached_at: float | None  # None if it has never worked
+
+
+class LinkWatchMemory(Memory, frozen=True):
+    """What is known about the links.
+
+    :ivar exclusions: each exclusion that is in force for a cut, with its message.
+    """
+
+    links: tuple[_RememberedLink, ...] = ()
+    exclusions: tuple[tuple[Exclusion, str], ...] = ()
+
+
+class LinkWatch:
+    """Schedules the tests of the links, and derives this node's eligibility from them.
+
+    :param recovered: called with a system whose link answers again, so that failures during the
+        outage no longer count.
+    :param announce: announces the held VIPs of an interface.
+    :param changed: called when `silent` has changed.
+    :ivar silent: the findings that need an operator.
+    """
+
+    def __init__(
+        self,
+        surroundings: Surroundings,
+        eligibility: Eligibility,
+        *,
+        recovered: Callable[[str], None],
+        announce: Callable[[str], None],
+        events: ConditionLog,
+        changed: Callable[[], None],
+    ) -> None:
+        self.silent: list[SilentLink] = []
+        self.tests: dict[str, LinkTest] = {}  # by interface
+        self._surroundings = surroundings
+        self._clock = surroundings.clock
+        self._kernel = surroundings.kernel
+        self._view = surroundings.view
+        self._eligibility = eligibility
+        self._recovered = recovered
+        self._announce = announce
+        self._acquired_at = -math.inf
+        self._events = events
+        self._changed = changed
+        self._timers = Timers(self._clock)
+        self._has_links = False  # whether `watch` has been called
+        self._ports: list[list[LinkTest]] = []  # the tests that share a physical port
+        self._exclusions: dict[Exclusion, str] = {}
+        self._awaited_until: dict[str, float] = {}  # by interface
+        self._remembered: dict[str, _RememberedLink] = {}  # of the previous run, until `watch`
+
+    def watch(self, links: Mapping[str, VipLink], *, awaits: bool = False) -> None:
+        """Test these links from now on.
+
+        :param awaits: whether this node is ineligible until the new ones have answered.
+        """
+        self.tests = {name: test for name, test in self.tests.items() if name in links}
+        self._has_links = True
+        added = [name for name in links if name not in self.tests]
+        self.tests |= {
+            name: LinkTest(self._surroundings, name, links[name], self._resumed) for name in added
+        }
+        for name, vips in links.items():
+            test = self.tests[name]
+            test.vips = vips
+            test.own = own_addresses(self._kernel, self._view, name)
+        by_port: dict[str, list[LinkTest]] = {}
+        for name, test in self.tests.items():
+            by_port.setdefault(port_of(name, self._kernel.links()), []).append(test)
+        self._ports = list(by_port.values())
+        for name in added:
+            self._restart(self.tests[name], awaits=awaits)
+        self._apply_memory()
+        self._conclude()
+
+    def carrier_returned(self, interface: str) -> None:
+        """Search a link. Call this before `LinkMonitor` ends its own exclusions for that link."""
+        test = self.tests.get(interface)
+        if test is None:
+            return
+        self._collect()  # the replies so far are from before the loss of the carrier
+        lost = (Exclusion(name, ExclusionCause.LINK, interface) for name in test.vips.places)
+        self._restart(test, awaits=any(map(self._eligibility.exclusions.__contains__, lost)))
+        self._conclude()
+
+    def _restart(self, test: LinkTest, *, awaits: bool) -> None:
+        if awaits and test.is_up:
+            # The limit matters only if searches have to wait for each other, or for the budget.
+            longest = (SEARCH_TURNS + TRIES) * step_length(self._view.current.config)
+            self._awaited_until[test.interface] = self._clock.seconds() + longest
+            test.is_awaited = True
+            self._timers.ensure(POLL, self._poll)
+        test.restart().addCallback(lambda _: self._begin_first_turn(test))
+
+    def _begin_first_turn(self, test: LinkTest) -> None:
+        if test.is_awaited and test.is_up and not self._timers.stopped:
+            test.begin_turn()
+
+    def acquired(self) -> None:
+        """Note that this node has acquired VIPs, and announces them."""
+        self._acquired_at = self._clock.seconds()
+
+    def _resumed(self, interface: str, silent_since: float) -> None:
+        """Announce VIPs again whose clients may have missed the acquisition."""
+        if self._acquired_at >= silent_since - step_length(self._view.current.config):
+            self._announce(interface)
+
+    def step(self) -> None:
+        """End the turns of the last step, and begin the next ones."""
+        self._collect()
+        for test in self.tests.values():
+            if test.is_up:
+                test.end_turn()
+        self._conclude()
+        for tests in self._ports:
+            if (chosen := self._next_of(tests)) is not None:
+                chosen.begin_turn()
+
+    def reported(self, peer: str, report: ProbeReport) -> None:
+        """Record a peer's report; the next step draws the conclusions."""
+        for test in self.tests.values():
+            test.reported(peer, report)
+
+    def stop(self) -> None:
+        """Cancel the timers."""
+        self._timers.stop()
+
+    def memory(self) -> LinkWatchMemory:
+        """Return the current state."""
+        links = {name: _remembered(test) for name, test in self.tests.items()} | self._remembered
+        cuts = (pair for pair in self._exclusions.items() if pair[0].cause is ExclusionCause.LINK)
+        return LinkWatchMemory(tuple(links.values()), tuple(cuts))
+
+    def resume(self, memory: LinkWatchMemory) -> None:
+        """Stay excluded until a neighbour replies, or the VIPs would return to a dead link."""
+        self._remembered = {link.interface: link for link in memory.links}
+        if self._has_links:
+            self._apply_memory()
+            self._conclude()
+        else:  # the kernel has yet to list the links
+            systems = self._view.current.systems
+            self._exclude({key: text for key, text in memory.exclusions if key.system in systems})
+
+    def _apply_memory(self) -> None:
+        for name in self._remembered.keys() & self.tests.keys():
+            test = self.tests[name]
+            _, first, test.cut, reached_at = self._remembered[name]
+            test.evidence.first = Neighbour(name, first) if first else None
+            if reached_at is not None:
+                test.evidence.has_worked = True
+                test.reached_at = reached_at
+        self._remembered.clear()
+
+    def _next_of(self, tests: Sequence[LinkTest]) -> LinkTest | None:
+        """Return the link of a port whose turn it is, if any."""
+        usable = [test for test in tests if test.is_up]
+        searched = [test for test in usable if test.evidence.stage is Stage.SEARCHING]
+        if searched:
+            return max(searched, key=lambda test: test.evidence.misses)
+        pause = (SILENT_STEPS - 0.5) * step_length(self._view.current.config)
+        due = (
+            test
+            for test in usable
+            if test.evidence.stage is Stage.ANSWERING
+            or self._clock.seconds() - test.asked_at >= pause
+        )
+        return min(due, key=lambda test: test.asked_at, default=None)
+
+    def _poll(self) -> None:
+        self._collect()
+        self._conclude()
+        if any(test.is_awaited for test in self.tests.values()):
+            self._timers.start(POLL, self._poll)
+
+    def _collect(self) -> None:
+        replies = sorted(self._kernel.neighbour_replies())
+        for interface, on_link in groupby(replies, key=lambda reply: reply.interface):
+            if interface in self.tests:
+                self.tests[interface].answered(list(on_link))
+
+    def _conclude(self) -> None:
+        """Update the findings, and then the exclusions, which they explain to the peers."""
+        now = self._clock.seconds()
+        exclusions: dict[Exclusion, str] = {}
+        silent: list[SilentLink] = []
+        for name, test in self.tests.items():
+            if test.is_awaited and (not test.is_up or now >= self._awaited_until[name]):
+                test.is_awaited = False
+            exclusions.update(self._exclusions_for(test, now))
+            silent += self._findings(test, now)
+        if silent != self.silent:
+            self.silent = silent
+            self._changed()
+        if exclusions != self._exclusions:
+            self._exclude(exclusions)
+
+    def _exclusions_for(self, test: LinkTest, now: float) -> Iterator[tuple[Exclusion, str]]:
+        """Yield the exclusions for a link; like a lost carrier, a cut counts after `fall_after`."""
+        if test.cut is None and not test.is_awaited:
+            return
+        subject = _subject(test)
+        for name in test.vips.places:
+            cut = Exclusion(name, ExclusionCause.LINK, subject)
+            delay = self._view.current.systems[name].fall_after(test.interface)
+            if test.cut and (cut in self._exclusions or now - test.reached_at >= delay):
+                yield cut, test.cut
+            elif test.is_awaited:
+                message = f"no neighbour has answered on {test.interface} yet"
+                yield Exclusion(name, ExclusionCause.UNCHECKED, subject), message
+
+    def _findings(self, test: LinkTest, now: float) -> Iterator[SilentLink]:
+        """Yield the warnings about a link. Without a peer, its only neighbour may just be off."""
+        has_gone_silent = test.evidence.has_worked and now - test.reached_at >= WARN_AFTER
+        is_suspect = has_gone_silent and test.evidence.stage is not Stage.ANSWERING
+        if not (test.cut or (is_suspect and test.peers())) or not test.is_up:
+            return
+        view = self._view.current
+        message = test.cut or (
+            f"{view.config.id} no longer reaches any neighbour on {test.interface}, so its clients"
+            " may be cut off"
+        )
+        for name, place in test.vips.places.items():
+            point = name, view.systems[name].data[place]
+            yield SilentLink(point, message, is_cut=test.cut is not None)
+
+    def _exclude(self, exclusions: dict[Exclusion, str]) -> None:
+        """Replace the exclusions of the link watch."""
+        before = self._exclusions
+        self._exclusions = exclusions
+        with self._eligibility.batch():
+            for exclusion, message in exclusions.items():
+                if before.get(exclusion) != message:
+                    system, cause, subject = exclusion
+                    onset = self._onset(exclusion)
+                    self._eligibility.add(cause, (system,), subject, message=message, onset=onset)
+        ended = [exclusion for exclusion in before if exclusion not in exclusions]
+        for system, cause, subject in ended:
+            self._eligibility.remove(cause, system, subject)
+        mended = [exclusion for exclusion in ended if exclusion.cause is ExclusionCause.LINK]
+        for subject in dict.fromkeys(exclusion.subject for exclusion in mended):
+            self._events.note("link", f"this node is no longer cut off from the {subject}")
+        for exclusion in mended:
+            if exclusion.system in self._view.current.systems:
+                self._recovered(exclusion.system)
+
+    def _onset(self, exclusion: Exclusion) -> float | None:
+        """Return when a cut may have begun: a step before the last reply was read."""
+        for test in self.tests.values():
+            if test.cut and exclusion.subject == _subject(test):
+                return test.reached_at - step_length(self._view.current.config)
+        return None
+
+
+def _subject(test: LinkTest) -> str:
+    """Return the subject of a link's exclusions; `LinkMonitor` uses the bare name."""
+    return f"neighbours on {test.interface}"
+
+
+def _remembered(test: LinkTest) -> _RememberedLink:
+    evidence = test.evidence
+    first = evidence.first.ip if evidence.first else None
+    reached_at = test.reached_at if evidence.has_worked else None
+    return _RememberedLink(test.interface, first, test.cut, reached_at)

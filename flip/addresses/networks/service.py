@@ -1,0 +1,162 @@
+"""Runs the link watch and the second path while a VIP is on a different link than gossip.
+
+`Networks` follows the configuration, the interfaces and the host's own addresses. On a host with
+one network, it has no timer and sends nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from ipaddress import IPv4Interface, ip_interface
+
+from flip.addresses.neighbours.conflicts import ConditionLog
+from flip.addresses.networks.gossip_network import GossipNetwork, Partners
+from flip.addresses.networks.link_test import Surroundings
+from flip.addresses.networks.link_watch import LinkWatch, step_length
+from flip.addresses.networks.vip_links import VipLink, watched_links
+from flip.addresses.vips.view import AddressView
+from flip.base.timers import Timers
+from flip.cluster.membership.datagram import GossipProtocol
+from flip.cluster.membership.repeat import repeating
+from flip.cluster.membership.second_path import Detour
+from flip.kernel.interface import Address, Assigned, Link, can_probe
+from flip.reconciler.candidacy.eligibility import Eligibility
+
+
+class Networks:
+    """A `flip.kernel.interface.AddressObserver` that owns the `watch` and the `gossip` network.
+
+    The first `evaluate` starts it. It must observe the kernel before `LinkMonitor` does.
+
+    :param recovered: see `LinkWatch`, also for `announce`.
+    :param changed: called when the impairments of this node have changed.
+    :ivar is_restart: whether this run continues one that was eligible, and so awaits no link.
+    """
+
+    def __init__(
+        self,
+        surroundings: Surroundings,
+        protocol: GossipProtocol,
+        eligibility: Eligibility,
+        *,
+        partners: Partners,
+        recovered: Callable[[str], None],
+        announce: Callable[[str], None],
+        events: ConditionLog,
+        changed: Callable[[], None],
+    ) -> None:
+        clock, self._kernel, _, self._view, roster, _ = surroundings
+        self.is_restart = False
+        self.watch = LinkWatch(
+            surroundings,
+            eligibility,
+            recovered=recovered,
+            announce=announce,
+            events=events,
+            changed=changed,
+        )
+        self.gossip = GossipNetwork(
+            clock,
+            self._kernel,
+            self._view,
+            roster,
+            protocol,
+            eligibility,
+            partners=partners,
+            events=events,
+            changed=changed,
+        )
+        self._timers = Timers(clock)
+        self._loop = repeating(clock, self._step, "testing the links of VIPs")
+        self._has_started = False
+        self._config = self._view.current.config  # as of the last `evaluate`
+        self._gossip_address: Address | None = None  # kept while its interface is down
+        self._down: set[str] = set()  # the watched links without a carrier
+        self._links: dict[str, VipLink] = {}  # the result of `watched_links`
+        self._links_for: tuple[AddressView, str] | None = None  # its arguments
+
+    def evaluate(self) -> None:
+        """Follow the configuration and the host."""
+        self._timers.cancel(self.evaluate)
+        if self._timers.stopped:
+            return
+        config = self._view.current.config
+        places = [*self._kernel.places(config.me.ip), *self._kernel.places(config.bind or "")]
+        self._gossip_address = next(iter(places), self._gossip_address)
+        links = self._kernel.links()
+        # A missing interface keeps its findings until it is back.
+        watched = {
+            name: vips
+            for name, vips in self._configured_links().items()
+            if can_probe(links.get(name)) or (name not in links and name in self.watch.tests)
+        }
+        # A link that appears under the same configuration has been missing or unconfigured.
+        awaits = config is self._config if self._has_started else not self.is_restart
+        self._config = config
+        self._has_started = True
+        self.watch.watch(watched, awaits=awaits)
+        were_down = self._down
+        self._down = {name for name, test in self.watch.tests.items() if not test.is_up}
+        for name in sorted(were_down - self._down):
+            self.watch.carrier_returned(name)
+        self._update_second_path()
+        length = step_length(config)
+        if not watched or length != self._loop.interval:
+            self._loop.stop()
+        if watched and not self._loop.running:
+            self._loop.start(length, now=False)
+
+    def switch(self) -> None:
+        """Forget the systems that a new configuration has removed."""
+        if self._has_started:
+            self.evaluate()
+
+    def _configured_links(self) -> dict[str, VipLink]:
+        if self._gossip_address is None:  # the network of gossip is unknown, as behind NAT
+            return {}
+        arguments = self._view.detected, self._gossip_address.interface
+        if arguments != self._links_for:
+            self._links_for = arguments
+            self._links = watched_links(*arguments)
+        return self._links
+
+    def _update_second_path(self) -> None:
+        """Offer each other link with an own address. IPv6 is not accepted on a different link."""
+        gossip = self._gossip_address
+        config = self._view.current.config
+        if gossip is None or gossip.version == 6 or ":" in (config.bind or ""):
+            self.gossip.use("", "", ())
+            return
+        detours = []
+        for name, test in self.watch.tests.items():
+            own = next((address for address in test.own if address.version == 4), None)
+            if own is not None and name != gossip.interface:
+                number = self._kernel.links()[name].number
+                detours.append(Detour(name, number, IPv4Interface((own.ip, own.prefix))))
+        subnet = ip_interface((gossip.ip, gossip.prefix)).network
+        network = f"the cluster's network ({subnet} on {gossip.interface})"
+        self.gossip.use(gossip.interface, network, detours)
+
+    def _step(self) -> None:
+        self.watch.step()
+        self.gossip.step()
+
+    def stop(self) -> None:
+        """Stop testing. Gossip keeps its second path, because the node has yet to say goodbye."""
+        self._timers.stop()
+        self._loop.stop()
+        self.watch.stop()
+
+    def appeared(self, address: Address, assigned: Assigned) -> None:
+        """Follow the host's own addresses."""
+        self.vanished(address)
+
+    def vanished(self, address: Address) -> None:
+        """Follow the host's own addresses."""
+        if self._has_started and address.ip not in self._view.current.cluster_vips:
+            self._timers.ensure(0, self.evaluate)
+
+    def link_changed(self, name: str, link: Link | None) -> None:
+        """Follow the interfaces."""
+        if self._has_started and name in self._links:
+            self.evaluate()

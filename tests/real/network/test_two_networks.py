@@ -1,0 +1,65 @@
+"""Real nodes whose gossip and VIPs are on different LANs."""
+
+from hamcrest import assert_that, equal_to, has_entries
+
+from tests.real.network.address_case import AddressTestCase
+from tests.real.network.lans import NEW, OLD, TwoLinkLan
+from tests.support.marks import first_tier
+
+FOUR, SIX = "10.77.0.101", "fd77::101"
+
+
+class TwoNetworkLan(TwoLinkLan):
+    """Each host has its own addresses on both links, and the client is its gateway."""
+
+    def __init__(self, vip):
+        super().__init__((vip,))
+
+    def prepare(self):
+        self.add_gossip_link()
+        for host in self.hosts.values():
+            host.run("ip", "route", "add", "default", "via", self.client.address)
+            host.run("ip", "route", "add", "default", "via", self.client.address6)
+
+    def set_master(self, port, bridge):
+        """Take a port out of its switch without touching its carrier, or put it back."""
+        master = ("master", bridge) if bridge else ("nomaster",)
+        self.client.run("ip", "-n", self.lan.switch, "link", "set", port, *master)
+
+    def await_owner(self, owner):
+        self.await_addresses({id: set(self.data) if id == owner else set() for id in self.hosts})
+
+
+class TwoNetworkTests(AddressTestCase):
+    def start(self, vip):
+        cluster = TwoNetworkLan(vip)
+        cluster.__enter__()
+        self.addCleanup(cluster.close)
+        cluster.await_owner(OLD)
+        return cluster
+
+    def cut_and_mend(self, cluster):
+        cluster.set_master(cluster.hosts[OLD].port, None)
+        cluster.await_owner(NEW)
+        cluster.set_master(cluster.hosts[OLD].port, "lan")
+        cluster.await_owner(OLD)
+        self.assert_no_traceback(cluster)
+
+    @first_tier
+    def test_ipv6_vip_leaves_an_owner_that_is_cut_off(self):
+        self.cut_and_mend(self.start(SIX))
+
+    @first_tier
+    def test_gossip_takes_the_lan_of_the_vip_on_which_a_cut_is_noticed(self):
+        cluster = self.start(FOUR)
+        ports = [f"g{host.port}" for host in cluster.hosts.values()]
+        for port in ports[:2]:
+            cluster.set_master(port, None)
+        cluster.wait(lambda: "network-failed" in (cluster.alarms(OLD) or ()), 20, "the warning")
+        status = cluster.status(OLD)
+        assert_that(status["members"][NEW]["second_path"], has_entries(works=True, needed=True))
+        assert_that(cluster.addresses(OLD), equal_to({FOUR}))
+        assert_that(cluster.addresses(NEW), equal_to(set()))
+        for port in ports[:2]:
+            cluster.set_master(port, "lan2")
+        self.cut_and_mend(cluster)
