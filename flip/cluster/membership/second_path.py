@@ -1,6 +1,6 @@
 """Decides which datagrams also take the second path, and records on which path each peer is heard.
 
-The *first path* to a peer is the host's route to its configured address. The *second path* leads to
+The *first path* to a peer is the host's route to its configured address. The second path leads to
 the same address and port, but out of a VIP's link, where Linux accepts packets for any address of
 its host. Both copies of a datagram are identical, so the peer handles only the faster one.
 

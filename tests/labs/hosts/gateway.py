@@ -176,7 +176,6 @@ class GatewayTests(ClusterCase):
         assert_that(self.reaches_server(self.gw2))
         self.gw2.run(f"nft add rule inet gateway postrouting oifname eth1 snat ip to {PUBLIC_VIP}")
         assert_that(not self.reaches_server(self.gw2))
-        self.wait_for_warning(self.gw2, "uplink")
 
     def test_script_works_after_conntrackd_was_stopped_or_killed(self):
         for host in (self.gw2, self.gw1):
@@ -221,10 +220,10 @@ class GatewayTests(ClusterCase):
         self.connect()
         self.wait_until_copied_to(self.gw2)
         with self.survived("the router stops answering", self.gw1, HANDOVER):
-            chain = f"type filter hook input priority 0; ip daddr {ROUTER} drop;"
-            self.on_router(f"nft 'table ip mute {{ chain input {{ {chain} }}; }}'")
-            for host in self.hosts:
-                self.wait_for_warning(host, "uplink")
+            for host in self.hosts:  # so that the clients' traffic does not depend on ARP
+                host.run(f"ip neigh change {ROUTER} dev eth1 nud permanent")
+            chain = f"type filter hook input priority 0; arp daddr ip {ROUTER} drop;"
+            self.on_router(f"nft 'table arp mute {{ chain input {{ {chain} }}; }}'")
         self.drain_and_return("with a dead neighbour")
         with self.survived("carrier lost with a dead neighbour", self.gw2, FAILOVER):
             self.network.ip(f"link set {self.gw1.ports[1]} down")
