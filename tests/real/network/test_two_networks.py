@@ -5,6 +5,7 @@ from hamcrest import assert_that, equal_to, has_entries
 from tests.real.network.address_case import AddressTestCase
 from tests.real.network.lans import NEW, OLD, TwoLinkLan
 from tests.support.marks import first_tier
+from tests.support.waiting import SELDOM
 
 FOUR, SIX = "10.77.0.101", "fd77::101"
 
@@ -27,7 +28,10 @@ class TwoNetworkLan(TwoLinkLan):
         self.client.run("ip", "-n", self.lan.switch, "link", "set", port, *master)
 
     def await_owner(self, owner):
-        self.await_addresses({id: set(self.data) if id == owner else set() for id in self.hosts})
+        def owners():
+            return [id for id in self.hosts if self.addresses(id)]
+
+        self.wait(lambda: owners() == [owner], 20, lambda: f"{owner}, not {owners()}", SELDOM)
 
 
 class TwoNetworkTests(AddressTestCase):
