@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from benchmarks.failover.flip_program import ROOT, Flip
-from benchmarks.failover.partial.network import SECOND, VIPS, second_address
+from benchmarks.failover.partial.network import VIPS
 from benchmarks.failover.programs import Program
 from benchmarks.failover.vrrp import FIRST_ROUTER, PRIORITIES, Keepalived
 from flip.config.parsing.document import parse
@@ -100,21 +100,6 @@ class ImportedFlip(Flip):
             "state_dir": str(state_directory(self) / "{id}"),
             "control": str(self.directory / "{id}.sock"),
         }
-
-
-class PingingFlip(ImportedFlip):
-    """Also pings the client through the second LAN, with the check of the gateway guide."""
-
-    def configuration(self) -> dict[str, Any]:
-        configuration = super().configuration()
-        neighbour = second_address(self.network.client).partition("/")[0]
-        command = ["ping", "-c1", "-W0.5", "-I", SECOND, neighbour]
-        ping = {"name": "uplink", "run": command, "penalty": 50}
-        for system in configuration["cluster"]["system"].values():
-            imported = system["check"]
-            checks = imported if isinstance(imported, list) else [{"name": "service", **imported}]
-            system["check"] = [*checks, ping]
-        return configuration
 
 
 PROGRAMS = {"flip": ImportedFlip, "keepalived": TrackingKeepalived}

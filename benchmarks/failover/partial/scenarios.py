@@ -4,23 +4,18 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from math import inf
 
 from benchmarks.failover.faults import LOSS
 from benchmarks.failover.lab import Lab
 from benchmarks.failover.partial import host_faults, network_faults
 from benchmarks.failover.partial.fault import PartialFault
 from benchmarks.failover.partial.measures import Limitation
-from benchmarks.failover.partial.programs import ImportedFlip, PingingFlip
 from benchmarks.failover.prober import PERIOD
 
 CLUSTERS = {3: "three nodes", 2: "witness pair"}
 
 
 HANDOVER = Limitation("handover gap", 0.1)  # two handovers
-NO_MOVE = Limitation("only reported", inf)
-# One check interval, and the wait of up to 3 s that the imported script's timeout_penalty causes.
-CHECK_WAIT = Limitation("waits for checks", 4.0)
 
 
 @dataclass(frozen=True)
@@ -28,20 +23,16 @@ class Scenario:
     """A fault and its circumstances.
 
     :ivar settle: the seconds for which the owner has held its VIPs before the fault.
-    :ivar after_probe: whether the fault directly follows a peer probe, which is flip's worst case.
     :ivar crash: whether the owner loses power during the fault.
     :ivar period: the seconds between probes. Short ones show a handover, but load the host.
-    :ivar flip: how flip is configured.
     """
 
     title: str
     fault: Callable[[Lab], PartialFault]
     limitation: Limitation | None = None
     settle: float = 6
-    after_probe: bool = False
     crash: bool = False
     period: float = 0.05
-    flip: type[ImportedFlip] = ImportedFlip
 
 
 SCENARIOS = {
@@ -52,12 +43,7 @@ SCENARIOS = {
         "slow check on the owner", host_faults.SlowOwnerCheck, HANDOVER, period=PERIOD
     ),
     "slow-all": Scenario("slow check on all", host_faults.SlowChecks, period=PERIOD),
-    "second-lan": Scenario(
-        "second LAN lost", network_faults.SecondLanLost, NO_MOVE, after_probe=True
-    ),
-    "second-lan-ping": Scenario(
-        "second LAN lost, ping check", network_faults.SecondLanLost, CHECK_WAIT, flip=PingingFlip
-    ),
+    "second-lan": Scenario("second LAN lost", network_faults.SecondLanLost),
     "late-address": Scenario("late address", network_faults.LateAddress, HANDOVER, period=PERIOD),
     # flip announces a new VIP for a minute, which would win back the client.
     "heartbeats": Scenario("gossip or VRRP blocked", network_faults.HeartbeatsBlocked, settle=65),

@@ -12,7 +12,6 @@ from concurrent.futures import CancelledError
 from contextlib import ExitStack
 from dataclasses import asdict
 from itertools import chain
-from math import inf
 from pathlib import Path
 
 from benchmarks.failover.grid import MAX_STALL, QUEUES, dropped_frames
@@ -35,7 +34,6 @@ from flip.control import client
 DURATION = 60.0  # seconds of a fault; longer than the limit for health
 RECOVERY = 15.0  # seconds that are measured after it
 AROUND_CRASH = 10.0  # seconds of a fault before a crash, and after it
-FRESH = 1.5  # seconds for which a peer probe counts as recent
 SAMPLE_LIMIT = 10.0  # seconds between answers of `flip health`, which waits 5 s for a hung node
 
 _starting = threading.Semaphore(2)  # more labs that start at once would slow down the others
@@ -55,9 +53,8 @@ class PartialTrial:
         directory: Path,
         cancelled: threading.Event,
     ) -> None:
-        factory = scenario.flip if program == "flip" else PROGRAMS[program]
         self._lab = Lab(
-            factory, directory, len(VIPS), nodes, period=scenario.period, network=TwoLans
+            PROGRAMS[program], directory, len(VIPS), nodes, period=scenario.period, network=TwoLans
         )
         self._scenario = scenario
         self._fault = scenario.fault(self._lab)
@@ -107,14 +104,13 @@ class PartialTrial:
         return all(samples and samples[-1].status == OK for samples in self._health.values())
 
     def _is_verified(self) -> bool:
-        ages: dict[str, float] = {}
+        verified: set[str] = set()
         for node in set(chain(*self._lab.owners().values())):
             status = client.request(node_file(self._lab.program, node, ".sock"), "status")
             for system in status["systems"].values():
                 for point in system["addresses"].values():
-                    ages |= point.get("verified", {})
-        limit = FRESH if self._scenario.after_probe else inf
-        return sum(age < limit for age in ages.values()) == len(VIPS)
+                    verified.update(point.get("verified", ()))
+        return len(verified) == len(VIPS)
 
     def _inject(self) -> tuple[Window, str]:
         begin = time.monotonic()

@@ -20,7 +20,7 @@ from benchmarks.failover.partial.measures import (
 from benchmarks.failover.partial.network import TwoLans
 from benchmarks.failover.partial.programs import TrackingKeepalived, state_directory
 from benchmarks.failover.partial.report import Cell, report
-from benchmarks.failover.partial.scenarios import HANDOVER, NO_MOVE
+from benchmarks.failover.partial.scenarios import HANDOVER
 from benchmarks.failover.regression import is_slower
 
 
@@ -66,7 +66,7 @@ class VerdictTests(TestCase):
         assert_that(judge(Result(1), Result(0), HANDOVER), equal_to((False, "MISSED: outage")))
 
     def test_no_limitation_excuses_health(self):
-        verdict = judge(Result(60, stale_ok=46), Result(3), NO_MOVE)
+        verdict = judge(Result(0.02, stale_ok=46), Result(0), HANDOVER)
         assert_that(verdict, equal_to((False, "MISSED: health")))
 
     def test_row_without_a_valid_trial_fails_the_run(self):
