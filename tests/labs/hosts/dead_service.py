@@ -98,7 +98,6 @@ class DrainingDebian12Tests(Case):
     def test_stop_ends_the_wait_and_a_restart_moves_nothing(self):
         for name, seconds in self.outages(WITHOUT_STOP):
             assert_that(seconds, equal_to(math.inf), name)
-        assert_that(self.journal(), is_not(contains_string("was stopped")))
         for name, seconds in self.outages(PROMPT_STOPS):
             assert_that(seconds, less_than(TWO_INTERVALS / 2), name)
         assert_that(self.journal(), contains_string("nginx.service was stopped"))

@@ -28,6 +28,7 @@ from tests.simulated.oracles.stops import StopLimit
 
 SIGNAL = 0.2  # seconds within which a slow process handles a signal or a check result
 CHECK_FAULTS = {"fail-check", "hang-check", "flap-check", "overload-check", "promote", "demote"}
+RUN_ON = 2.0  # the least seconds after which a converged cluster is examined again
 STARTING = 5.0  # seconds that a node may take to become ready, in addition to its probes
 
 
@@ -129,7 +130,7 @@ def _recover(world: World, invariants: Invariants, stops: StopLimit) -> Schedule
         converged = _settle(
             world, convergence, ConvergenceLimit(world, invariants.truth, invariants.former_leases)
         )
-        world.run(2 * world.base.gossip_interval)
+        world.run(max(RUN_ON, 2 * world.base.gossip_interval))
         if convergence.lacks_only_gossip():  # a record may be in flight, as when an alarm has ended
             world.run(invariants.truth.round_trip)
         return converged - cleared
