@@ -32,8 +32,8 @@ lazy from flip.units.query import BusUnitQuery
 LOOK_INTERVAL = 2.0  # seconds between lookups of the listeners, which another unit may take over
 RENEW_INTERVAL = 30.0  # seconds between attempts to restore what has failed on the bus
 ABSENCE = 10.0  # seconds without a listener after which a port no longer belongs to its unit
-STOP_GRACE = 0.15  # seconds before each query about a stop
-STOP_QUERIES = 60  # for one stop; the periodic probes notice a port that closes even later
+STOP_GRACE = 0.1  # seconds before each query about a stop
+STOP_QUERIES = 100  # for one stop; the periodic probes notice a port that closes even later
 LOCALHOST = ("127.0.0.1", "::1")
 
 _log = Logger()
