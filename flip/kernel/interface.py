@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 
     from twisted.internet.defer import Deferred  # the hooks must not import Twisted
 
-    from flip.kernel.arp_ndp.budget import ProbeBudget
     from flip.kernel.draining.interface import DrainingKernel
     from flip.kernel.fib.routing import Routing
 
@@ -292,13 +291,22 @@ class AddressObserver(Protocol):
         """Handle an interface that was added, changed or (`link` is None) removed."""
 
 
+class Budget(Protocol):
+    """The frames that a physical port may send; see `flip.kernel.arp_ndp.budget`."""
+
+    def count(self, interface: str, frames: int = 1) -> None:
+        """Count frames that this host sends now, or is about to be asked for."""
+
+    def room(self, interface: str) -> int:
+        """Return how many more frames the port of an interface may send now."""
+
+
 class Kernel(Protocol):
-    """Adds, removes, announces and monitors the addresses of this host.
+    """Adds, removes, announces and monitors the addresses of this host."""
 
-    :ivar budget: counts every ARP and neighbour discovery frame that is sent.
-    """
-
-    budget: ProbeBudget
+    @property
+    def budget(self) -> Budget:
+        """Counts every ARP and neighbour discovery frame that is sent."""
 
     def start(self) -> Deferred[None]:
         """Start, and fire once the initial state is known; observers are not notified of it.

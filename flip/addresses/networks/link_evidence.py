@@ -2,7 +2,7 @@
 
 In each *turn*, the link watch sends the `requests` and later reports `answered` or `missed`. At
 rest, it asks one neighbour. A miss begins a *search*, in which it asks several, and in which the
-peers ask one of them too, and then this host. Those questions are a `LinkEvidence.round`.
+peers ask one of them too, and then this host. Those questions are a `NeighbourEvidence.round`.
 
 This host is cut off after `TRIES` misses in a row, if in the last two rounds the same peer has
 reached a neighbour, but not this host. Silence alone proves nothing, because the neighbours may be
@@ -25,7 +25,7 @@ SILENT_ROUND_TURNS = 2  # the same as `ROUND_TURNS` on a silent link, whose turn
 RECHECK_TURNS = 120  # replies after which a neighbour with a better rank is asked again
 
 
-class Stage(enum.Enum):
+class LinkStage(enum.Enum):
     """How a link is tested."""
 
     ANSWERING = enum.auto()
@@ -45,7 +45,7 @@ class Sighting(NamedTuple):
     is_repeated: bool
 
 
-class LinkEvidence:
+class NeighbourEvidence:
     """The state of one link.
 
     :ivar misses: the turns without a reply in a row, since the last search began.
@@ -56,7 +56,7 @@ class LinkEvidence:
 
     def __init__(self, interface: str) -> None:
         self.interface = interface
-        self.stage = Stage.SEARCHING
+        self.stage = LinkStage.SEARCHING
         self.misses = 0
         self.round = 0
         self.has_worked = False
@@ -76,17 +76,17 @@ class LinkEvidence:
 
     def search(self) -> None:
         """Begin a search, and forget the reports so far."""
-        self.stage = Stage.SEARCHING
+        self.stage = LinkStage.SEARCHING
         self.misses = 0
         self._forget_reports()
 
     def requests(self) -> list[Neighbour]:
         """Return whom to ask in this turn, the most important first."""
-        if self.stage is Stage.ANSWERING and self.first is not None:
+        if self.stage is LinkStage.ANSWERING and self.first is not None:
             return [self.first, *self._recheck(self.first)]
         # These go to all hosts, because a neighbour's MAC may have changed.
         ips = self._candidates()
-        if self.stage is Stage.SILENT:
+        if self.stage is LinkStage.SILENT:
             chosen = _alternate(ips, self.misses)
         else:
             chosen = ips[:1] + (_in_turn(ips[1:], self.misses - 1) if self.misses else [])
@@ -94,7 +94,7 @@ class LinkEvidence:
 
     def answered(self, replies: Sequence[Neighbour]) -> None:
         """Record that some neighbours have replied, whether or not the link watch has asked."""
-        self.stage = Stage.ANSWERING
+        self.stage = LinkStage.ANSWERING
         self.misses = 0
         self._replies += 1
         self.reached()
@@ -109,13 +109,13 @@ class LinkEvidence:
 
     def missed(self) -> bool:
         """Record a turn without a reply; return whether a round with the peers begins now."""
-        if self.stage is Stage.ANSWERING:
+        if self.stage is LinkStage.ANSWERING:
             self.search()
         self.misses += 1
         is_promising = any(seen.round == self.round for seen in self._sightings.values())
-        if self.stage is Stage.SEARCHING and self.misses >= SEARCH_TURNS and not is_promising:
+        if self.stage is LinkStage.SEARCHING and self.misses >= SEARCH_TURNS and not is_promising:
             self.end_search()
-        turns = ROUND_TURNS if self.stage is Stage.SEARCHING else SILENT_ROUND_TURNS
+        turns = ROUND_TURNS if self.stage is LinkStage.SEARCHING else SILENT_ROUND_TURNS
         is_due = self.misses % turns == turns - 1
         if is_due:
             self.round += 1
@@ -123,7 +123,7 @@ class LinkEvidence:
 
     def end_search(self) -> None:
         """Test the link slowly from now on."""
-        self.stage = Stage.SILENT
+        self.stage = LinkStage.SILENT
         self._forget_reports()
 
     def neighbour_for(self, peer: str, peer_ip: str) -> str | None:
@@ -132,7 +132,7 @@ class LinkEvidence:
         if seen is not None and seen.round == self.round - 1:
             return seen.ip
         ips = [ip for ip in self._candidates() if ip != peer_ip]
-        turns = ROUND_TURNS if self.stage is Stage.SEARCHING else SILENT_ROUND_TURNS
+        turns = ROUND_TURNS if self.stage is LinkStage.SEARCHING else SILENT_ROUND_TURNS
         return next(iter(_alternate(ips, self.misses // turns)), None)
 
     def has_seen_one(self, peer: str) -> bool:
@@ -152,7 +152,7 @@ class LinkEvidence:
     @property
     def proof(self) -> Sighting | None:
         """The report that shows this host to be cut off, or None."""
-        if self.stage is not Stage.SEARCHING or self.misses < TRIES:
+        if self.stage is not LinkStage.SEARCHING or self.misses < TRIES:
             return None
         fresh = (seen for seen in self._sightings.values() if seen.round == self.round)
         return next((seen for seen in fresh if seen.is_repeated), None)

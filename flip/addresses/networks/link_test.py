@@ -1,4 +1,4 @@
-"""Tests one link: sends the requests that `LinkEvidence` chooses, and asks the peers."""
+"""Tests one link: sends the requests that `NeighbourEvidence` chooses, and asks the peers."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import NamedTuple
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from flip.addresses.networks.link_evidence import LinkEvidence, Sighting, Stage
+from flip.addresses.networks.link_evidence import NeighbourEvidence, Sighting, LinkStage
 from flip.addresses.networks.vip_links import VipLink
 from flip.addresses.peers.peer_probes import running
 from flip.addresses.peers.resolution import UNHEARD, control_for, source_for
@@ -70,7 +70,7 @@ class LinkTest:
         self.interface = interface
         self.vips = vips
         self._resumed = resumed
-        self.evidence = LinkEvidence(interface)
+        self.evidence = NeighbourEvidence(interface)
         self.own: list[Address] = []
         self.cut: str | None = None
         self.is_awaited = False
@@ -122,7 +122,7 @@ class LinkTest:
         self._is_turn_open = False
 
     def _reached(self) -> None:
-        if self.evidence.misses or self.evidence.stage is Stage.SILENT or self.cut:
+        if self.evidence.misses or self.evidence.stage is LinkStage.SILENT or self.cut:
             self._resumed(self.interface, self.reached_at)
         self.reached_at = self._clock.seconds()
         self.cut = None
@@ -140,7 +140,7 @@ class LinkTest:
         if (proof := self.evidence.proof) is not None:
             self.cut = self._describe(proof)
             self.evidence.end_search()
-        if self.evidence.stage is Stage.SILENT:
+        if self.evidence.stage is LinkStage.SILENT:
             self.is_awaited = False
 
     def _describe(self, proof: Sighting) -> str:
@@ -195,7 +195,7 @@ class LinkTest:
         if not can_tell or not report.macs[0] or UNHEARD in report.macs:
             return
         self.evidence.sighted(peer, question.ip, question.round)
-        if self.evidence.stage is Stage.SILENT and self.cut is None:
+        if self.evidence.stage is LinkStage.SILENT and self.cut is None:
             self.evidence.search()
 
     def _list_neighbours(self) -> Deferred[None]:

@@ -13,7 +13,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from flip.addresses.neighbours.conflicts import ConditionLog
-from flip.addresses.networks.link_evidence import SEARCH_TURNS, Stage
+from flip.addresses.networks.link_evidence import SEARCH_TURNS, LinkStage
 from flip.addresses.networks.link_test import LinkTest, Surroundings
 from flip.addresses.networks.vip_links import VipLink
 from flip.addresses.peers.verifier import own_addresses
@@ -52,7 +52,7 @@ class SilentLink(NamedTuple):
 
 
 class _RememberedLink(NamedTuple):
-    """See `LinkTest` and `LinkEvidence`."""
+    """See `LinkTest` and `NeighbourEvidence`."""
 
     interface: str
     first: str | None
@@ -214,14 +214,14 @@ class LinkWatch:
     def _next_of(self, tests: Sequence[LinkTest]) -> LinkTest | None:
         """Return the link of a port whose turn it is, if any."""
         usable = [test for test in tests if test.is_up]
-        searched = [test for test in usable if test.evidence.stage is Stage.SEARCHING]
+        searched = [test for test in usable if test.evidence.stage is LinkStage.SEARCHING]
         if searched:
             return max(searched, key=lambda test: test.evidence.misses)
         pause = (SILENT_STEPS - 0.5) * step_length(self._view.current.config)
         due = (
             test
             for test in usable
-            if test.evidence.stage is Stage.ANSWERING
+            if test.evidence.stage is LinkStage.ANSWERING
             or self._clock.seconds() - test.asked_at >= pause
         )
         return min(due, key=lambda test: test.asked_at, default=None)
@@ -271,7 +271,7 @@ class LinkWatch:
     def _findings(self, test: LinkTest, now: float) -> Iterator[SilentLink]:
         """Yield the warnings about a link. Without a peer, its only neighbour may just be off."""
         has_gone_silent = test.evidence.has_worked and now - test.reached_at >= WARN_AFTER
-        is_suspect = has_gone_silent and test.evidence.stage is not Stage.ANSWERING
+        is_suspect = has_gone_silent and test.evidence.stage is not LinkStage.ANSWERING
         if not (test.cut or (is_suspect and test.peers())) or not test.is_up:
             return
         view = self._view.current

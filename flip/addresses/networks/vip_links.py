@@ -52,5 +52,6 @@ def _vips(system: System) -> Iterator[tuple[int, str, str]]:
         special = system.special.get(datum)
         config = system.config if special is None else special.config
         if "interface" in config:
-            for member in (datum,) if special is None else special.members:
+            members = (datum,) if special is None else special.members
+            for member in members:
                 yield place, config["interface"], member

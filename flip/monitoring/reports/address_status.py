@@ -74,8 +74,10 @@ def alarms(node: NodeParts) -> Iterator[Alarm]:
 
 def _silent_links(node: NodeParts) -> Iterator[Alarm]:
     """Yield an alarm for each system with a link on which this host reaches no neighbour."""
+    if node.addresses is None:
+        return
     messages: dict[tuple[AlarmCode, str], list[str]] = {}
-    for (system, _), message, is_cut in node.addresses.silent_links() if node.addresses else ():
+    for (system, _), message, is_cut in node.addresses.silent_links():
         code = AlarmCode.LINK_CUT if is_cut else AlarmCode.ADDRESS_UNREACHABLE
         messages.setdefault((code, system), []).append(message)
     for (code, system), texts in messages.items():

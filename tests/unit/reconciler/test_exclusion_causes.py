@@ -58,6 +58,7 @@ EXPECTED = {
     "STOPPING": (23, "DRAINED", "stopped", "handing over before it stops"),
     "UNSAFE": (24, "EXCLUDED", "unfit", "a new node does not start with an unsafe set-up"),
     "CLOUD": (25, "UNFIT", "unfit", "cannot use the cloud's API"),
+    "STRANDED": (26, "FAILING", "link", "cut off from the cluster's network"),
 }
 
 
