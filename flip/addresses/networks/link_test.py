@@ -10,7 +10,7 @@ from typing import NamedTuple
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from flip.addresses.networks.link_evidence import NeighbourEvidence, Sighting, LinkStage
+from flip.addresses.networks.link_evidence import LinkStage, NeighbourEvidence, Sighting
 from flip.addresses.networks.vip_links import VipLink
 from flip.addresses.peers.peer_probes import running
 from flip.addresses.peers.resolution import UNHEARD, control_for, source_for
