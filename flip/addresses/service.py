@@ -203,6 +203,7 @@ class AddressService:
             protocol,
             eligibility,
             partners=partners or Partners(),
+            held_systems=lambda: {system for system, _ in managed.by_point},
             recovered=recovered,
             announce=self._announce_on,
             events=events,

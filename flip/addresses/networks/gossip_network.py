@@ -12,13 +12,14 @@ resources over. Like a cut from a VIP's link, that needs evidence from both side
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from typing import NamedTuple
 
 from msgspec import field
 from twisted.internet.interfaces import IReactorTime
 
 from flip.addresses.neighbours.conflicts import ConditionLog
+from flip.addresses.networks.link_watch import SUBJECT, step_length
 from flip.addresses.peers.peer_probes import running
 from flip.addresses.vips.view import ViewHolder
 from flip.cluster.membership.datagram import GossipProtocol
@@ -74,6 +75,7 @@ class GossipNetworkMemory(Memory, frozen=True):
 class GossipNetwork:
     """Keeps `GossipProtocol.second_path` up to date, and makes a stranded node ineligible.
 
+    :param held_systems: see `LinkWatch`.
     :param changed: called when `SecondPath.lost` or `stranded_peers` has changed.
     :ivar stranded_peers: those that this node names in its record.
     """
@@ -88,6 +90,7 @@ class GossipNetwork:
         eligibility: Eligibility,
         *,
         partners: Partners,
+        held_systems: Callable[[], Set[str]],
         events: ConditionLog,
         changed: Callable[[], None],
     ) -> None:
@@ -100,6 +103,7 @@ class GossipNetwork:
         self._path = protocol.second_path
         self._eligibility = eligibility
         self._partners = partners
+        self._held_systems = held_systems
         self._events = events
         self._changed = changed
         self._interface: str | None = None  # of the cluster's network; None until `use`
@@ -127,10 +131,24 @@ class GossipNetwork:
         self._judge(peers)
 
     def member_changed(self, change: Change) -> None:
-        """Follow a peer's verdict at once, before a starting node takes its resources back."""
-        is_named = calls_stranded(change.record, self._roster.me)
-        if is_named and self._path.detours and self._exclusion is None:
-            self._judge(running(self._roster, self._roster.others))
+        """Keep a starting node that a peer names from taking anything back before the next step.
+
+        It is not judged at once, because the peer's word may be about an earlier run, and the copy
+        on the first path may just be slower.
+        """
+        if not self._path.detours or not calls_stranded(change.record, self._roster.me):
+            return
+        is_heard = any(paths.heard_first > -math.inf for paths in self._path.peers.values())
+        if is_heard or self._exclusion is not None:
+            return
+        if systems := sorted({*self._view.current.config.me.systems} - self._held_systems()):
+            self._eligibility.add(
+                ExclusionCause.UNCHECKED,
+                systems,
+                SUBJECT + "the cluster's network",
+                message=f"no peer has been heard on {self._path.network} yet",
+                seconds=2 * step_length(self._view.current.config),
+            )
 
     def _judge(self, peers: Sequence[str]) -> None:
         lost = frozenset(filter(self._is_lost, peers))

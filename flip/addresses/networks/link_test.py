@@ -54,7 +54,9 @@ class LinkTest:
     :param resumed: called when the link works after a miss, with the interface and `reached_at`.
     :ivar own: the host's own addresses on the link.
     :ivar cut: why this host is cut off from the link, or None.
-    :ivar is_awaited: whether the link has yet to answer after a start or a return of its carrier.
+    :ivar awaited_until: how long this node waits for the first reply after a start or a return of
+        the carrier; None if it does not wait.
+    :ivar can_send: false if no request of the last turn could be sent.
     :ivar asked_at: when its last turn began.
     :ivar reached_at: when this host was last known to be reached on the link.
     """
@@ -73,7 +75,8 @@ class LinkTest:
         self.evidence = NeighbourEvidence(interface)
         self.own: list[Address] = []
         self.cut: str | None = None
-        self.is_awaited = False
+        self.awaited_until: float | None = None
+        self.can_send = True
         self.asked_at = -math.inf
         self.reached_at = self._clock.seconds()
         self._is_turn_open = False  # a request has been sent, and has had no reply yet
@@ -85,6 +88,11 @@ class LinkTest:
         """Whether the link has a carrier."""
         link = self._kernel.links().get(self.interface)
         return link is not None and link.up
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether this node waits for the first reply."""
+        return self.awaited_until is not None
 
     def restart(self) -> Deferred[None]:
         """Begin a search, because the link is new or has regained its carrier; fire once ready."""
@@ -101,7 +109,7 @@ class LinkTest:
             return
         self.asked_at = self._clock.seconds()
         sent = [self._ask(neighbour) for neighbour in requests[:room]]
-        self._is_turn_open = any(sent) or not requests
+        self._is_turn_open = self.can_send = any(sent) or not requests
 
     def _ask(self, neighbour: Neighbour) -> bool:
         """Send a request; return whether that has succeeded."""
@@ -126,7 +134,7 @@ class LinkTest:
             self._resumed(self.interface, self.reached_at)
         self.reached_at = self._clock.seconds()
         self.cut = None
-        self.is_awaited = False
+        self.awaited_until = None
 
     def end_turn(self) -> None:
         """Count a turn without a reply as a miss, and draw the conclusions."""
@@ -141,7 +149,7 @@ class LinkTest:
             self.cut = self._describe(proof)
             self.evidence.end_search()
         if self.evidence.stage is LinkStage.SILENT:
-            self.is_awaited = False
+            self.awaited_until = None
 
     def _describe(self, proof: Sighting) -> str:
         return (

@@ -8,7 +8,7 @@ to the one that has waited longest. So a port carries the same traffic with any 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence, Set
 from itertools import groupby
 from typing import NamedTuple
 
@@ -32,6 +32,7 @@ SHORTEST_STEP = 0.25  # seconds; a search then needs 8 of the budget's 10 frames
 SILENT_STEPS = 4  # from one turn of a silent link to the next
 POLL = 0.01  # seconds between two looks for the reply of an awaited link
 WARN_AFTER = 10.0  # seconds for which a link that has worked may be silent without a proof
+SUBJECT = "neighbours on "  # precedes the interface in an exclusion; `LinkMonitor` omits it
 
 
 def step_length(config: Config) -> float:
@@ -58,12 +59,13 @@ class _RememberedLink(NamedTuple):
     first: str | None
     cut: str | None
     reached_at: float | None  # None if it has never worked
+    awaited_until: float | None
 
 
 class LinkWatchMemory(Memory, frozen=True):
     """What is known about the links.
 
-    :ivar exclusions: each exclusion that is in force for a cut, with its message.
+    :ivar exclusions: each exclusion that is in force, with its message.
     """
 
     links: tuple[_RememberedLink, ...] = ()
@@ -73,6 +75,7 @@ class LinkWatchMemory(Memory, frozen=True):
 class LinkWatch:
     """Schedules the tests of the links, and derives this node's eligibility from them.
 
+    :param held_systems: returns the systems of which this node holds a VIP.
     :param recovered: called with a system whose link answers again, so that failures during the
         outage no longer count.
     :param announce: announces the held VIPs of an interface.
@@ -85,6 +88,7 @@ class LinkWatch:
         surroundings: Surroundings,
         eligibility: Eligibility,
         *,
+        held_systems: Callable[[], Set[str]],
         recovered: Callable[[str], None],
         announce: Callable[[str], None],
         events: ConditionLog,
@@ -97,6 +101,8 @@ class LinkWatch:
         self._kernel = surroundings.kernel
         self._view = surroundings.view
         self._eligibility = eligibility
+        eligibility.silent_for = self._silent_for
+        self._held_systems = held_systems
         self._recovered = recovered
         self._announce = announce
         self._acquired_at = -math.inf
@@ -106,7 +112,6 @@ class LinkWatch:
         self._has_links = False  # whether `watch` has been called
         self._ports: list[list[LinkTest]] = []  # the tests that share a physical port
         self._exclusions: dict[Exclusion, str] = {}
-        self._awaited_until: dict[str, float] = {}  # by interface
         self._remembered: dict[str, _RememberedLink] = {}  # of the previous run, until `watch`
 
     def watch(self, links: Mapping[str, VipLink], *, awaits: bool = False) -> None:
@@ -147,8 +152,7 @@ class LinkWatch:
         if awaits and test.is_up:
             # The limit matters only if searches have to wait for each other, or for the budget.
             longest = (SEARCH_TURNS + TRIES) * step_length(self._view.current.config)
-            self._awaited_until[test.interface] = self._clock.seconds() + longest
-            test.is_awaited = True
+            test.awaited_until = self._clock.seconds() + longest
             self._timers.ensure(POLL, self._poll)
         test.restart().addCallback(lambda _: self._begin_first_turn(test))
 
@@ -188,8 +192,7 @@ class LinkWatch:
     def memory(self) -> LinkWatchMemory:
         """Return the current state."""
         links = {name: _remembered(test) for name, test in self.tests.items()} | self._remembered
-        cuts = (pair for pair in self._exclusions.items() if pair[0].cause is ExclusionCause.LINK)
-        return LinkWatchMemory(tuple(links.values()), tuple(cuts))
+        return LinkWatchMemory(tuple(links.values()), tuple(self._exclusions.items()))
 
     def resume(self, memory: LinkWatchMemory) -> None:
         """Stay excluded until a neighbour replies, or the VIPs would return to a dead link."""
@@ -204,7 +207,7 @@ class LinkWatch:
     def _apply_memory(self) -> None:
         for name in self._remembered.keys() & self.tests.keys():
             test = self.tests[name]
-            _, first, test.cut, reached_at = self._remembered[name]
+            _, first, test.cut, reached_at, test.awaited_until = self._remembered[name]
             test.evidence.first = Neighbour(name, first) if first else None
             if reached_at is not None:
                 test.evidence.has_worked = True
@@ -214,7 +217,10 @@ class LinkWatch:
     def _next_of(self, tests: Sequence[LinkTest]) -> LinkTest | None:
         """Return the link of a port whose turn it is, if any."""
         usable = [test for test in tests if test.is_up]
-        searched = [test for test in usable if test.evidence.stage is LinkStage.SEARCHING]
+        # A search that can send nothing never ends, and so must not keep the others waiting.
+        searched = [
+            test for test in usable if test.evidence.stage is LinkStage.SEARCHING and test.can_send
+        ]
         if searched:
             return max(searched, key=lambda test: test.evidence.misses)
         pause = (SILENT_STEPS - 0.5) * step_length(self._view.current.config)
@@ -243,9 +249,9 @@ class LinkWatch:
         now = self._clock.seconds()
         exclusions: dict[Exclusion, str] = {}
         silent: list[SilentLink] = []
-        for name, test in self.tests.items():
-            if test.is_awaited and (not test.is_up or now >= self._awaited_until[name]):
-                test.is_awaited = False
+        for test in self.tests.values():
+            if test.awaited_until is not None and (not test.is_up or now >= test.awaited_until):
+                test.awaited_until = None
             exclusions.update(self._exclusions_for(test, now))
             silent += self._findings(test, now)
         if silent != self.silent:
@@ -255,16 +261,20 @@ class LinkWatch:
             self._exclude(exclusions)
 
     def _exclusions_for(self, test: LinkTest, now: float) -> Iterator[tuple[Exclusion, str]]:
-        """Yield the exclusions for a link; like a lost carrier, a cut counts after `fall_after`."""
+        """Yield the exclusions for a link; like a lost carrier, a cut counts after `fall_after`.
+
+        An owner awaits no link, because it could then not even release to end a split brain.
+        """
         if test.cut is None and not test.is_awaited:
             return
-        subject = _subject(test)
+        subject = SUBJECT + test.interface
+        awaiting = test.vips.places.keys() - self._held_systems() if test.is_awaited else ()
         for name in test.vips.places:
             cut = Exclusion(name, ExclusionCause.LINK, subject)
             delay = self._view.current.systems[name].fall_after(test.interface)
             if test.cut and (cut in self._exclusions or now - test.reached_at >= delay):
                 yield cut, test.cut
-            elif test.is_awaited:
+            elif name in awaiting:
                 message = f"no neighbour has answered on {test.interface} yet"
                 yield Exclusion(name, ExclusionCause.UNCHECKED, subject), message
 
@@ -291,8 +301,7 @@ class LinkWatch:
             for exclusion, message in exclusions.items():
                 if before.get(exclusion) != message:
                     system, cause, subject = exclusion
-                    onset = self._onset(exclusion)
-                    self._eligibility.add(cause, (system,), subject, message=message, onset=onset)
+                    self._eligibility.add(cause, (system,), subject, message=message)
         ended = [exclusion for exclusion in before if exclusion not in exclusions]
         for system, cause, subject in ended:
             self._eligibility.remove(cause, system, subject)
@@ -303,21 +312,21 @@ class LinkWatch:
             if exclusion.system in self._view.current.systems:
                 self._recovered(exclusion.system)
 
-    def _onset(self, exclusion: Exclusion) -> float | None:
-        """Return when a cut may have begun: a step before the last reply was read."""
-        for test in self.tests.values():
-            if test.cut and exclusion.subject == _subject(test):
-                return test.reached_at - step_length(self._view.current.config)
-        return None
-
-
-def _subject(test: LinkTest) -> str:
-    """Return the subject of a link's exclusions; `LinkMonitor` uses the bare name."""
-    return f"neighbours on {test.interface}"
+    def _silent_for(self, system: str) -> float | None:
+        """Return for how long a link of a system may have been cut; None if all answer."""
+        silent_since = [
+            test.reached_at
+            for test in self.tests.values()
+            if system in test.vips.places and (test.cut or (test.evidence.misses and test.peers()))
+        ]
+        if not silent_since:
+            return None
+        step = step_length(self._view.current.config)  # a reply is read that much later
+        return self._clock.seconds() - min(silent_since) + step
 
 
 def _remembered(test: LinkTest) -> _RememberedLink:
     evidence = test.evidence
     first = evidence.first.ip if evidence.first else None
     reached_at = test.reached_at if evidence.has_worked else None
-    return _RememberedLink(test.interface, first, test.cut, reached_at)
+    return _RememberedLink(test.interface, first, test.cut, reached_at, test.awaited_until)

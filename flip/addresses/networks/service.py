@@ -6,7 +6,7 @@ one network, it has no timer and sends nothing.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Set
 from ipaddress import IPv4Interface, ip_interface
 
 from flip.addresses.neighbours.conflicts import ConditionLog
@@ -28,7 +28,7 @@ class Networks:
 
     The first `evaluate` starts it. It must observe the kernel before `LinkMonitor` does.
 
-    :param recovered: see `LinkWatch`, also for `announce`.
+    :param recovered: see `LinkWatch`, also for `announce` and `held_systems`.
     :param changed: called when the impairments of this node have changed.
     :ivar is_restart: whether this run continues one that was eligible, and so awaits no link.
     """
@@ -40,6 +40,7 @@ class Networks:
         eligibility: Eligibility,
         *,
         partners: Partners,
+        held_systems: Callable[[], Set[str]],
         recovered: Callable[[str], None],
         announce: Callable[[str], None],
         events: ConditionLog,
@@ -50,6 +51,7 @@ class Networks:
         self.watch = LinkWatch(
             surroundings,
             eligibility,
+            held_systems=held_systems,
             recovered=recovered,
             announce=announce,
             events=events,
@@ -63,6 +65,7 @@ class Networks:
             protocol,
             eligibility,
             partners=partners,
+            held_systems=held_systems,
             events=events,
             changed=changed,
         )
@@ -123,8 +126,7 @@ class Networks:
     def _update_second_path(self) -> None:
         """Offer each other link with an own address. IPv6 is not accepted on a different link."""
         gossip = self._gossip_address
-        config = self._view.current.config
-        if gossip is None or gossip.version == 6 or ":" in (config.bind or ""):
+        if gossip is None or gossip.version == 6:
             self.gossip.use("", "", ())
             return
         detours = []

@@ -18,7 +18,6 @@ from ipaddress import IPv4Interface, ip_address
 from typing import NamedTuple, Protocol
 
 HOLD = 10.0  # seconds for which copies are sent after an unanswered ping
-PATIENCE = 6  # unanswered pings after which the next link is tried
 RECENT = 64  # datagrams whose slower copy is recognized
 TEST_NONCE = 0  # of a ping that tests the second path, and of its ack
 
@@ -124,13 +123,16 @@ class SecondPath:
         paths.detoured_since = math.inf
 
     def pinging(self, peer: str) -> None:
-        """Record a ping that is about to be sent; it is copied if the last one had no ack."""
+        """Record a ping that is about to be sent; it is copied if the last one had no ack.
+
+        Each further ping tries the next link, so that a probe tries several before its verdict.
+        """
         paths = self.peers[peer]
         if paths.unanswered:
             paths.copies_until = self._seconds() + HOLD
-        paths.unanswered += 1
-        if paths.unanswered % PATIENCE == 0:
+        if paths.unanswered > 1:
             paths.place += 1
+        paths.unanswered += 1
 
     def acked(self, peer: str) -> None:
         """Record an ack from a peer, on either path."""

@@ -60,6 +60,7 @@ class Eligibility:
     :ivar version: increases with every change of an exclusion or a penalty.
     :ivar failing_for: returns the seconds since a system's service last passed the checks that now
         fail, or None if that is unknown. The health checks set it.
+    :ivar silent_for: the same for the last reply on a link of its VIPs. The link watch sets it.
     """
 
     def __init__(
@@ -85,8 +86,8 @@ class Eligibility:
         self._penalties: dict[str, dict[str, int]] = {}  # by system and health check
         self._unproven: set[Exclusion] = set()  # see `add`
         self._stops: set[Exclusion] = set()  # the same
-        self._onsets: dict[Exclusion, float] = {}  # see `add`
         self.failing_for: Callable[[str], float | None] = lambda system: None
+        self.silent_for: Callable[[str], float | None] = lambda system: None
         self._fault_ages: dict[str, float | None] = {}  # by system, as first published
         self._in_batch = False
         self._is_declaration_due = False  # at the end of the batch
@@ -223,7 +224,6 @@ class Eligibility:
         seconds: float | None = None,
         proven: bool = True,
         is_stop: bool = False,
-        onset: float | None = None,
     ) -> None:
         """Become ineligible for `systems`, for `seconds` or until `remove`.
 
@@ -232,7 +232,6 @@ class Eligibility:
         :param message: replaces the cause's message, to give details.
         :param proven: False for a check that counts as failed although the service may work.
         :param is_stop: True for a check that fails because systemd was told to stop the service.
-        :param onset: since when clients may be affected, if the fault was noticed later.
         """
         systems = tuple(systems)
         if not systems:
@@ -244,8 +243,6 @@ class Eligibility:
             self._record(exclusion, message or cause.message, proven=proven)
             if is_stop:
                 self._stops.add(exclusion)
-            if onset is not None:
-                self._onsets[exclusion] = onset
             if seconds is not None:
                 self._timers.start(seconds, self._expire, exclusion)
         self.declare()
@@ -298,9 +295,9 @@ class Eligibility:
 
     def _fault_age(self, system: str) -> float | None:
         """Return the seconds since the earliest fault of a system whose beginning is known."""
-        now = self.clock.seconds()
-        exclusions = self._exclusions_from(system).keys() & self._onsets.keys()
-        ages = [self.failing_for(system), *(now - self._onsets[key] for key in exclusions)]
+        ages = [self.failing_for(system)]
+        if ages != [None] or self._standings[system].cause is ExclusionCause.LINK:
+            ages.append(self.silent_for(system))
         return max((age for age in ages if age is not None), default=None)
 
     def _advertised_penalties(self, ineligible: tuple[str, ...]) -> dict[str, int]:
@@ -338,7 +335,6 @@ class Eligibility:
         del self._by_system[exclusion.system][exclusion]
         self._unproven.discard(exclusion)
         self._stops.discard(exclusion)
-        self._onsets.pop(exclusion, None)
         self._timers.cancel(self._expire, exclusion)
         self._update_standing(exclusion.system)
 
